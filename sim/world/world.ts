@@ -19,6 +19,9 @@ import {
 import { MemoryGuard } from "../../src/adapters/runtimes/memory-guard.ts";
 import { MemoryNameServer, MemoryDnsQueries } from "../../src/adapters/names/memory-name-server.ts";
 import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
+import { MemoryDiskHost } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
+import { MemoryLinkNetwork } from "../../src/adapters/replicated-disks/memory-link.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
@@ -36,6 +39,7 @@ import type { Entropy } from "../../src/ports/entropy.ts";
 import type { Fabric } from "../../src/ports/fabric.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
 import type { Prober } from "../../src/ports/prober.ts";
+import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import type { LogFields, Logger } from "../../src/ports/logger.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { Agent } from "../../src/node/agent.ts";
@@ -74,6 +78,7 @@ export interface Doubles {
   readonly fabric?: (fabric: Fabric, node: SimulatedNode) => Fabric;
   readonly prober?: (prober: Prober, node: SimulatedNode) => Prober;
   readonly overlay?: (overlay: Overlay, node: SimulatedNode) => Overlay;
+  readonly disks?: (disks: ReplicatedDisks, node: SimulatedNode) => ReplicatedDisks;
   /** Accepts port-forwarded connections to containers, instead of the default echo server. */
   readonly connect?: (port: number, node: SimulatedNode) => Promise<ReturnType<typeof echoSession>>;
 }
@@ -134,6 +139,8 @@ export interface SimulatedNode {
   readonly disk: MemoryDisk;
   readonly images: MemoryImages;
   readonly volumes: MemoryVolumes;
+  /** The copies of replicated volumes. */
+  readonly disks: MemoryDiskHost;
   /** The fleet's keys, as stored on this node's disk. */
   keys: KeyChain;
   readonly machine: MemoryMachine;
@@ -185,6 +192,8 @@ export class World {
   readonly rng: Rng;
   readonly options: WorldOptions;
   readonly net: MemoryNetwork;
+  /** The links of replicated volumes, which follow the partitions of `net`. */
+  readonly diskLinks: MemoryLinkNetwork;
   readonly registry = new MemoryRegistry();
   readonly nodes: SimulatedNode[] = [];
   readonly #hash = createHash("sha256");
@@ -207,6 +216,10 @@ export class World {
     this.net = new MemoryNetwork(
       { clock: this.clock, rng: createRng(options.seed ^ 0x9e3779b9) },
       { link: options.link },
+    );
+    this.diskLinks = new MemoryLinkNetwork(
+      { clock: this.clock, rng: createRng(options.seed ^ 0x51ed270b) },
+      (from, to) => this.net.isCut(from, to),
     );
     for (const name of ["web", "job"])
       this.registry.publish(name, {
@@ -254,6 +267,7 @@ export class World {
     const life = new AgentRun();
     node.life = life;
     node.isPowered = true;
+    node.disks.isPowered = true;
     const clock = new MortalClock(node.clock, life, () => node.skewMs, this.options.timersLateMs ?? 0);
     const store = new MemoryStore(
       { disk: node.disk },
@@ -298,6 +312,7 @@ export class World {
     const prober = new MemoryProber(() => ({ isHealthy: this.rng.next() >= this.sickness, detail: "asked" }));
     const zone = this.options.zones?.[node.index - 1];
     const mortal = mortalTransport(transport, life, node.traffic);
+    const disks = new MemoryDisks({ host: node.disks, clock, filesAt: (path) => node.volumes.filesAt(path) });
     const agent = new Agent(
       {
         transport: doubles?.transport?.(mortal, node) ?? mortal,
@@ -319,6 +334,7 @@ export class World {
         connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
         volumes: node.volumes,
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
+        disks: doubles?.disks?.(disks, node) ?? disks,
         seal: new FileSeal(new Uint8Array(32)),
         keyring,
         prober: doubles?.prober?.(prober, node) ?? prober,
@@ -383,6 +399,7 @@ export class World {
     this.net.powerOff(node.host);
     this.#endAgentRun(node);
     node.machine.losePower();
+    node.disks.losePower();
     node.guard.losePower();
     node.network.losePower();
     node.routes.clear();
@@ -548,6 +565,7 @@ export class World {
       disk: new MemoryDisk(),
       images: new Map(),
       volumes: new MemoryVolumes(),
+      disks: new MemoryDiskHost(this.diskLinks, digest.slice(0, 32)),
       keys: { founding: { rootPem: "root", datagramKey: "0".repeat(64) }, changes: [] },
       machine,
       guard: new MemoryGuard({ clock, machine }),

@@ -12,6 +12,7 @@ import type { ImageExchange, ImageStore } from "../ports/image-store.ts";
 import type { NameServer } from "../ports/name-server.ts";
 import type { Overlay } from "../ports/overlay.ts";
 import type { Prober } from "../ports/prober.ts";
+import type { ReplicatedDisks } from "../ports/replicated-disks.ts";
 import type { VolumeCopier } from "../ports/volume-copier.ts";
 import type { VolumeStore } from "../ports/volume-store.ts";
 import type { Logger } from "../ports/logger.ts";
@@ -38,6 +39,8 @@ export interface AgentPorts {
   readonly machineNetwork: MachineNetwork;
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
+  /** Undefined if this machine cannot keep copies of replicated volumes. */
+  readonly disks?: ReplicatedDisks;
   /** Encrypts secret files with the fleet's key. */
   readonly seal: FileSeal;
   readonly keyring: Keyring;

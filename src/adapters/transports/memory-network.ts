@@ -176,6 +176,10 @@ export class MemoryNetwork {
     this.#breakStreamsLater();
   }
 
+  isCut(from: NodeId, to: NodeId): boolean {
+    return this.#hosts.get(from)?.linksTo.get(to)?.isCut === true;
+  }
+
   heal(a: NodeId, b: NodeId): void {
     this.linkFrom(this.#hostOf(a), b).isCut = false;
     this.linkFrom(this.#hostOf(b), a).isCut = false;

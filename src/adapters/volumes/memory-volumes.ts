@@ -56,7 +56,11 @@ export class MemoryVolumes implements VolumeStore {
 
   /** Returns a volume's mutable files, or undefined if the volume does not exist. */
   files(deployment: DeploymentId, volume: string): MemoryFiles | undefined {
-    const path = pathOf(deployment, volume);
+    return this.filesAt(pathOf(deployment, volume));
+  }
+
+  /** Like `files`, for a path from `directory`. */
+  filesAt(path: string): MemoryFiles | undefined {
     if (!this.#held.has(path)) return undefined;
     const files = this.#files.get(path) ?? new Map<string, string>();
     this.#files.set(path, files);

@@ -1,0 +1,77 @@
+/**
+ * The copies, mounts and servers of a simulated machine, and their faults. This state outlives the agent: each
+ * agent run opens a new `MemoryDisks` on it.
+ */
+import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
+import type { MemoryImage } from "./memory-image.ts";
+import type { LinkEnd, MemoryLinkNetwork, MemoryServer } from "./memory-link.ts";
+import type { MemoryMount } from "./memory-mount.ts";
+
+export interface MemoryCopy extends StoredCopy {
+  readonly image: MemoryImage;
+}
+
+export class MemoryDiskHost implements LinkEnd {
+  readonly network: MemoryLinkNetwork;
+  readonly name: string;
+  readonly copies = new Map<CopyId, MemoryCopy>();
+  readonly mounts = new Map<CopyId, MemoryMount>();
+  readonly servers = new Map<CopyId, MemoryServer>();
+  isPowered = true;
+  isPaused = false;
+  /** Set by `failDisk`. Clear it to repair the disk. */
+  isDiskFailing = false;
+  capacityBytes = 2 ** 40;
+  /** The program or device that the machine lacks to keep copies. */
+  missing: string | undefined;
+  canGrowMounted = true;
+
+  constructor(network: MemoryLinkNetwork, name: string) {
+    this.network = network;
+    this.name = name;
+  }
+
+  get freeBytes(): number {
+    return [...this.copies.values()].reduce((free, copy) => free - copy.sizeBytes, this.capacityBytes);
+  }
+
+  /** Returns the mount and the volume of a path from `directory`. */
+  volumeAt(path: string): { readonly mount: MemoryMount; readonly volume: string } | undefined {
+    const mount = [...this.mounts.values()].find((one) => path.startsWith(`${one.path}/`));
+    return mount && { mount, volume: path.slice(mount.path.length + 1) };
+  }
+
+  /** Ends all mounts and servers, and loses a subset of the unflushed writes. Set `isPowered` to boot. */
+  losePower(): void {
+    this.isPowered = false;
+    this.isPaused = false;
+    for (const mount of this.mounts.values()) {
+      mount.link?.reset();
+      mount.fail("other", "the machine lost power");
+    }
+    for (const server of this.servers.values()) server.state = "vanished";
+    this.mounts.clear();
+    this.servers.clear();
+    for (const { image } of this.copies.values()) image.crash(this.network.rng);
+  }
+
+  /** Makes all I/O fail, and loses a subset of the unflushed writes. */
+  failDisk(): void {
+    this.isDiskFailing = true;
+    for (const mount of this.mounts.values()) mount.fail("disk", "Input/output error");
+    for (const server of this.servers.values()) server.state = "failing";
+    for (const { image } of this.copies.values()) image.crash(this.network.rng);
+  }
+
+  /** Kills the daemons of all mounts and servers. */
+  killDaemons(): void {
+    for (const mount of this.mounts.values()) mount.fail("other", "the storage daemon has exited");
+    for (const id of this.servers.keys()) this.endServer(id);
+  }
+
+  endServer(id: CopyId): void {
+    const server = this.servers.get(id);
+    if (server !== undefined) server.state = "exited";
+    this.servers.delete(id);
+  }
+}

@@ -1,0 +1,322 @@
+/**
+ * Fake replicated disks, for one agent run. A method takes time before and after its effect, so a fault can
+ * occur on either side of it. The fake does not protect a copy from a caller that breaks the protocol.
+ */
+import { shuffled } from "../../core/rng.ts";
+import type { CopyMetadata } from "../../model/storage/replication.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+import type {
+  CopyId,
+  LinkTarget,
+  MountStatus,
+  ReplicatedDisks,
+  StoredCopy,
+  VolumeDirectories,
+} from "../../ports/replicated-disks.ts";
+import type { MemoryCopy, MemoryDiskHost } from "./memory-disk-host.ts";
+import { diskError, MemoryImage, superblock } from "./memory-image.ts";
+import { MemoryLink, type MemoryServer } from "./memory-link.ts";
+import { MemoryMount } from "./memory-mount.ts";
+
+export interface MemoryDisksPorts {
+  readonly host: MemoryDiskHost;
+  /** The agent's clock, whose timers stop with the agent. */
+  readonly clock: Clock;
+  /** Returns the mutable files of a plain directory, or undefined if it does not exist. */
+  readonly filesAt: (path: string) => Map<string, string> | undefined;
+}
+
+type Block = readonly [name: string, content: string];
+
+/** The number of `digests` calls that cover an image. */
+const ranges = 3;
+const connectTimeoutMs = 2_000;
+
+export class MemoryDisks implements ReplicatedDisks {
+  readonly #host: MemoryDiskHost;
+  readonly #ports: MemoryDisksPorts;
+
+  constructor(ports: MemoryDisksPorts) {
+    this.#host = ports.host;
+    this.#ports = ports;
+  }
+
+  async capacity(): Promise<{ readonly freeBytes: number } | { readonly missing: string }> {
+    const host = this.#host;
+    return this.#query(() =>
+      host.missing === undefined ? { freeBytes: host.freeBytes } : { missing: host.missing },
+    );
+  }
+
+  async list(): Promise<readonly StoredCopy[]> {
+    return this.#query(() => [...this.#host.copies.values()].map(({ image: _image, ...stored }) => stored));
+  }
+
+  async create(
+    id: CopyId,
+    metadata: CopyMetadata,
+    sizeBytes: number,
+    content?: VolumeDirectories,
+  ): Promise<void> {
+    return this.#slowly(() => {
+      if (this.#host.copies.has(id)) throw diskError(id, "the copy already exists");
+      this.#checkDisk(id, sizeBytes);
+      const image = new MemoryImage();
+      if (content !== undefined) image.write(superblock, "new");
+      for (const [volume, path] of content ?? [])
+        for (const [name, text] of this.#filesAt(id, path)) image.write(`${volume}/${name}`, text);
+      image.flush();
+      this.#host.copies.set(id, { id, metadata, sizeBytes, image });
+    });
+  }
+
+  async writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void> {
+    await this.#delay();
+    this.#copy(id).image.flush();
+    await this.#slowly(() => this.#host.copies.set(id, { ...this.#copy(id), metadata }));
+  }
+
+  async reserve(id: CopyId, sizeBytes: number): Promise<void> {
+    return this.#slowly(() => {
+      const copy = this.#copy(id);
+      if (sizeBytes <= copy.sizeBytes) return;
+      this.#checkDisk(id, sizeBytes - copy.sizeBytes);
+      this.#host.copies.set(id, { ...copy, sizeBytes });
+    });
+  }
+
+  async extract(id: CopyId, into: VolumeDirectories): Promise<void> {
+    for (const [volume, path] of into) {
+      const { image } = await this.#slowly(() => this.#unusedCopy(id));
+      const files = this.#filesAt(id, path);
+      files.clear();
+      for (const [name, text] of image.filesOf(volume)) await this.#slowly(() => files.set(name, text));
+    }
+  }
+
+  async setAside(id: CopyId, atMs: number): Promise<void> {
+    return this.#slowly(() => {
+      const { copies } = this.#host;
+      if (!copies.has(id)) return;
+      const old = { ...this.#unusedCopy(id), id: `${id}.old-${atMs}`, setAsideMs: atMs };
+      copies.set(old.id, old).delete(id);
+    });
+  }
+
+  async remove(id: CopyId): Promise<void> {
+    const { copies } = this.#host;
+    await this.#slowly(() => copies.has(id) && copies.delete(this.#unusedCopy(id).id));
+  }
+
+  async mount(id: CopyId, checkpoint: string): Promise<void> {
+    const host = this.#host;
+    const mount = await this.#slowly(() => {
+      if (host.mounts.has(id)) return undefined;
+      const { image, sizeBytes } = this.#copy(id);
+      if (image.read(superblock) === "") throw diskError(id, "the image has no file system");
+      const started = new MemoryMount(host.network, host, id, image);
+      started.sizeBytes = sizeBytes;
+      started.checkpoints.set(checkpoint, new Set());
+      host.mounts.set(id, started);
+      return started;
+    });
+    await mount?.writeSuperblock();
+    await this.#slowly(() => this.#mounted(id));
+  }
+
+  async directory(id: CopyId, volume: string): Promise<string> {
+    return this.#slowly(() => `${this.#mounted(id).path}/${volume}`);
+  }
+
+  async status(id: CopyId): Promise<MountStatus | undefined> {
+    return this.#query(() => this.#host.mounts.get(id)?.status);
+  }
+
+  async usage(id: CopyId): Promise<{ readonly sizeBytes: number; readonly usedBytes: number } | undefined> {
+    return this.#query(() => {
+      const mount = this.#host.mounts.get(id);
+      return (
+        mount && { sizeBytes: mount.sizeBytes, usedBytes: [...mount.image.blocks.values()].join("").length }
+      );
+    });
+  }
+
+  async grow(id: CopyId): Promise<boolean> {
+    return this.#slowly(async () => {
+      const mount = this.#mounted(id);
+      if (!this.#host.canGrowMounted) return false;
+      await mount.writeSuperblock();
+      this.#mounted(id).sizeBytes = this.#copy(id).sizeBytes;
+      return true;
+    });
+  }
+
+  async addCheckpoint(id: CopyId, checkpoint: string): Promise<void> {
+    return this.#slowly(() => {
+      const { checkpoints } = this.#mounted(id);
+      if (!checkpoints.has(checkpoint)) checkpoints.set(checkpoint, new Set());
+    });
+  }
+
+  async dropCheckpointsBefore(id: CopyId, checkpoint: string): Promise<void> {
+    return this.#slowly(() => {
+      const { checkpoints } = this.#mounted(id);
+      const names = [...checkpoints.keys()];
+      for (const name of names.slice(0, Math.max(0, names.indexOf(checkpoint)))) checkpoints.delete(name);
+    });
+  }
+
+  async *differences(id: CopyId, digests: Uint8Array): AsyncIterable<Uint8Array> {
+    const [range, blocks] = decode(digests) as [number, Block[]];
+    const theirs = new Map(blocks);
+    const { image } = await this.#slowly(() => this.#copy(id));
+    const names = new Set([...blocksIn(image, range), ...blocks].map(([name]) => name));
+    for (const name of shuffled([...names], this.#host.network.rng)) {
+      const content = this.#copy(id).image.read(name);
+      if (content === (theirs.get(name) ?? "")) continue;
+      await this.#delay();
+      yield encode([name, content]);
+    }
+  }
+
+  async link(id: CopyId, { address, port, key }: LinkTarget): Promise<void> {
+    const host = this.#host;
+    const { network } = host;
+    return this.#slowly(async () => {
+      const mount = this.#mounted(id);
+      if (mount.link !== undefined) throw diskError(id, "the mount already has a link");
+      const server = network.servers.find(({ target }) => target.address === address && target.port === port);
+      if (server !== undefined && !(network.passes(host, server.host) && network.passes(server.host, host))) {
+        await pause(this.#ports.clock, connectTimeoutMs);
+        throw diskError(id, "the connection timed out");
+      }
+      if (server?.state !== "serving" || server.target.key !== key)
+        throw diskError(id, "the connection was refused");
+      mount.link = new MemoryLink(network, host, server);
+    });
+  }
+
+  async resync(id: CopyId, checkpoint: string): Promise<number> {
+    return this.#slowly(() => this.#mounted(id).resync(checkpoint));
+  }
+
+  async unlink(id: CopyId): Promise<void> {
+    return this.#slowly(() => this.#host.mounts.get(id)?.unlink());
+  }
+
+  async abort(id: CopyId): Promise<void> {
+    return this.#slowly(() => this.#host.mounts.get(id)?.fail("other", "the mount was aborted"));
+  }
+
+  async unmount(id: CopyId): Promise<boolean> {
+    const { mounts } = this.#host;
+    await this.#delay();
+    const mount = mounts.get(id);
+    if (mount === undefined) return false;
+    const isClean = (await mount.writeSuperblock()) && (await mount.flush()) && mount.link !== undefined;
+    mount.fail("other", "the file system is not mounted");
+    await this.#slowly(() => mounts.get(id) === mount && mounts.delete(id));
+    return isClean;
+  }
+
+  async digests(
+    id: CopyId,
+    offset: number,
+  ): Promise<{ readonly digests: Uint8Array; readonly next?: number }> {
+    return this.#slowly(() => ({
+      digests: encode([offset, blocksIn(this.#copy(id).image, offset)]),
+      ...(offset + 1 < ranges ? { next: offset + 1 } : {}),
+    }));
+  }
+
+  async patch(id: CopyId, patch: Uint8Array): Promise<void> {
+    return this.#slowly(() => this.#copy(id).image.write(...(decode(patch) as Block)));
+  }
+
+  async serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget> {
+    const host = this.#host;
+    await this.#delay();
+    host.endServer(id);
+    return this.#slowly(() => {
+      const target = { ...listener, port: 10_809 + host.network.servers.length };
+      const server: MemoryServer = { host, target, image: this.#unusedCopy(id).image, state: "serving" };
+      host.servers.set(id, server);
+      host.network.servers.push(server);
+      return target;
+    });
+  }
+
+  async isServing(id: CopyId): Promise<boolean> {
+    return this.#query(() => this.#host.servers.has(id));
+  }
+
+  async stopServing(id: CopyId): Promise<void> {
+    return this.#slowly(() => this.#host.endServer(id));
+  }
+
+  async close(): Promise<void> {}
+
+  /** Waits a few milliseconds, and sometimes much longer, so that concurrent calls overtake each other. */
+  #delay(): Promise<void> {
+    const { rng } = this.#host.network;
+    return pause(this.#ports.clock, rng.next() * (rng.int(30) === 0 ? 150 : 8));
+  }
+
+  async #slowly<T>(act: () => T | Promise<T>): Promise<T> {
+    await this.#delay();
+    try {
+      return await act();
+    } finally {
+      await this.#delay();
+    }
+  }
+
+  /** Returns a result that may be stale. Takes no time on a machine without copies. */
+  async #query<T>(read: () => T): Promise<T> {
+    const result = read();
+    if (this.#host.copies.size > 0) await this.#delay();
+    return result;
+  }
+
+  #checkDisk(id: CopyId, neededBytes = 0): void {
+    if (this.#host.isDiskFailing) throw diskError(id, "Input/output error");
+    if (neededBytes > 0 && neededBytes > this.#host.freeBytes) throw diskError(id, "No space left on device");
+  }
+
+  #copy(id: CopyId): MemoryCopy {
+    this.#checkDisk(id);
+    const copy = this.#host.copies.get(id);
+    if (copy === undefined) throw diskError(id, "the copy does not exist");
+    return copy;
+  }
+
+  #unusedCopy(id: CopyId): MemoryCopy {
+    if (this.#host.mounts.has(id) || this.#host.servers.has(id)) throw diskError(id, "the copy is in use");
+    return this.#copy(id);
+  }
+
+  #mounted(id: CopyId): MemoryMount {
+    const mount = this.#host.mounts.get(id);
+    if (mount === undefined) throw diskError(id, "the copy is not mounted");
+    if (mount.failure !== undefined) throw diskError(id, mount.failure.detail);
+    return mount;
+  }
+
+  #filesAt(id: CopyId, path: string): Map<string, string> {
+    const files = this.#ports.filesAt(path);
+    if (files === undefined) throw diskError(id, `the directory ${path} does not exist`);
+    return files;
+  }
+}
+
+function blocksIn(image: MemoryImage, range: number): Block[] {
+  return [...image.blocks].filter(([name]) => name.charCodeAt(name.length - 1) % ranges === range);
+}
+
+function encode(value: unknown): Uint8Array {
+  return new TextEncoder().encode(JSON.stringify(value));
+}
+
+function decode(bytes: Uint8Array): unknown {
+  return JSON.parse(new TextDecoder().decode(bytes));
+}

@@ -1,0 +1,105 @@
+/** A fake mounted image: the primary's block device, with its checkpoints and its link. */
+import { shuffled } from "../../core/rng.ts";
+import { pause } from "../../ports/clock.ts";
+import type { CopyId, MountStatus } from "../../ports/replicated-disks.ts";
+import { diskError, superblock, type MemoryImage } from "./memory-image.ts";
+import type { LinkEnd, MemoryLink, MemoryLinkNetwork } from "./memory-link.ts";
+
+const resyncBlockBytes = 65_536;
+
+export class MemoryMount {
+  readonly id: CopyId;
+  readonly image: MemoryImage;
+  /** The blocks that were written since each checkpoint, oldest checkpoint first. */
+  readonly checkpoints = new Map<string, Set<string>>();
+  link: MemoryLink | undefined;
+  failure: MountStatus["failure"];
+  /** The size of the file system. */
+  sizeBytes = 0;
+  readonly #network: MemoryLinkNetwork;
+  readonly #host: LinkEnd;
+  #inFlight = 0;
+  #completed = 0;
+
+  constructor(network: MemoryLinkNetwork, host: LinkEnd, id: CopyId, image: MemoryImage) {
+    this.#network = network;
+    this.#host = host;
+    this.id = id;
+    this.image = image;
+  }
+
+  get path(): string {
+    return `/copies/${this.id}`;
+  }
+
+  get status(): MountStatus {
+    return {
+      path: this.path,
+      link: this.link === undefined ? "none" : this.link.isBroken ? "broken" : "connected",
+      inFlight: this.#inFlight,
+      completed: this.#completed,
+      checkpoints: [...this.checkpoints.keys()],
+      ...(this.failure === undefined ? {} : { failure: this.failure }),
+    };
+  }
+
+  /** Writes a block, which is durable after the next `flush`. Returns false for an I/O error. */
+  write(block: string, content: string): Promise<boolean> {
+    return this.#request((image) => image.write(block, content), block);
+  }
+
+  /** Makes all completed writes durable. Returns false for an I/O error. */
+  flush(): Promise<boolean> {
+    return this.#request((image) => image.flush());
+  }
+
+  /** Gives the superblock a content that no other image has. */
+  writeSuperblock(): Promise<boolean> {
+    return this.write(superblock, `${this.#host.name} ${this.#network.clock.now()}`);
+  }
+
+  /** Sends the blocks that were written since a checkpoint, one at a time and in random order. */
+  async resync(checkpoint: string): Promise<number> {
+    const { link } = this;
+    const written = this.checkpoints.get(checkpoint);
+    if (link === undefined) throw diskError(this.id, "the mount has no link");
+    if (written === undefined) throw diskError(this.id, `the mount has no checkpoint ${checkpoint}`);
+    const { clock, rng } = this.#network;
+    const blocks = shuffled([...written], rng);
+    for (const block of blocks) {
+      await pause(clock, rng.next() * 30);
+      const content = this.image.read(block);
+      const outcome = await link.send((image) => image.write(block, content));
+      if (outcome !== "done") throw diskError(this.id, `the resync did not finish: ${outcome}`);
+    }
+    return blocks.length * resyncBlockBytes;
+  }
+
+  unlink(): void {
+    this.link?.close();
+    this.link = undefined;
+  }
+
+  /** Fails all waiting and later requests. */
+  fail(source: "disk" | "other", detail: string): void {
+    this.failure ??= { source, detail };
+    this.link?.close();
+  }
+
+  async #request(apply: (image: MemoryImage) => void, block?: string): Promise<boolean> {
+    this.#inFlight += 1;
+    const { clock, rng } = this.#network;
+    await pause(clock, rng.next());
+    while (this.#host.isPaused && this.failure === undefined) await pause(clock, 200);
+    if (this.failure === undefined) {
+      apply(this.image);
+      if (this.link !== undefined && (await this.link.send(apply)) === "error")
+        this.fail("other", "the secondary reported an I/O error");
+      // QEMU, too, marks a block as dirty only when the write completes.
+      if (block !== undefined) for (const written of this.checkpoints.values()) written.add(block);
+    }
+    this.#inFlight -= 1;
+    this.#completed += 1;
+    return this.failure === undefined;
+  }
+}
