@@ -149,6 +149,7 @@ function declaredState(params: BootstrapParams): CohortState {
     awaitedVersions: versionsOfDependencies(params.afterVersions, awaits),
     heldUpdate: undefined,
     homes: params.homes ?? new Map(),
+    copies: new Map(),
     closed: new Set(),
     replacements: new Map(),
     rollout: undefined,

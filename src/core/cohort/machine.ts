@@ -254,7 +254,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       ...byField(by),
       keepsAdvice: true,
       atMs: this.#wallMs(now),
-      actor: change.kind === "met" ? change.node : change.kind === "hold" ? this.#self : "user",
+      actor:
+        change.kind === "met" || change.kind === "storage"
+          ? change.node
+          : change.kind === "hold"
+            ? this.#self
+            : "user",
       proposal: this.#proposals.number(),
     } as const;
     this.#proposals.add(command);

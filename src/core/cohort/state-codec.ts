@@ -11,6 +11,7 @@ import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
+import type { SlotCopies } from "../../model/storage/replication.ts";
 
 export interface EncodedState extends Omit<
   CohortState,
@@ -19,6 +20,7 @@ export interface EncodedState extends Omit<
   | "requests"
   | "steward"
   | "homes"
+  | "copies"
   | "closed"
   | "replacements"
   | "rollout"
@@ -43,6 +45,8 @@ export interface EncodedState extends Omit<
   /** Omitted if empty. */
   readonly closed?: readonly number[];
   /** Omitted if empty. */
+  readonly copies?: readonly (readonly [number, SlotCopies])[];
+  /** Omitted if empty. */
   readonly replacements?: readonly (readonly [number, number])[];
   /** Omitted if the deployment has had only one version. */
   readonly rollout?: Rollout;
@@ -60,6 +64,7 @@ export interface EncodedState extends Omit<
 
 export function encodeState({
   closed,
+  copies,
   replacements,
   rollout,
   pins,
@@ -73,6 +78,7 @@ export function encodeState({
   return {
     ...state,
     ...(closed.size === 0 ? {} : { closed: [...closed] }),
+    ...(copies.size === 0 ? {} : { copies: [...copies] }),
     ...(replacements.size === 0 ? {} : { replacements: [...replacements] }),
     ...omitUndefined({ rollout }),
     ...(pins.size === 0 ? {} : { pins: [...pins] }),
@@ -102,6 +108,7 @@ export function decodeState(encoded: EncodedState): CohortState {
     templates,
     homes: homes === undefined ? homesOf(encoded.promises, templates) : new Map(homes),
     closed: new Set(closed),
+    copies: new Map(encoded.copies),
     replacements: new Map(replacements),
     rollout: encoded.rollout,
     pins: new Map(encoded.pins),

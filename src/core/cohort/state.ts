@@ -14,7 +14,7 @@ import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
-import { protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { protocolOfSpec, slotStorageSince } from "../../model/fleet/protocol.ts";
 import type { ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
@@ -23,6 +23,7 @@ import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
 import type { SleepStatus } from "../../model/deployment/sleep.ts";
+import type { SlotCopies } from "../../model/storage/replication.ts";
 
 /**
  * The stage of a promise:
@@ -129,6 +130,8 @@ export interface CohortState {
    * down.
    */
   readonly homes: ReadonlyMap<number, NodeId>;
+  /** By slot, the copies of its replicated volumes. A record lasts as long as an entry of `homes`. */
+  readonly copies: ReadonlyMap<number, SlotCopies>;
   /** Slots that stay empty although higher ones are filled. See `slots.ts`. */
   readonly closed: ReadonlySet<number>;
   /** Maps each slot that is being replaced to its successor's slot. See `replacements.ts`. */
@@ -170,8 +173,8 @@ export interface CohortState {
 }
 
 /** Returns the protocol version that a Raft member must support to interpret this state correctly. */
-export function protocolOfState({ spec }: CohortState): number {
-  return protocolOfSpec(spec);
+export function protocolOfState({ spec, copies }: CohortState): number {
+  return Math.max(protocolOfSpec(spec), copies.size === 0 ? 0 : slotStorageSince);
 }
 
 /** Number of responses that are kept for retried requests. */

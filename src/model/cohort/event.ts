@@ -30,6 +30,7 @@ export const historyKinds = [
   "moving",
   "moved",
   "stayed",
+  "copies",
   "failed",
   "updated",
   "held",

@@ -61,6 +61,9 @@ export const reportedProblemsSince = 4;
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 
+/** The protocol version that added the RPC `cohort.storage`, and the records that it changes. */
+export const slotStorageSince = 4;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

@@ -47,8 +47,14 @@ export interface SlotCopies {
    * `current`, and starts a new lineage.
    */
   readonly isForced?: true;
-  /** Why the second copy is not current, if the primary or the leader knows. */
+  /** Why the second copy is not current, according to the primary. */
   readonly problem?: string;
+  /** Why the leader finds no node for the second copy, or none to replace `secondary`. */
+  readonly placementProblem?: string;
+  /** The cause of the latest `unusable` of the last current copy. The next `begin` clears it. */
+  readonly failure?: string;
+  /** The node that becomes the primary once its copy is current. Set by `volume move`. */
+  readonly moveTo?: NodeId;
 }
 
 /**
@@ -63,10 +69,15 @@ export type CopiesRequest =
    * already, and `stored` is the generation on its disk. Without `basis`, creates the slot's record.
    */
   | { readonly kind: "begin"; readonly basis?: Generation; readonly stored: Generation }
-  /** Records that the copy on `node` is current too, and that both disks have `basis`. */
+  /** Records that the copy on `node`, the secondary, is current too, and that both disks have `basis`. */
   | { readonly kind: "synced"; readonly basis: Generation; readonly node: NodeId }
-  /** Records that the caller's own copy is missing or has failed. The last current copy stays current. */
+  /**
+   * Records that the caller's own copy is missing or has failed, and releases the promise if another copy is
+   * current. The last current copy stays current.
+   */
   | { readonly kind: "unusable"; readonly basis: Generation; readonly cause: string }
+  /** For a slot without a record: releases the promise, and binds the slot to `node`, which has later data. */
+  | { readonly kind: "redirect"; readonly node: NodeId }
   /** Deletes the record, after the caller has durably turned its copy into plain volumes. */
   | { readonly kind: "exported"; readonly basis: Generation };
 

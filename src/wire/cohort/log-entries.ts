@@ -38,6 +38,7 @@ import { obstacleOf, peerViewRules } from "../views/deployments.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
 import { storePrefix } from "../../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
+import { slotCopiesSchema, storageRequestSchema } from "./slot-storage.ts";
 
 const hashSchema = v.pipe(v.string(), v.maxLength(128));
 export const requestIdLengthMax = 64;
@@ -138,6 +139,12 @@ const metChange = {
   comparesSettings: v.exactOptional(v.literal(true)),
 };
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
+const storageChange = {
+  kind: v.literal("storage"),
+  node: idSchema,
+  promise: promiseIdSchema,
+  request: storageRequestSchema,
+};
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -147,6 +154,7 @@ export const userChangeSchema = v.variant("kind", [
   v.object(restartChange),
   v.object(forgetDataChange),
   v.object(moveChange),
+  v.object(storageChange),
   v.object(undoChange),
   v.object(configsChange),
   v.object(pauseChange),
@@ -165,6 +173,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...restartChange, ...request }),
   v.object({ ...forgetDataChange, ...request }),
   v.object({ ...moveChange, ...request }),
+  v.object({ ...storageChange, ...request }),
   v.object({ ...undoChange, ...request }),
   v.object({ ...configsChange, ...request }),
   v.object({ ...pauseChange, ...request }),
@@ -349,6 +358,7 @@ export const cohortStateSchema = v.object({
   templates: v.array(v.tuple([hashSchema, templateSchema])),
   requests: v.array(v.tuple([requestIdSchema, requestOutcomeSchema])),
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
+  copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
   closed: v.exactOptional(v.array(countSchema)),
   replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),
   rollout: v.exactOptional(rolloutSchema),

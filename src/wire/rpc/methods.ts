@@ -50,6 +50,7 @@ import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.t
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
+import { storageMethod } from "../cohort/slot-storage.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -291,6 +292,7 @@ export const methods = {
   inquire: { name: "promise.inquire", request: inquireRequestSchema, response: inquireResponseSchema },
   report: { name: "cohort.report", request: reportRequestSchema, response: reportResponseSchema },
   lease: { name: "cohort.lease", request: leaseRequestSchema, response: leaseResponseSchema },
+  storage: storageMethod,
   ...lockMethods,
   cohortOf: { name: "fleet.cohort-of", request: cohortOfRequestSchema, response: cohortOfResponseSchema },
   acknowledge: { name: "promise.acknowledge", request: acknowledgeRequestSchema, response: emptySchema },

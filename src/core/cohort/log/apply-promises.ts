@@ -34,6 +34,7 @@ export function applyAward(draft: Draft, change: Change<"award">): void {
   for (const promise of draft.promises.values()) if (isOccupying(promise)) occupied.add(promise.replica);
   for (const { replica, node } of change.awards) {
     if (!isWantedSlot(draft, replica) || occupied.has(replica)) continue;
+    if (draft.copies.get(replica)?.current.includes(node) === false) continue;
     occupied.add(replica);
     const promise: PromiseRecord = {
       id: `${draft.base.group}/${draft.nextOrdinal}`,
@@ -68,7 +69,8 @@ export function applyResponse(draft: Draft, change: Change<"answer">): void {
     if (promise === undefined || promise.stage === "promised") continue;
     draft.promises.delete(id);
     const { replica } = promise;
-    draft.homes = homesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
+    if (!draft.copies.has(replica))
+      draft.homes = homesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
     if (promise.stage === "awarded") {
       if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
       note(draft, { kind: "refused", cause: refusal.detail }, promise);
@@ -166,7 +168,7 @@ function recordDataNode(
   phase: InstancePhase,
 ): void {
   const template = draft.base.templates.get(templateHash);
-  if (!hasRun(phase) || draft.homes.get(replica) === node) return;
+  if (!hasRun(phase) || draft.copies.has(replica) || draft.homes.get(replica) === node) return;
   if (template !== undefined && keepsData(template)) draft.homes = new Map([...draft.homes, [replica, node]]);
 }
 

@@ -47,6 +47,7 @@ import { desiredReplicas, isStopped } from "../../../model/deployment/replica-co
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
 import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
+import { applyStorage } from "../storage/slot-storage.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -89,6 +90,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     applyLineageMerge(draft, change);
     return receipt(draft, true);
   }
+  if (change.kind === "storage") return receipt(draft, applyStorage(draft, change));
   if (change.kind === "hold") return receipt(draft, applyEpochRaise(draft, change));
   const name = deploymentName(draft.spec);
   if (draft.status !== "active")

@@ -47,6 +47,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
     case "restart":
     case "forget-data":
     case "move":
+    case "storage":
     case "configs":
     case "undo":
     case "pause":

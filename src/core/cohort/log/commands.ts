@@ -24,6 +24,7 @@ import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/u
 import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
 import type { ConfigCopy } from "../../../model/storage/config.ts";
+import type { StorageChange } from "../storage/slot-storage.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -71,6 +72,8 @@ type RequestedChange =
    */
   | { readonly kind: "forget-data"; readonly node: NodeId }
   | DataMove
+  /** Sent by a promise's node, not by a user. */
+  | StorageChange
   /**
    * Rolls back to version `to`, by default the last one that ran. The leader adds `keepsCopies`, which makes
    * the restored template keep the current contents of configs and secrets (see `versions/undo.ts`).

@@ -49,6 +49,7 @@ export interface Draft {
   awaitedVersions: CohortState["awaitedVersions"];
   heldUpdate: CohortState["heldUpdate"];
   homes: CohortState["homes"];
+  copies: CohortState["copies"];
   closed: CohortState["closed"];
   replacements: CohortState["replacements"];
   rollout: CohortState["rollout"];
@@ -100,6 +101,7 @@ export function openDraft(
     awaitedVersions: base.awaitedVersions,
     heldUpdate: base.heldUpdate,
     homes: base.homes,
+    copies: base.copies,
     closed: base.closed,
     replacements: base.replacements,
     rollout: base.rollout,
@@ -186,6 +188,7 @@ export function closeDraft(draft: Draft): CohortState {
     heldUpdate: draft.heldUpdate,
     ...omitUndefined({ locks: draft.locks }),
     homes: draft.homes,
+    copies: draft.copies,
     closed: draft.closed,
     replacements: draft.replacements,
     rollout: draft.rollout,

@@ -32,6 +32,7 @@ import type { Recovery } from "../../bootstrap/recovery.ts";
 import type { Reporter } from "../../promises/reporter.ts";
 import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -117,6 +118,12 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentSteward) return notSteward(member);
     return { kind: "granted", promises: [...(await member.leases.request(from, promises))] } as const;
+  });
+  peers.handle(methods.storage, async (node, { group, promise, request }) => {
+    const member = await groups.joined(group);
+    if (member === undefined) return { kind: "unknown-group" } as const;
+    const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
+    return value === undefined ? notSteward(member) : ({ kind: "done", value } as const);
   });
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await groups.joined(group);

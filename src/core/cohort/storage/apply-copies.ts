@@ -1,0 +1,115 @@
+/** Applies the requests of a replicated volume's primary. See docs/internals/protocols/replication.md. */
+import { unreachable } from "../../../model/assert.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import {
+  isSameGeneration,
+  type CopiesRequest,
+  type Generation,
+  type SlotCopies,
+} from "../../../model/storage/replication.ts";
+import { applyRelease } from "../log/apply-promises.ts";
+import { note, type Draft } from "../log/draft.ts";
+import { isServing, type PromiseRecord } from "../state.ts";
+import { deleteCopies, setCopies, withCurrent } from "./records.ts";
+
+/** Returns whether anything changed. */
+export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request: CopiesRequest): boolean {
+  const record = draft.copies.get(holder.replica);
+  if (record === undefined) {
+    if (request.kind === "redirect") return redirect(draft, holder, request.node);
+    return request.kind === "begin" && request.basis === undefined && create(draft, holder, request.stored);
+  }
+  if (request.kind === "redirect" || !record.current.includes(holder.node)) return false;
+  if (request.kind === "status") {
+    if (request.problem === record.problem) return false;
+    setCopies(draft, holder.replica, { ...record, problem: request.problem });
+    return true;
+  }
+  if (!isSameGeneration(request.basis, record.generation)) return false;
+  switch (request.kind) {
+    case "begin":
+      return begin(draft, holder, record, request.stored);
+    case "synced":
+      return synced(draft, holder, record, request.node);
+    case "unusable":
+      return unusable(draft, holder, record, request.cause);
+    case "exported":
+      deleteCopies(draft, holder.replica);
+      draft.homes = new Map(draft.homes).set(holder.replica, holder.node);
+      note(draft, { kind: "copies", cause: "its volumes are no longer replicated" }, holder);
+      return true;
+    default:
+      return unreachable(request);
+  }
+}
+
+function redirect(draft: Draft, holder: PromiseRecord, node: NodeId): boolean {
+  if (node === holder.node || !isServing(holder)) return false;
+  draft.homes = new Map(draft.homes).set(holder.replica, node);
+  applyRelease(draft, { kind: "release", promises: [holder.id], reason: "another node has a later copy" });
+  return true;
+}
+
+function create(draft: Draft, holder: PromiseRecord, stored: Generation): boolean {
+  if (!isServing(holder)) return false;
+  const { node, replica } = holder;
+  const generation = { lineage: stored.lineage, number: stored.number + 1 };
+  setCopies(draft, replica, { generation, stored, primary: node, current: [node], outdated: [] });
+  const cause = stored.number === 0 ? "has the first copy" : "continues with an existing copy";
+  note(draft, { kind: "copies", cause }, holder);
+  return true;
+}
+
+function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, stored: Generation): boolean {
+  const { node, replica } = holder;
+  const { generation, primary, secondary, moveTo, isForced = false } = record;
+  const isExpected = isSameGeneration(stored, generation) || isSameGeneration(stored, record.stored);
+  if (!isExpected && !isForced) return false;
+  setCopies(draft, replica, {
+    ...withCurrent(record, [node], draft.atMs),
+    generation: {
+      lineage: isForced ? newLineage(draft) : generation.lineage,
+      number: Math.max(generation.number, stored.number) + 1,
+    },
+    stored,
+    primary: node,
+    secondary: [secondary, primary].find((other) => other !== undefined && other !== node),
+    moveTo: moveTo === node ? undefined : moveTo,
+    isForced: undefined,
+    failure: undefined,
+  });
+  if (primary !== node) note(draft, { kind: "copies", cause: "its copy is now the primary" }, holder);
+  for (const other of record.current)
+    if (other !== node)
+      note(draft, { kind: "copies", node: other, cause: `its copy of replica ${replica} is outdated` });
+  return true;
+}
+
+/** The time distinguishes the entries of a fleet that was restored from a backup. */
+function newLineage({ base, index, atMs }: Draft): string {
+  return `${base.group.slice(-8)}-${index}-${atMs}`;
+}
+
+function synced(draft: Draft, holder: PromiseRecord, record: SlotCopies, node: NodeId): boolean {
+  const isAlone = record.primary === holder.node && record.current.length === 1;
+  if (!isAlone || node !== record.secondary || record.isForced === true) return false;
+  setCopies(draft, holder.replica, {
+    ...withCurrent(record, [holder.node, node], draft.atMs),
+    stored: record.generation,
+    problem: undefined,
+  });
+  note(draft, { kind: "copies", node, cause: `its copy of replica ${holder.replica} is current` });
+  return true;
+}
+
+function unusable(draft: Draft, holder: PromiseRecord, record: SlotCopies, cause: string): boolean {
+  const others = record.current.filter((node) => node !== holder.node);
+  if (others.length === 0 && record.failure === cause) return false;
+  note(draft, { kind: "copies", cause: `its copy is unusable: ${cause}` }, holder);
+  if (others.length === 0) setCopies(draft, holder.replica, { ...record, failure: cause });
+  else {
+    setCopies(draft, holder.replica, { ...withCurrent(record, others, draft.atMs), moveTo: undefined });
+    applyRelease(draft, { kind: "release", promises: [holder.id], reason: "the other copy takes over" });
+  }
+  return true;
+}

@@ -1,0 +1,35 @@
+/** Reads and writes the records of replicated volumes in the cohort's state. */
+import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import type { SlotCopies } from "../../../model/storage/replication.ts";
+import type { Draft } from "../log/draft.ts";
+
+/** Maximum number of outdated copies in one record. The oldest are dropped. */
+const outdatedMax = 8;
+
+/** A record in which undefined clears an optional field. */
+type Edited = {
+  readonly [Field in keyof SlotCopies]: undefined extends SlotCopies[Field]
+    ? SlotCopies[Field] | undefined
+    : SlotCopies[Field];
+};
+
+/** Stores the record, and keeps the slot's data node on a current copy. */
+export function setCopies(draft: Pick<Draft, "copies" | "homes">, slot: number, edited: Edited): void {
+  const { generation, stored, primary, current, outdated, ...optional } = edited;
+  const record = { generation, stored, primary, current, outdated, ...omitUndefined(optional) };
+  draft.copies = new Map(draft.copies).set(slot, record);
+  draft.homes = new Map(draft.homes).set(slot, current.includes(primary) ? primary : (current[0] ?? primary));
+}
+
+export function deleteCopies(draft: Pick<Draft, "copies">, slot: number): void {
+  draft.copies = new Map([...draft.copies].filter(([other]) => other !== slot));
+}
+
+/** Returns the record in which exactly `current` are current. `outdated` is ordered newest first. */
+export function withCurrent(record: SlotCopies, current: readonly NodeId[], atMs: number): SlotCopies {
+  const outdated = [...record.current.map((node) => ({ node, sinceMs: atMs })), ...record.outdated]
+    .filter(({ node }) => !current.includes(node))
+    .slice(0, outdatedMax);
+  return { ...record, current, outdated };
+}

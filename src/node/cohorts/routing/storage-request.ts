@@ -1,0 +1,29 @@
+/** Sends a `StorageRequest` from a promise's node to the deployment's leader. */
+import type { CohortRef } from "../../../model/cohort/promise.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { StorageRequest, StorageResponse } from "../../../model/storage/slot-storage.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { failedCall } from "./change-request.ts";
+import { callSteward, type StewardRoutePorts } from "./steward-route.ts";
+
+const requestTimeoutMs = 2_000;
+
+/**
+ * Returns the slot's committed records after the request. Returns undefined if no leader responds in time,
+ * and the request may then still be applied later. Never rejects.
+ */
+export async function requestStorage(
+  ports: StewardRoutePorts & { readonly peers: Peers },
+  cohort: Pick<CohortRef, "group" | "voters">,
+  promise: PromiseId,
+  request: StorageRequest,
+): Promise<StorageResponse | undefined> {
+  const deadline = ports.clock.now() + requestTimeoutMs;
+  const routed = await callSteward<StorageResponse>(ports, cohort, deadline, (node, timeoutMs) =>
+    ports.peers
+      .call(node, methods.storage, { group: cohort.group, promise, request }, timeoutMs)
+      .catch(failedCall),
+  );
+  return routed.ok ? routed.value : undefined;
+}

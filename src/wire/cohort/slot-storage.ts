@@ -1,0 +1,54 @@
+/** Schemas of the Raft log's records of a slot's storage, and of the RPC that reads and changes them. */
+import * as v from "valibot";
+import {
+  countSchema,
+  groupIdSchema,
+  idSchema,
+  millisSchema,
+  promiseIdSchema,
+  textSchema,
+} from "../schemas/scalars.ts";
+
+export const generationSchema = v.object({
+  lineage: v.pipe(v.string(), v.maxLength(128)),
+  number: countSchema,
+});
+
+export const slotCopiesSchema = v.object({
+  generation: generationSchema,
+  stored: generationSchema,
+  primary: idSchema,
+  current: v.pipe(v.array(idSchema), v.readonly()),
+  secondary: v.exactOptional(idSchema),
+  outdated: v.pipe(v.array(v.object({ node: idSchema, sinceMs: millisSchema })), v.readonly()),
+  isForced: v.exactOptional(v.literal(true)),
+  problem: v.exactOptional(textSchema),
+  placementProblem: v.exactOptional(textSchema),
+  failure: v.exactOptional(textSchema),
+  moveTo: v.exactOptional(idSchema),
+});
+
+export const storageRequestSchema = v.variant("kind", [
+  v.object({ kind: v.literal("status"), problem: v.exactOptional(textSchema) }),
+  v.object({ kind: v.literal("begin"), basis: v.exactOptional(generationSchema), stored: generationSchema }),
+  v.object({ kind: v.literal("synced"), basis: generationSchema, node: idSchema }),
+  v.object({ kind: v.literal("unusable"), basis: generationSchema, cause: textSchema }),
+  v.object({ kind: v.literal("redirect"), node: idSchema }),
+  v.object({ kind: v.literal("exported"), basis: generationSchema }),
+]);
+
+const storageResponseSchema = v.object({
+  isHolder: v.boolean(),
+  copies: v.exactOptional(slotCopiesSchema),
+  storageBytes: countSchema,
+});
+
+export const storageMethod = {
+  name: "cohort.storage",
+  request: v.object({ group: groupIdSchema, promise: promiseIdSchema, request: storageRequestSchema }),
+  response: v.variant("kind", [
+    v.object({ kind: v.literal("done"), value: storageResponseSchema }),
+    v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
+    v.object({ kind: v.literal("unknown-group") }),
+  ]),
+} as const;
