@@ -61,6 +61,7 @@ export function shortManifest(spec: DeploymentSpec): Fields {
     labels,
     ...what,
     ...rest,
+    ...(spec.template.copies === undefined ? {} : { guarantee: undefined }),
     job,
   });
 }

@@ -25,6 +25,7 @@ import { hasReplicasWithScale } from "./scale-schema.ts";
 import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
+import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -215,11 +216,32 @@ function jobCheck(written: unknown) {
   });
 }
 
+/** `written` is the manifest before defaults are applied, which shows whether the user set a guarantee. */
+function copiesCheck(written: unknown) {
+  return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
+    if (!dataset.typed) return;
+    const spec = dataset.value;
+    const [name, message] =
+      spec.template.copies === undefined && spec.storageBytes !== undefined
+        ? ["storage", storageWithoutCopies]
+        : [
+            "copies",
+            copiesConflict(hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec),
+          ];
+    if (message !== undefined) addIssue({ message, ...omitUndefined({ path: issuePath(spec, [name]) }) });
+  });
+}
+
 /** Returns the deployment schema. `namespace` is the default for manifests that do not set one. */
 export const deploymentSchema = (namespace: string) =>
   v.pipe(
     v.lazy((input: unknown) =>
-      v.pipe(hasFields(input, "containers") ? longSchema : shortSchema, scaleCheck(input), jobCheck(input)),
+      v.pipe(
+        hasFields(input, "containers") ? longSchema : shortSchema,
+        scaleCheck(input),
+        jobCheck(input),
+        copiesCheck(input),
+      ),
     ),
     v.rawCheck(({ dataset, addIssue }) => {
       if (!dataset.typed) return;

@@ -234,9 +234,8 @@ export const deploymentFields: Table<DeploymentFields> = {
     flags: [
       {
         usage: "--guarantee <guarantee>",
-        help: "exclusive: never run two instances of a replica at the same time, even during failures",
+        help: "exclusive: never run two instances of a replica at the same time, even during failures (default: available)",
         choices: guarantees,
-        default: "available",
       },
     ],
     compose: undefined,

@@ -132,9 +132,9 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
   },
   copies: {
     form: copiesForm,
-    type: "1 or 2",
+    type: "whole number",
     meaning:
-      "With 2, keeps each replica's volumes, except caches, on two nodes. If the replica's node is lost, the replica restarts on the other one with all the data that it had synced to disk. Implies `guarantee: exclusive`.",
+      "Number of nodes that store each replica's volumes, except caches: 1 or 2. With 2, if the replica's node is lost, the replica restarts on the other one with all the data that it had synced to disk. The value 2 implies `guarantee: exclusive`.",
     example: "2",
     flags: [
       {

@@ -34,6 +34,7 @@ import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 import { runtimeCheck } from "./runtime-check.ts";
 import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
+import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -126,6 +127,14 @@ export const storedSpecSchema = v.pipe(
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
     const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
+    const copies = dataset.typed ? copiesConflict(dataset.value) : undefined;
+    if (copies !== undefined) addIssue({ message: `template.copies ${copies}` });
+    if (
+      dataset.typed &&
+      dataset.value.template.copies === undefined &&
+      dataset.value.storageBytes !== undefined
+    )
+      addIssue({ message: `storageBytes ${storageWithoutCopies}` });
   }),
   v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
     canonicalSpec({

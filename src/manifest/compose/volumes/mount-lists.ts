@@ -16,6 +16,7 @@ import type { ServiceContext } from "../services/service-context.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { hasCopies } from "./replicated-volumes.ts";
 
 const mountKeys = [
   "type",
@@ -99,7 +100,11 @@ export function mountsOf(
         `${target} and ${other} both map to the volume name ${own}: give one of the volumes a name`,
       );
     volumes.set(own, target);
-    if (value !== undefined) mounts.push({ value, from });
+    if (value === undefined) continue;
+    mounts.push({
+      value: "shared" in value && hasCopies(service) ? { ...value, shared: "false" } : value,
+      from,
+    });
   }
   return { mounts, files };
 }

@@ -11,7 +11,7 @@ export function awaitedJobOf(
   spec: DeploymentSpec,
   all: readonly DeploymentSpec[],
 ): DeploymentSpec | undefined {
-  if (spec.job !== undefined) return undefined;
+  if (spec.job !== undefined || spec.template.copies !== undefined) return undefined;
   if (!all.some(({ after }) => after?.[deploymentName(spec)] === "ended")) return undefined;
   const { restartLimit, ...template } = spec.template;
   const allowed = restartLimit === undefined ? jobDefaults.tries : restartLimit + 1;

@@ -1,0 +1,60 @@
+/** The fields of a spec that cannot be combined with `copies: 2`. */
+import type { SleepConflictFields } from "../deployment/sleep-conflicts.ts";
+import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import { allVolumeMountsOf, dataVolumesOf } from "../deployment/template.ts";
+
+export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
+
+export const storageWithoutCopies =
+  "requires copies: 2, because a plain volume has no fixed size; add copies: 2, or remove this field";
+
+/**
+ * Returns the reason why the spec cannot have `copies`, as the rest of a sentence about that field. An absent
+ * `guarantee` is no conflict, because `copies` implies one.
+ */
+export function copiesConflict(spec: CopiesFields): string | undefined {
+  const { template } = spec;
+  if (template.copies === undefined) return undefined;
+  const conflict = (other: string, why: string, next = "remove one of the two settings"): string =>
+    `cannot be combined with ${other}: ${why}; ${next}`;
+  if (spec.guarantee === "available")
+    return conflict(
+      "guarantee: available",
+      "a replicated volume must have only one writer",
+      "remove guarantee",
+    );
+  if (spec.job !== undefined || template.oneOff !== undefined)
+    return conflict(
+      spec.job === undefined ? "a one-off run" : "job",
+      "only a running service keeps its copies current",
+      "set copies on the service that owns the data",
+    );
+  if (spec.place?.everywhere === true)
+    return conflict("place.everywhere", "such a replica never moves to another node");
+  if (spec.sleep !== undefined)
+    return conflict("scale to zero (min: 0)", "an exclusive replica cannot sleep");
+  if (template.warm !== undefined) return conflict("warm", "a clone would keep an old fencing token");
+  const shared = allVolumeMountsOf(template).find((mount) => mount.shared === true);
+  if (shared !== undefined)
+    return conflict(
+      `the shared volume ${shared.volume}`,
+      "a replicated volume belongs to one deployment",
+      "remove shared from the mount",
+    );
+  if (dataVolumesOf(template).length === 0)
+    return "requires a volume with data: caches, bind mounts and network volumes are not replicated; mount a volume, such as data:/var/lib/data";
+  const common = volumeOfAllReplicas(template);
+  if (common === undefined || Math.max(spec.replicas, spec.scale?.max ?? 0) <= 1) return undefined;
+  return conflict(
+    `several replicas that mount the same volume ${common}`,
+    "a replicated volume has only one writer",
+    "run one replica, or give each its own volume (perReplica: true)",
+  );
+}
+
+function volumeOfAllReplicas(template: ReplicaTemplate): string | undefined {
+  const data = dataVolumesOf(template);
+  return allVolumeMountsOf(template).find(
+    ({ volume, perReplica }) => data.includes(volume) && perReplica !== true,
+  )?.volume;
+}
