@@ -3,7 +3,7 @@
  * its volumes, on whichever node it runs.
  */
 import { deploymentName, type DeploymentSpec } from "../../src/model/deployment/spec.ts";
-import { allVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/deployment/template.ts";
+import { localVolumeMountsOf, volumeName, type VolumeMount } from "../../src/model/deployment/template.ts";
 import { deploymentIdOf, volumeIdOf } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
 
@@ -29,7 +29,7 @@ export class VolumeDataChecker {
   constructor(world: World, specs: readonly DeploymentSpec[]) {
     this.#world = world;
     const mountsOf = ({ namespace, name, template }: DeploymentSpec) =>
-      allVolumeMountsOf(template).map((mount) => ({
+      localVolumeMountsOf(template).map((mount) => ({
         mount,
         owner:
           mount.shared === true

@@ -36,6 +36,11 @@ export type ContainerMount =
       /** Marks a volume. An empty volume is initialised with the image's content at the target path. */
       readonly isVolume?: true;
       /**
+       * Any access to `source` may wait without limit, as with a dead NFS server. Only child processes touch
+       * the source, and an exited container does not keep its file system busy.
+       */
+      readonly mayHang?: true;
+      /**
        * The relative path within a volume to mount. A missing path is created as a directory. Symlinks are
        * not followed.
        */

@@ -6,7 +6,7 @@
 import { tagsToResolve } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
+import { localVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
@@ -87,7 +87,7 @@ export async function handoverOf(
  */
 function writableVolumesOf(spec: DeploymentSpec): readonly string[] {
   if (workloadOf(spec).kind === "job") return [];
-  return allVolumeMountsOf(spec.template).flatMap(({ shared, readOnly, volume }) =>
+  return localVolumeMountsOf(spec.template).flatMap(({ shared, readOnly, volume }) =>
     shared === true && !readOnly ? `${spec.namespace}/${volume}` : [],
   );
 }

@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/storage/volume-move.ts";
-import { allVolumeMountsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { localVolumeMountsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
 export type MovableDeployment = Pick<
@@ -61,7 +61,7 @@ function slotsOn({ homes = [], replicas }: MovableDeployment, node: NodeId): rea
 
 /** Returns true if no two replicas of the deployment mount the same data. */
 function hasSeparateData({ spec }: MovableDeployment): boolean {
-  return allVolumeMountsOf(spec.template).every(
+  return localVolumeMountsOf(spec.template).every(
     ({ cache, shared, perReplica }) => cache === true || (perReplica === true && shared !== true),
   );
 }
@@ -77,7 +77,7 @@ function movesWith(
   areAll: boolean,
 ): boolean {
   const [name, suffix] = volume.split(".");
-  const mounts = allVolumeMountsOf(mover.spec.template).filter((mount) => mount.volume === name);
+  const mounts = localVolumeMountsOf(mover.spec.template).filter((mount) => mount.volume === name);
   if (mounts.length > 0 && mounts.every(({ cache }) => cache === true)) return false;
   if (suffix === undefined) return areAll;
   const slot = Number(suffix);

@@ -50,6 +50,8 @@ import { Sweeps } from "./reconcile/sweeps.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { markAttached } from "./containers/attach-wait.ts";
 import { applySleepInput } from "./sleep/steps.ts";
+import type { MountInput } from "./mounts/protocol.ts";
+import { applyMountInput } from "./mounts/steps.ts";
 
 type Input<Kind extends SupervisorInput["kind"]> = Extract<SupervisorInput, { readonly kind: Kind }>;
 
@@ -156,8 +158,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const effects = this.#effects;
     switch (input.kind) {
       case "start":
-        this.#start(input, now);
-        return;
+        return this.#start(input, now);
       case "admit":
         this.#table.setWallClock(input.wallMs, now);
         this.#table.admit(input, effects, now);
@@ -178,23 +179,23 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         for (const { promise, seq } of input.acks) this.#table.ack(promise, seq);
         return;
       case "restart":
-        this.#restart(input, now);
-        return;
+        return this.#restart(input, now);
       case "step-done":
-        this.#stepDone(input, now);
-        return;
+        return this.#stepDone(input, now);
       case "step-failed":
-        this.#stepFailed(input, now);
-        return;
+        return this.#stepFailed(input, now);
       case "probed":
-        this.#probed(input, now);
-        return;
+        return this.#probed(input, now);
       case "leased":
         return this.#leased(input);
       case "sleep-step-done":
       case "sleep-step-failed":
       case "session":
         return applySleepInput(this.#table.instances.get(input.promise), input, now, this.#options);
+      case "mount-step-done":
+      case "mount-step-failed":
+      case "mount-broken":
+        return this.#mountInput(input, now);
       case "client-held": {
         const held = this.#table.instances.values().find(({ endpointId }) => endpointId === input.endpointId);
         return applySleepInput(held, input, now, this.#options);
@@ -214,8 +215,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
       case "problems-reported":
         return this.#problemsReported(input, now);
       case "sweep-ended":
-        this.#sweepEnded(input, now);
-        return;
+        return this.#sweepEnded(input, now);
       case "container-ended":
         this.#containerEnded(input.status, now);
         return;
@@ -296,11 +296,20 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     this.#effects.event({ name: "step-failed", ...where, code, message });
     const failures = part?.stepFailures ?? instance.networkFailures;
     const isLast = failures >= this.#options.ownFailuresMax || (error.permanent && failures > 0);
-    if (error.owner === "machine" && isLast && instance.entry.desired === "running")
-      this.#giveUp(instance, message, now);
+    // A container that waits for a mounted volume can be removed once its I/O is aborted.
+    const awaitsIo = step === "remove" && instance.mounts !== undefined;
+    if (error.owner === "machine" && isLast && !awaitsIo) this.#giveUp(instance, message, now);
+  }
+
+  #mountInput(input: MountInput, now: Instant): void {
+    const instance = this.#table.instances.get(input.promise);
+    if (instance === undefined) return;
+    const reason = applyMountInput(instance, input, { now, options: this.#options, effects: this.#effects });
+    if (reason !== undefined) this.#giveUp(instance, reason, now);
   }
 
   #giveUp(instance: Instance, message: string, now: Instant): void {
+    if (instance.entry.desired === "released") return;
     const { id, deployment } = instance.entry.terms;
     const reason = `this machine cannot run it: ${message}`;
     this.#returnPromise(id, reason, now);

@@ -20,6 +20,17 @@ export interface SupervisorOptions {
   readonly stopGraceMs: number;
   /** Time to wait for an exit after SIGKILL, before the container is removed anyway. */
   readonly killGraceMs: number;
+  /**
+   * Time that a killed container may wait for a mounted volume before its I/O is aborted. A replicated volume
+   * holds writes for a shorter time when it loses its secondary.
+   */
+  readonly abortIoAfterMs: number;
+  /** The same limit for `unmount`, which may have much cached data to write. Does not apply to a halt. */
+  readonly abortUnmountAfterMs: number;
+  /** Maximum delay before a failed `mount` or `unmount` is retried. */
+  readonly mountRetryMaxMs: number;
+  /** Time that a `mount` runs before the replica's status message mentions it. */
+  readonly mountMessageDelayMs: number;
   /** A container start that takes no longer than this delay is not reported to the leader as `starting`. */
   readonly startingReportDelayMs: number;
   /**
@@ -59,6 +70,10 @@ export const supervisorDefaults: SupervisorOptions = {
   ownFailuresMax: 3,
   stopGraceMs: 2_000,
   killGraceMs: 2_000,
+  abortIoAfterMs: 15_000,
+  abortUnmountAfterMs: 60_000,
+  mountRetryMaxMs: 5_000,
+  mountMessageDelayMs: 3_000,
   startingReportDelayMs: 250,
   leaseRenewMs: 2_500,
   leaseRetryMs: 1_000,

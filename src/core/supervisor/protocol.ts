@@ -24,6 +24,7 @@ import type { ConfigCopy } from "../../model/storage/config.ts";
 import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
 import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 import type { VmStart } from "../../model/runtimes/vm.ts";
+import type { MountEffect, MountInput, MountStepName } from "./mounts/protocol.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry extends VmStart {
@@ -188,6 +189,7 @@ export interface StepFailure {
 
 export type SupervisorInput =
   | SleepInput
+  | MountInput
   /**
    * New contents of configs whose mounted files all have `reload` set, so that the containers need no
    * restart.
@@ -400,6 +402,7 @@ export type SupervisorEffect =
   | { readonly kind: "abort"; readonly promise: PromiseId; readonly container: string }
   | ProbeEffect
   | SleepStepEffect
+  | MountEffect
   /** Request a lease from the cohort's leader. A grant comes back as `leased`. */
   | {
       readonly kind: "ask-lease";
@@ -537,6 +540,13 @@ export type SupervisorEvent =
       readonly promise: PromiseId;
       readonly container: string;
       readonly cause: string;
+    }
+  /** Not repeated while the step keeps failing with the same message. */
+  | {
+      readonly name: "mount-failed";
+      readonly promise: PromiseId;
+      readonly step: MountStepName;
+      readonly message: string;
     }
   | { readonly name: "sweeping"; readonly target: SweepTarget }
   | {

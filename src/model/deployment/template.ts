@@ -192,21 +192,38 @@ export function allVolumeMountsOf({ initContainers, containers }: ReplicaTemplat
   return [...initContainers, ...containers].flatMap(volumeMountsOf);
 }
 
-/** Returns whether the template mounts a volume with persistent data, as opposed to a cache. */
+/** The fields of a mount whose data is on a file server, in a storage system or with another deployment. */
+const externalSources = ["remote", "csi", "from"] as const;
+
+/** Returns whether the replica's node stores the volume. Other volumes have no local directory or data node. */
+export function isLocalVolume(mount: VolumeMount): boolean {
+  return externalSources.every((field) => Reflect.get(mount, field) === undefined);
+}
+
+export function localVolumeMountsOf(template: ReplicaTemplate): readonly VolumeMount[] {
+  return allVolumeMountsOf(template).filter(isLocalVolume);
+}
+
+/** Returns whether the volume is never a plain directory of the node. */
+export function needsMounter({ copies }: ReplicaTemplate, mount: VolumeMount): boolean {
+  return !isLocalVolume(mount) || (copies !== undefined && mount.cache !== true);
+}
+
+/** Returns whether the template mounts a local volume with persistent data, as opposed to a cache. */
 export function keepsData(template: ReplicaTemplate): boolean {
-  return allVolumeMountsOf(template).some(({ cache }) => cache !== true);
+  return localVolumeMountsOf(template).some(({ cache }) => cache !== true);
 }
 
 /** Returns the distinct names of the volumes with persistent data. */
 export function dataVolumesOf(template: ReplicaTemplate): readonly string[] {
   return [
-    ...new Set(allVolumeMountsOf(template).flatMap(({ cache, volume }) => (cache === true ? [] : volume))),
+    ...new Set(localVolumeMountsOf(template).flatMap(({ cache, volume }) => (cache === true ? [] : volume))),
   ];
 }
 
 /** Like `keepsData`, but ignores shared volumes. */
 export function keepsOwnData(template: ReplicaTemplate): boolean {
-  return allVolumeMountsOf(template).some(({ cache, shared }) => cache !== true && shared !== true);
+  return localVolumeMountsOf(template).some(({ cache, shared }) => cache !== true && shared !== true);
 }
 
 /** A volume of a namespace, as `shop/data`. */
@@ -220,7 +237,7 @@ export function sharedVolumesOf({
   readonly namespace: string;
   readonly template: ReplicaTemplate;
 }): readonly SharedVolume[] {
-  const shared = allVolumeMountsOf(template).filter((mount) => mount.shared === true);
+  const shared = localVolumeMountsOf(template).filter((mount) => mount.shared === true);
   return [...new Set(shared.map(({ volume }) => `${namespace}/${volume}`))];
 }
 

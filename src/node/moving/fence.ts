@@ -12,7 +12,7 @@ import type { MoveSet } from "../../model/storage/volume-move.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
-import { allVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
+import { localVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
@@ -180,7 +180,7 @@ function splitData(terms: PromiseTerms, left: string, to: string): string {
 }
 
 export function placesOf(terms: PromiseTerms): readonly VolumePlace[] {
-  const mounts = allVolumeMountsOf(terms.template).filter(
+  const mounts = localVolumeMountsOf(terms.template).filter(
     ({ cache, shared }) => cache !== true || shared === true,
   );
   return mounts.map((mount) => placeOfVolume(terms, mount));

@@ -4,7 +4,6 @@
  * send the replicas' status reports.
  */
 import type {
-  PromiseTableRecord,
   HeldPromise,
   SupervisorEffect,
   SupervisorEvent,
@@ -18,9 +17,6 @@ import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { GroupId, PromiseId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
-import type { StoreWrite } from "../../ports/store.ts";
-import { decodeAs, encode } from "../../wire/encoding/codec.ts";
-import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
 import { ApiSockets } from "./instances/api-sockets.ts";
 import { Inventory } from "./instances/inventory.ts";
 import { CrashOutput } from "./output/crash-output.ts";
@@ -36,13 +32,14 @@ import { FailedDeployments } from "./admission/failed-deployments.ts";
 import { Reservations } from "./admission/reservations.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Work } from "../turn/turn.ts";
-import { withPins } from "./spec/pinned-images.ts";
 import { ProblemLeases } from "./leases/problem-leases.ts";
 import { Reloads } from "./instances/config-reloads.ts";
 import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "./promise-table-ports.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 import type { ProbeResult } from "../../ports/prober.ts";
 import { SleepSteps } from "./instances/sleep-steps.ts";
+import { MountSteps } from "./mounts/mount-steps.ts";
+import { loadRecords, writesOf } from "./stored-promises.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -51,6 +48,7 @@ export class PromiseTableDriver {
   readonly sockets: ApiSockets;
   readonly reloads: Reloads;
   readonly problems: ProblemLeases;
+  readonly mounts: MountSteps;
   readonly #ports: PromiseTableDriverPorts;
   readonly #options: PromiseTableDriverOptions;
   readonly #machine: SupervisorMachine;
@@ -97,7 +95,9 @@ export class PromiseTableDriver {
       { all: () => this.#lane.readDurable(() => this.entries()), get: (promise) => this.get(promise) },
       options.awaitsEdge === true,
     );
-    this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets: this.sockets }, options);
+    this.mounts = new MountSteps({ ...ports, feed, cohortOf: (promise) => this.get(promise)?.cohort });
+    const { sockets, mounts } = this;
+    this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets, mounts }, options);
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
     this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
       feed({ kind: "leased", promise, requestedAt }),
@@ -129,13 +129,12 @@ export class PromiseTableDriver {
     const { store, runtime, fabric, clock } = this.#ports;
     await this.crashOutput.start();
     await this.outputs.start();
-    const stored = await store.scan("promises");
-    const decoded: PromiseTableRecord[] = stored.map(({ value }) =>
-      decodeAs(promiseTableRecordSchema, value),
-    );
-    const records = await Promise.all(decoded.map((record) => withPins(this.#ports.images, record)));
+    const records = await loadRecords(store, this.#ports.images);
     this.#unwatch = runtime.watch((status) => this.#lane.feed({ kind: "container-ended", status }));
     const found = await this.#inventory.first();
+    this.mounts.start(
+      records.flatMap((one) => (one.kind === "promise" && one.phase !== "stopped" ? one.terms : [])),
+    );
     this.#lane.feed({ kind: "start", records, ...found, wallMs: clock.wallMs() });
     this.#unwatchHolds = fabric.holds?.watch((endpointId) =>
       this.#lane.feed({ kind: "client-held", endpointId }),
@@ -151,6 +150,7 @@ export class PromiseTableDriver {
     this.#unwatch?.();
     this.#unwatchHolds?.();
     this.#steps.close();
+    this.mounts.close();
   }
 
   /** Returns all promises that are not stopped. */
@@ -378,16 +378,7 @@ export class PromiseTableDriver {
 
   #work(effect: SupervisorEffect): Work {
     if (effect.kind === "persist") {
-      const writes: StoreWrite[] = [
-        ...effect.records.map((record): StoreWrite => ({
-          kind: "put",
-          table: "promises",
-          key: record.kind === "promise" ? record.terms.id : record.promise,
-          value: encode(record),
-        })),
-        ...effect.removed.map((key): StoreWrite => ({ kind: "delete", table: "promises", key })),
-      ];
-      return { kind: "write", writes, done: () => this.#settled() };
+      return { kind: "write", writes: writesOf(effect), done: () => this.#settled() };
     }
     return { kind: "do", run: () => this.#execute(effect) };
   }
@@ -402,6 +393,9 @@ export class PromiseTableDriver {
         return;
       case "sleep-step":
         void this.#sleepSteps.run(effect);
+        return;
+      case "mounts":
+        void this.mounts.run(effect);
         return;
       case "abort":
         this.#steps.abort(effect.promise, effect.container);

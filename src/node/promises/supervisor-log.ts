@@ -43,6 +43,12 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
       logger.warn("stopping a container", fields);
       return;
     }
+    case "mount-failed":
+      logger.warn(`failed to ${event.step} a replica's volumes`, {
+        promise: event.promise,
+        message: event.message,
+      });
+      return;
     case "run-failed":
       return;
     case "gave-up":

@@ -7,7 +7,7 @@ import type { Pin } from "../../../model/images/pin.ts";
 import { constraintParts, type Place } from "../../../model/scheduling/constraints.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import {
-  allVolumeMountsOf,
+  localVolumeMountsOf,
   boundPathsOf,
   keepsData,
   mainContainer,
@@ -63,7 +63,7 @@ function randomRunName(stem: string): string {
 
 async function specFromFlags(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
   const spec = await specOfRun(line, signal);
-  const own = allVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
+  const own = localVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
   if (own !== undefined && !isNamed(line))
     throw usageFailure(
       `the volume ${own.volume} would belong only to this run, and would be left behind under a random name`,
@@ -139,7 +139,7 @@ async function specFromDeployment(
     containers: [container],
   } as const;
   const needsSourceNode =
-    replica !== undefined || boundPathsOf(template).length + allVolumeMountsOf(template).length > 0;
+    replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
   const place = placeOf(view, {
     hasHome: keepsData(template),
     node: needsSourceNode ? holder?.node : undefined,

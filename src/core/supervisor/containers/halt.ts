@@ -11,6 +11,7 @@ import { beginStop } from "./exits.ts";
 import type { Instance } from "../promises/instance.ts";
 import { mayRun } from "../reconcile/next-step.ts";
 import { startsBefore } from "./part.ts";
+import { isUnmounted } from "../mounts/state.ts";
 
 /** Stops the next container. Containers stop one at a time, in reverse start order. */
 export function haltNext({ entry, parts }: Instance, cause: string, now: Instant): void {
@@ -19,9 +20,11 @@ export function haltNext({ entry, parts }: Instance, cause: string, now: Instant
   if (entry.desired === "running" && last?.state.kind === "running") beginStop(last, cause, now);
 }
 
-/** Returns true if no container is running and the cause of each exit is recorded in the promise table. */
-export function isHalted({ parts }: Instance): boolean {
-  return parts.every((part) => !mayRun(part) && part.ending?.cause === undefined);
+/** Returns true if nothing is running or mounted, and the promise table has the cause of each exit. */
+export function isHalted(instance: Instance): boolean {
+  return (
+    isUnmounted(instance) && instance.parts.every((part) => !mayRun(part) && part.ending?.cause === undefined)
+  );
 }
 
 /**

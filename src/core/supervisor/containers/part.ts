@@ -66,9 +66,10 @@ export interface StopProgress {
 /**
  * A class of steps with its own concurrency limit. With separate limits, slow pulls do not delay starts,
  * starts do not delay stops, and hooks delay no other class. Each runtime adapter has its own limits for starts
- * and stops, so that a hung daemon or a slow boot does not delay the replicas of other runtimes.
+ * and stops, so that a hung daemon or a slow boot does not delay the replicas of other runtimes. So has
+ * each deployment with mounted volumes, whose steps may wait for a dead server.
  */
-export type Lane = "image" | "hook" | `${"start" | "stop"} ${AdapterName}`;
+export type Lane = "image" | "hook" | `${"start" | "stop"} ${AdapterName | `deployment ${string}`}`;
 
 export interface StepInFlight {
   readonly step: StepName;

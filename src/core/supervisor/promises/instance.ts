@@ -12,6 +12,7 @@ import type { Lease } from "./lease.ts";
 import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "../containers/part.ts";
 import type { Sleep } from "../sleep/state.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
+import { createMounts, isUnmounted, type Mounts } from "../mounts/state.ts";
 
 export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
@@ -36,6 +37,8 @@ export interface Instance {
   lease: Lease | undefined;
   /** Undefined if the replica never sleeps. */
   sleep: Sleep | undefined;
+  /** Undefined if the replica has no volumes, or only plain directories. */
+  mounts: Mounts | undefined;
   /** The number of open sessions, such as `exec` and `cp`. */
   sessions: number;
   /**
@@ -97,6 +100,7 @@ export function createInstance(entry: PromiseEntry, reported = ""): Instance {
     networkFailures: 0,
     lease: undefined,
     sleep: undefined,
+    mounts: createMounts(entry),
     sessions: 0,
     isWithdrawn: false,
     needsVisit: true,
@@ -238,11 +242,12 @@ export function setExit(
   instance.entry = end.exitCode === undefined ? rest : { ...rest, exitCode: end.exitCode };
 }
 
-/** Returns true if the promise has no container, network endpoint or pending operation left on the node. */
+/** Returns true if the promise has no container, network endpoint, mount or pending operation left. */
 export function isGone(instance: Instance): boolean {
   return (
     instance.inFlight === undefined &&
     instance.endpoint === "none" &&
+    isUnmounted(instance) &&
     instance.parts.every(({ inFlight, state }) => inFlight === undefined && state.kind === "none")
   );
 }
@@ -276,5 +281,6 @@ export function phaseOf(instance: Instance): InstancePhase {
   const isUp = (part: Part): boolean =>
     part.isInit || part.state.kind === "running" || entryOf(instance, part).isDone;
   if (parts.every(isUp)) return "running";
+  if (instance.mounts?.failure !== undefined) return "backoff";
   return parts.some(({ isBegun }) => isBegun) || instance.inFlight !== undefined ? "starting" : "admitted";
 }

@@ -52,6 +52,7 @@ export function adoptAll(
         instance.networkNamespace = endpoint.networkNamespace;
         setEndpoint(instance, endpoint);
       }
+      if (instance.mounts !== undefined && entry.phase !== "stopped") instance.mounts.state = "unsure";
       adoptSleep(instance, endpoint?.hasHold === true, now);
       for (const part of instance.parts) {
         const own = newestFirst((containersOf.get(entry.terms.id) ?? []).filter(belongsTo(instance, part)));

@@ -9,6 +9,7 @@ import type { StepName } from "../protocol.ts";
 import { startsBefore, type Lane, type Part } from "../containers/part.ts";
 import { awaitsClient } from "../containers/attach-wait.ts";
 import { blocksContainers, isStoppingForSleep } from "../sleep/state.ts";
+import { areVolumesReady, isUnmounted } from "../mounts/state.ts";
 
 export type Move =
   | { readonly kind: "step"; readonly step: StepName }
@@ -37,13 +38,12 @@ export function partMove(
   { isBlocked, mayStart }: { readonly isBlocked: boolean; readonly mayStart: boolean },
 ): Move {
   const isReleased = instance.entry.desired === "released";
-  if (part.inFlight !== undefined) {
-    const { step: name } = part.inFlight;
-    const isObsolete = isReleased && (name === "ensure-image" || (name === "create" && isVm(instance)));
-    return isObsolete && !part.isAborting ? { kind: "abort" } : idle;
-  }
+  if (part.inFlight !== undefined)
+    return isObsolete(instance, part.inFlight.step) && !part.isAborting ? { kind: "abort" } : idle;
   if (blocksContainers(instance)) return idle;
   if (part.retryAt !== undefined && now < part.retryAt) return { kind: "wait", until: part.retryAt };
+  const closing = closingMove(instance, part);
+  if (closing !== undefined) return closing;
   if (isReleased) return releaseMove(instance, part, now);
   if (part.state.kind === "running")
     return part.ending === undefined ? idle : endingMove(instance, part, now);
@@ -52,6 +52,20 @@ export function partMove(
   return isCompleted(instance) || entryOf(instance, part).isDone
     ? idle
     : startMove(instance, part, { isBlocked, mayStart });
+}
+
+/** Returns true for a step that may take long, and whose result is no longer needed. */
+function isObsolete(instance: Instance, name: StepName): boolean {
+  if (name === "create" && instance.mounts?.isClosing === true) return true;
+  const isSlow = name === "ensure-image" || (name === "create" && (isVm(instance) || !isUnmounted(instance)));
+  return isSlow && instance.entry.desired === "released";
+}
+
+/** Returns the move that frees the replica's mounts for `unmount`, if the container needs one. */
+function closingMove({ mounts }: Instance, { state, ending }: Part): Move | undefined {
+  if (mounts?.isClosing !== true) return undefined;
+  if (state.kind === "created" || state.kind === "unsure") return step("remove");
+  return state.kind === "running" && ending?.sent !== "kill" ? step("kill") : undefined;
 }
 
 function startMove(
@@ -64,7 +78,7 @@ function startMove(
   if (isBlocked) return { kind: "blocked" };
   if (!part.hasImage && state.kind !== "created") return step("ensure-image");
   if (instance.endpoint !== "ready" || instance.inFlight !== undefined) return idle;
-  if (!mayStart || isStoppingForSleep(instance)) return idle;
+  if (!mayStart || !areVolumesReady(instance) || isStoppingForSleep(instance)) return idle;
   if (instance.sleep?.stage === "asleep") return sleepingMove(instance, part);
   if (!isTurnOf(instance, part) || awaitsClient(instance, part)) return idle;
   return step(state.kind === "created" ? "start" : "create");
@@ -165,7 +179,9 @@ export function lacksNetwork(instance: Instance): boolean {
 }
 
 export function laneOf(instance: Instance, name: StepName): Lane {
-  const { adapter } = runtimeOf(instance.entry.terms.template);
+  const { template, deployment } = instance.entry.terms;
+  const mayHang = !isUnmounted(instance) && name !== "attach" && name !== "detach";
+  const scope = mayHang ? (`deployment ${deployment}` as const) : runtimeOf(template).adapter;
   switch (name) {
     case "ensure-image":
       return "image";
@@ -174,12 +190,12 @@ export function laneOf(instance: Instance, name: StepName): Lane {
     case "stop":
     case "kill":
     case "detach":
-      return `stop ${adapter}`;
+      return `stop ${scope}`;
     case "attach":
     case "create":
     case "start":
-      return `start ${adapter}`;
+      return `start ${scope}`;
     case "remove":
-      return instance.entry.desired === "released" ? `stop ${adapter}` : `start ${adapter}`;
+      return instance.entry.desired === "released" ? `stop ${scope}` : `start ${scope}`;
   }
 }

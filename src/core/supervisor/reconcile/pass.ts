@@ -24,6 +24,7 @@ import { enforceTimeLimit } from "../containers/time-limit.ts";
 import { precedesSnapshot, snapshotWaitEnd } from "../containers/warm-start.ts";
 import { advanceStage } from "../sleep/stages.ts";
 import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
+import { advanceMounts, settleMounts, type MountPass } from "../mounts/steps.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -52,6 +53,7 @@ export class ReconcilePass {
 
   stepEnded(lane: Lane): void {
     this.#lanes.set(lane, this.#stepsIn(lane) - 1);
+    if (this.#stepsIn(lane) === 0) this.#lanes.delete(lane);
   }
 
   #stepsIn(lane: Lane): number {
@@ -95,12 +97,19 @@ export class ReconcilePass {
     wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
     const halt = table.haltCauseOf(instance);
     if (halt !== undefined) haltNext(instance, halt, this.#now);
-    this.#sleep(instance, halt !== undefined, effects);
     const blocker = table.blockerOf(instance);
-    const pass = {
+    const pass: MountPass = {
+      now: this.#now,
+      options: this.#options,
+      effects,
+      wakeAt: (when) => wakeAt(instance, when),
+      isHalted: halt !== undefined,
       isBlocked: blocker !== undefined,
       mayStart: halt === undefined && mayStart(instance, this.#now, this.#options),
     };
+    const { mounts } = instance;
+    if (mounts !== undefined) settleMounts(instance, mounts, pass);
+    this.#sleep(instance, pass.isHalted, effects);
     for (const part of instance.parts) {
       const move = partMove(instance, part, this.#now, pass);
       this.#executeMove(instance, part, move, effects);
@@ -109,6 +118,7 @@ export class ReconcilePass {
         setMessage(instance, `waiting for the previous replica (${blocker}) to stop on this node`);
     }
     this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
+    if (mounts !== undefined) advanceMounts(instance, mounts, pass);
     this.#report(instance, effects);
     if (instance.entry.phase === "stopped")
       wakeAt(instance, table.forgetStopped(instance, effects, this.#now));

@@ -15,7 +15,7 @@ import type { Probe } from "../../../model/container/probe.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
+import { isLocalVolume, needsImages, portsOf, volumeMountsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { reasonOf, RuntimeError, type ContainerRuntime } from "../../../ports/container-runtime.ts";
@@ -33,6 +33,7 @@ import { dataHolderOf, placeOfVolume } from "../spec/volume-locations.ts";
 import type { InstanceProbes } from "./probes.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { VmStart } from "../../../model/runtimes/vm.ts";
+import type { MountSteps } from "../mounts/mount-steps.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
@@ -43,6 +44,7 @@ export interface InstanceStepsPorts {
   readonly seal: FileSeal;
   readonly probes: InstanceProbes;
   readonly sockets: Pick<ApiSockets, "open">;
+  readonly mounts: Pick<MountSteps, "directory">;
   /**
    * Resolves with the DNS server address for replicas, or undefined if replicas should not use this node's
    * DNS server. Waits for the node's decision, because a container's DNS setting cannot change after
@@ -153,7 +155,9 @@ export class InstanceSteps {
 
   async #releaseVolumes(terms: PromiseTerms, { template }: ContainerRun): Promise<void> {
     const { volumes, clock } = this.#ports;
-    for (const { owner, volume } of volumeMountsOf(template).map((mount) => placeOfVolume(terms, mount)))
+    for (const { owner, volume } of volumeMountsOf(template)
+      .filter(isLocalVolume)
+      .map((mount) => placeOfVolume(terms, mount)))
       await volumes.release(owner.deployment, volume, Math.round(clock.wallMs()));
   }
 
@@ -190,14 +194,17 @@ export class InstanceSteps {
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();
+    const mounted = new Map<string, string>();
     const user = {
       replica: dataHolderOf(terms).replica,
       promise: terms.id,
       atMs: this.#ports.clock.wallMs(),
     };
     for (const mount of volumeMountsOf(run.template)) {
+      const directory = await this.#ports.mounts.directory(terms, mount);
+      if (directory !== undefined) mounted.set(mount.target, directory);
       const place = placeOfVolume(terms, mount);
-      if (directories.has(place.key)) continue;
+      if (directory !== undefined || directories.has(place.key)) continue;
       directories.set(place.key, (await volumes.directory(place.owner, place.volume, user)).path);
     }
     const image = await this.#imageOf(terms.template, run);
@@ -205,6 +212,7 @@ export class InstanceSteps {
       run,
       addresses: endpoint === undefined ? [] : [endpoint.ipv6, endpoint.ipv4],
       volumes: directories,
+      mounted,
       machineName: this.#machineName,
       ...omitUndefined({ nameServer, networkNamespace }),
     });

@@ -21,6 +21,8 @@ export interface ContainerStart {
   readonly nameServer?: string;
   /** The host directory of each volume, by the `key` from `placeOfVolume`. */
   readonly volumes: ReadonlyMap<string, string>;
+  /** The host directory of each volume that a `VolumeMounter` provides, by the mount's target. */
+  readonly mounted?: ReadonlyMap<string, string>;
   /** The node's name. */
   readonly machineName: string;
 }
@@ -52,7 +54,8 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...settingsOf(template),
     mounts: template.mounts.map((mount): ContainerMount => {
       if (mount.kind !== "volume") return mount;
-      const source = start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
+      const mounted = start.mounted?.get(mount.target);
+      const source = mounted ?? start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
       const { target, readOnly, subpath } = mount;
       return {
         kind: "bind",
@@ -60,6 +63,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
         target,
         readOnly,
         isVolume: true,
+        ...(mounted === undefined ? {} : { mayHang: true }),
         ...omitUndefined({ subpath }),
       };
     }),

@@ -10,6 +10,7 @@ import { pause } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { withdrawAllReplicas, type WithdrawPorts } from "./withdraw-replicas.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
+import { allVolumeMountsOf, needsMounter } from "../../../model/deployment/template.ts";
 
 export interface HaltPorts extends WithdrawPorts {
   readonly logger: Logger;
@@ -44,7 +45,7 @@ export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
  * number of concurrent `preStop` hooks is limited.
  */
 function longestMs(entries: readonly PromiseEntryView[]): number {
-  const { stopGraceMs, killGraceMs, stepsMax } = supervisorDefaults;
+  const { stopGraceMs, killGraceMs, stepsMax, abortIoAfterMs } = supervisorDefaults;
   const templates = entries.map(({ terms }) => terms.template);
   const durations = templates.map(
     ({ containers, stopTimeoutMs }) => containers.length * (stopTimeoutMs + stopGraceMs + killGraceMs),
@@ -52,5 +53,7 @@ function longestMs(entries: readonly PromiseEntryView[]): number {
   const hooked = templates.filter(({ containers }) =>
     containers.some(({ preStop }) => preStop !== undefined),
   );
-  return Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + marginMs;
+  const hasMounts = templates.some((one) => allVolumeMountsOf(one).some((mount) => needsMounter(one, mount)));
+  const extraMs = marginMs + (hasMounts ? abortIoAfterMs : 0);
+  return Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + extraMs;
 }

@@ -10,7 +10,7 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import {
-  allVolumeMountsOf,
+  localVolumeMountsOf,
   keepsData,
   keepsOwnData,
   sharedVolumesOf,
@@ -115,7 +115,7 @@ export function hasOnly(spec: DeploymentSpec | undefined, volumes: readonly Shar
 
 /** Returns true if one of a machine's volumes holds data of the deployment. */
 export function hasDataAmong(spec: DeploymentSpec, volumes: readonly NamedVolume[]): boolean {
-  const mounts = allVolumeMountsOf(spec.template);
+  const mounts = localVolumeMountsOf(spec.template);
   return volumes.some(({ namespace, name, volume }) => {
     if (namespace !== spec.namespace) return false;
     if (name === undefined) return sharedVolumesOf(spec).includes(`${namespace}/${volume}`);

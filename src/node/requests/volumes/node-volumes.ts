@@ -6,7 +6,7 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import {
-  allVolumeMountsOf,
+  localVolumeMountsOf,
   type SharedVolume,
   type VolumeMount,
 } from "../../../model/deployment/template.ts";
@@ -174,7 +174,7 @@ export class NodeVolumes implements VolumesApi {
       return place.owner.deployment === owner && place.volume === volume;
     };
     for (const { terms } of this.#ports.promiseTable.entries())
-      if (allVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
+      if (localVolumeMountsOf(terms.template).some((mount) => mountsVolume(terms, mount))) return terms;
     return undefined;
   }
 }

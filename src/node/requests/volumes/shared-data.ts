@@ -6,7 +6,7 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { awayDataAdvice } from "../../../model/scheduling/unschedulable.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { allVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { localVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
@@ -64,7 +64,7 @@ export async function shareData(
 }
 
 function hasPrivateVolume(template: ReplicaTemplate, volume: string): boolean {
-  return allVolumeMountsOf(template).some(
+  return localVolumeMountsOf(template).some(
     (mount) => mount.shared !== true && volume.endsWith(`/${mount.volume}`),
   );
 }

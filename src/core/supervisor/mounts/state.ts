@@ -1,0 +1,52 @@
+/**
+ * The supervisor's in-memory state of a replica's mounted volumes. See "Mounts" in
+ * docs/internals/protocols/supervisor.md.
+ */
+import { allVolumeMountsOf } from "../../../model/deployment/template.ts";
+import type { Instant } from "../../machine.ts";
+import type { Instance } from "../promises/instance.ts";
+import type { PromiseEntry } from "../protocol.ts";
+import type { MountStepName } from "./protocol.ts";
+
+export interface Mounts {
+  /** `unsure` means that any of the volumes may be mounted: during a step, after its failure, or in a new agent. */
+  state: "none" | "unsure" | "ready";
+  inFlight: { readonly step: MountStepName; readonly since: Instant; isCancelled: boolean } | undefined;
+  /** True from the decision to unmount until `unmount` has succeeded. */
+  isClosing: boolean;
+  /** The reason why the mounts are unusable. */
+  brokenBy: string | undefined;
+  /** The last failed step, until a step succeeds. */
+  failure:
+    | {
+        readonly step: MountStepName;
+        readonly count: number;
+        readonly message: string;
+        readonly retryAt: Instant;
+      }
+    | undefined;
+  /** The operation that may be waiting for I/O, and the time of its start or of the last `abort-io`. */
+  stall: { readonly of: "container" | "unmount"; readonly since: Instant } | undefined;
+}
+
+/** Returns undefined for a replica without volumes. Only the node knows whether a volume needs a mount. */
+export function createMounts({ terms }: PromiseEntry): Mounts | undefined {
+  if (allVolumeMountsOf(terms.template).length === 0) return undefined;
+  return {
+    state: "none",
+    inFlight: undefined,
+    isClosing: false,
+    brokenBy: undefined,
+    failure: undefined,
+    stall: undefined,
+  };
+}
+
+/** Returns true if containers may be created and started. */
+export function areVolumesReady({ mounts }: Instance): boolean {
+  return mounts === undefined || (mounts.state === "ready" && !mounts.isClosing);
+}
+
+export function isUnmounted({ mounts }: Instance): boolean {
+  return mounts === undefined || mounts.state === "none";
+}

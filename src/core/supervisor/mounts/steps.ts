@@ -1,0 +1,186 @@
+/** Decides when a replica's volumes are mounted and unmounted, and when their waiting I/O is aborted. */
+import type { Instant } from "../../machine.ts";
+import { beginStop } from "../containers/exits.ts";
+import type { Part } from "../containers/part.ts";
+import { failureDelayMs } from "../containers/restart-policy.ts";
+import type { Effects } from "../effects.ts";
+import type { SupervisorOptions } from "../options.ts";
+import { entryOf, isCompleted, setMessage, type Instance } from "../promises/instance.ts";
+import { mayRun } from "../reconcile/next-step.ts";
+import type { MountInput, MountStepName } from "./protocol.ts";
+import type { Mounts } from "./state.ts";
+
+export interface MountPass {
+  readonly now: Instant;
+  readonly options: SupervisorOptions;
+  readonly effects: Effects;
+  readonly isHalted: boolean;
+  /** An earlier promise of the same slot is still on the node. */
+  readonly isBlocked: boolean;
+  readonly mayStart: boolean;
+  readonly wakeAt: (when: Instant) => void;
+}
+
+const slowMessage = "waiting for its volumes to be mounted";
+const failurePrefix = (step: MountStepName): string => `cannot ${step} the volumes: `;
+
+/** Decides whether the volumes must be unmounted. Runs before the containers' next steps are chosen. */
+export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
+  const { parts, entry } = instance;
+  // A blocked promise has never mounted, and its `unmount` could disturb the earlier promise's volumes.
+  if (pass.isBlocked && mounts.inFlight === undefined && !parts.some(usesMounts)) mounts.state = "none";
+  if (mounts.state === "none") return;
+  abortIfStalled(instance, mounts, pass);
+  const cause = mounts.brokenBy;
+  if (cause !== undefined || (!isWanted(instance, pass) && !parts.some(mayRun))) mounts.isClosing = true;
+  if (cause === undefined) return;
+  for (const part of parts) {
+    if (part.state.kind !== "running" || part.ending !== undefined) continue;
+    beginStop(part, cause, pass.now);
+    pass.effects.event({ name: "ending", promise: entry.terms.id, container: part.name, cause });
+  }
+}
+
+/** Begins or cancels a step. Runs after the containers' next steps have begun. */
+export function advanceMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
+  const { now, effects } = pass;
+  const { terms } = instance.entry;
+  const { inFlight, failure } = mounts;
+  if (inFlight?.step === "mount" && mounts.isClosing && !inFlight.isCancelled) {
+    inFlight.isCancelled = true;
+    effects.afterPersist({ kind: "mounts", action: "cancel", terms });
+  }
+  const step = inFlight === undefined ? neededStep(instance, mounts, pass) : undefined;
+  if (failure !== undefined && failure.step === step && now < failure.retryAt) pass.wakeAt(failure.retryAt);
+  else if (step !== undefined) {
+    mounts.inFlight = { step, since: now, isCancelled: false };
+    mounts.state = "unsure";
+    // The end of the slot's earlier promise must be durable, or a new agent would repeat its `unmount`.
+    effects.afterPersist({ kind: "mounts", action: step, terms });
+  }
+  const abortAt = trackStall(instance, mounts, pass);
+  if (abortAt !== undefined) pass.wakeAt(abortAt);
+  explainWait(instance, mounts, pass);
+}
+
+function isWanted(instance: Instance, { isHalted, now }: MountPass): boolean {
+  const isOver = instance.entry.desired === "released" || isCompleted(instance);
+  return !isOver && !isHalted && !hasLeaseExpired(instance, now);
+}
+
+function hasLeaseExpired({ lease }: Instance, now: Instant): boolean {
+  return lease !== undefined && now >= lease.endsAt;
+}
+
+/** An exited container has no mount namespace, so it can stay for its logs. */
+function usesMounts(part: Part): boolean {
+  const isBusy = part.inFlight !== undefined && part.inFlight.step !== "ensure-image";
+  return isBusy || mayRun(part) || part.state.kind === "created";
+}
+
+function neededStep(instance: Instance, mounts: Mounts, pass: MountPass): MountStepName | undefined {
+  const { parts, endpoint } = instance;
+  if (mounts.isClosing) return parts.some(usesMounts) ? undefined : "unmount";
+  if (mounts.state === "ready" || pass.isBlocked || !isWanted(instance, pass)) return undefined;
+  // A new agent adopts the mounts of running containers at once, also without a lease.
+  if (parts.some(({ state }) => state.kind === "running")) return "mount";
+  const hasImages = parts.every((part) => part.hasImage || entryOf(instance, part).isDone);
+  return pass.mayStart && (hasImages || endpoint === "ready") ? "mount" : undefined;
+}
+
+/** Returns the operation that ends quickly unless it waits for I/O. */
+function stalledOperation(
+  instance: Instance,
+  mounts: Mounts,
+  pass: MountPass,
+): "container" | "unmount" | undefined {
+  if (mounts.state === "none") return undefined;
+  const isStalled = (part: Part): boolean => {
+    const { state, inFlight, ending } = part;
+    // At the lease's expiry, the guard has sent SIGKILL.
+    if (state.kind === "running") return ending?.sent === "kill" || hasLeaseExpired(instance, pass.now);
+    if (inFlight?.step === "create" || inFlight?.step === "start")
+      return mounts.isClosing || !isWanted(instance, pass);
+    return inFlight?.step === "remove" || (mayRun(part) && (state.kind === "ended" || mounts.isClosing));
+  };
+  if (instance.parts.some(isStalled)) return "container";
+  return (mounts.inFlight ?? mounts.failure)?.step === "unmount" ? "unmount" : undefined;
+}
+
+/** Updates `stall`, and returns the time at which the I/O is aborted. */
+function trackStall(instance: Instance, mounts: Mounts, pass: MountPass): Instant | undefined {
+  const of = stalledOperation(instance, mounts, pass);
+  if (of !== mounts.stall?.of) mounts.stall = of === undefined ? undefined : { of, since: pass.now };
+  if (mounts.stall === undefined) return undefined;
+  const { killGraceMs, abortIoAfterMs, abortUnmountAfterMs } = pass.options;
+  if (mounts.brokenBy !== undefined) return mounts.stall.since + killGraceMs;
+  return mounts.stall.since + (of === "unmount" && !pass.isHalted ? abortUnmountAfterMs : abortIoAfterMs);
+}
+
+function abortIfStalled(instance: Instance, mounts: Mounts, pass: MountPass): void {
+  const abortAt = trackStall(instance, mounts, pass);
+  if (abortAt === undefined || pass.now < abortAt) return;
+  mounts.stall = undefined;
+  mounts.brokenBy ??= "a volume stopped responding";
+  pass.effects.beforePersist({ kind: "mounts", action: "abort-io", terms: instance.entry.terms });
+}
+
+function explainWait(instance: Instance, { failure, inFlight }: Mounts, pass: MountPass): void {
+  const { desired, message } = instance.entry;
+  // The reasons for a withdrawal, a returned promise and a missing lease take precedence.
+  if (message !== undefined && (instance.isWithdrawn || desired === "released" || !pass.mayStart)) return;
+  if (failure !== undefined) return setMessage(instance, failurePrefix(failure.step) + failure.message);
+  if (inFlight?.step !== "mount" || instance.parts.some(mayRun)) return;
+  const slowAt = inFlight.since + pass.options.mountMessageDelayMs;
+  if (pass.now < slowAt) pass.wakeAt(slowAt);
+  else setMessage(instance, slowMessage);
+}
+
+function clearMessage(instance: Instance): void {
+  const own = [slowMessage, failurePrefix("mount"), failurePrefix("unmount")];
+  if (own.some((start) => instance.entry.message?.startsWith(start) === true))
+    setMessage(instance, undefined);
+}
+
+/** Applies an input. Returns a reason if the node should give the promise back. */
+export function applyMountInput(
+  instance: Instance,
+  input: MountInput,
+  { now, options, effects }: Pick<MountPass, "now" | "options" | "effects">,
+): string | undefined {
+  const { mounts } = instance;
+  if (mounts === undefined || mounts.state === "none") return undefined;
+  instance.needsVisit = true;
+  if (input.kind === "mount-broken") mounts.brokenBy ??= input.cause;
+  const { inFlight, failure } = mounts;
+  if (input.kind === "mount-broken" || inFlight === undefined) return undefined;
+  const { step } = inFlight;
+  mounts.inFlight = undefined;
+  if (input.kind === "mount-step-done") {
+    stepDone(instance, mounts, step, input.isPlain === true);
+    return undefined;
+  }
+  const { promise, message } = input;
+  if (inFlight.isCancelled && mounts.brokenBy === undefined) return undefined;
+  const count = failure?.step === step ? failure.count + 1 : 1;
+  const delayMs = Math.min(options.mountRetryMaxMs, failureDelayMs(count, false, options));
+  mounts.failure = { step, count, message, retryAt: now + delayMs };
+  if (message !== failure?.message) effects.event({ name: "mount-failed", promise, step, message });
+  const isLast = step === "mount" && input.isMachineFault && count >= options.ownFailuresMax;
+  return isLast && !instance.parts.some(mayRun) ? failurePrefix(step) + message : undefined;
+}
+
+function stepDone(instance: Instance, mounts: Mounts, step: MountStepName, isPlain: boolean): void {
+  // The backoff of a failed `mount` outlasts the cleanup after it.
+  const isRetried = instance.entry.desired === "running" && !isCompleted(instance);
+  if (mounts.failure?.step === step || !isRetried) mounts.failure = undefined;
+  clearMessage(instance);
+  if (step === "mount") {
+    mounts.state = "ready";
+    if (isPlain) instance.mounts = undefined;
+    return;
+  }
+  mounts.state = "none";
+  mounts.isClosing = false;
+  mounts.brokenBy = undefined;
+}

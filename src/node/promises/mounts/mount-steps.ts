@@ -1,0 +1,129 @@
+/** Executes the supervisor's steps `mount` and `unmount` through the registered `VolumeMounter`s. */
+import type { MountEffect, MountInput } from "../../../core/supervisor/mounts/protocol.ts";
+import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
+import { allVolumeMountsOf, needsMounter, type VolumeMount } from "../../../model/deployment/template.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { MachineMountError, type MounterHost, type VolumeMounter } from "./volume-mounter.ts";
+
+export interface MountStepsPorts extends Pick<MounterHost, "cohortOf"> {
+  readonly logger: Logger;
+  readonly feed: (input: MountInput) => void;
+}
+
+export class MountSteps implements MounterHost {
+  readonly #ports: MountStepsPorts;
+  readonly #mounters: VolumeMounter[] = [];
+  readonly #retained = new Map<VolumeMounter, Promise<void>>();
+  readonly #mounting = new Map<PromiseId, AbortController>();
+  /** The latest abort of each promise, until its volumes are unmounted. */
+  readonly #aborts = new Map<PromiseId, { readonly done: Promise<void>; isDone: boolean }>();
+
+  constructor(ports: MountStepsPorts) {
+    this.#ports = ports;
+  }
+
+  /** Adds a mounter, before the promise table starts. Mounters mount in the order of their registration. */
+  register(mounter: VolumeMounter): void {
+    this.#mounters.push(mounter);
+  }
+
+  cohortOf(promise: PromiseId): CohortRef | undefined {
+    return this.#ports.cohortOf(promise);
+  }
+
+  mountFailed(promise: PromiseId, cause: string): void {
+    this.#ports.feed({ kind: "mount-broken", promise, cause });
+  }
+
+  /** Removes the mounts that belong to none of these promises, in the background. */
+  start(promises: readonly PromiseTerms[]): void {
+    const warn = (error: unknown): void =>
+      this.#ports.logger.warn("failed to unmount orphaned volumes", { error: errorMessage(error) });
+    for (const mounter of this.#mounters) this.#retained.set(mounter, mounter.retain(promises).catch(warn));
+  }
+
+  close(): void {
+    for (const mounting of this.#mounting.values()) mounting.abort();
+  }
+
+  /** Returns the host directory of a mounted volume, or undefined for a plain volume. */
+  async directory(terms: PromiseTerms, mount: VolumeMount): Promise<string | undefined> {
+    for (const mounter of this.#mounters) {
+      const directory = await mounter.directory(terms, mount);
+      if (directory !== undefined) return directory;
+    }
+    // A plain directory in its place would start the replica without its data.
+    if (needsMounter(terms.template, mount)) throw new Error(`this node cannot mount volume ${mount.volume}`);
+    return undefined;
+  }
+
+  async run({ action, terms }: MountEffect): Promise<void> {
+    const { feed } = this.#ports;
+    const promise = terms.id;
+    if (action === "cancel") return this.#mounting.get(promise)?.abort();
+    if (action === "abort-io") return this.#abort(terms);
+    try {
+      await (action === "mount" ? this.#mount(terms) : this.#unmount(terms));
+      feed({ kind: "mount-step-done", promise, isPlain: action === "mount" && (await this.#isPlain(terms)) });
+    } catch (error) {
+      const isMachineFault = error instanceof MachineMountError;
+      feed({ kind: "mount-step-failed", promise, message: errorMessage(error), isMachineFault });
+    }
+  }
+
+  async #mount(terms: PromiseTerms): Promise<void> {
+    const mounting = new AbortController();
+    this.#mounting.set(terms.id, mounting);
+    try {
+      // A late abort must not hit the new mount.
+      await this.#aborts.get(terms.id)?.done;
+      for (const mounter of this.#mounters) {
+        await this.#retained.get(mounter);
+        mounting.signal.throwIfAborted();
+        await mounter.mount(terms, mounting.signal);
+      }
+    } finally {
+      this.#mounting.delete(terms.id);
+    }
+  }
+
+  async #isPlain(terms: PromiseTerms): Promise<boolean> {
+    const mounts = allVolumeMountsOf(terms.template);
+    if (mounts.some((mount) => needsMounter(terms.template, mount))) return false;
+    for (const mount of mounts) if ((await this.directory(terms, mount)) !== undefined) return false;
+    return true;
+  }
+
+  async #unmount(terms: PromiseTerms): Promise<void> {
+    await this.#forAll((mounter) => mounter.unmount(terms));
+    await this.#aborts.get(terms.id)?.done;
+    this.#aborts.delete(terms.id);
+  }
+
+  async #abort(terms: PromiseTerms): Promise<void> {
+    const { logger } = this.#ports;
+    const promise = terms.id;
+    const earlier = this.#aborts.get(promise);
+    if (earlier?.isDone === false) return;
+    if (earlier === undefined) logger.warn("aborting the waiting I/O of a replica's volumes", { promise });
+    const done = this.#forAll((mounter) => mounter.abort(terms)).catch((error: unknown) => {
+      if (earlier === undefined) logger.warn("failed to abort I/O", { promise, error: errorMessage(error) });
+    });
+    const abort = { done, isDone: false };
+    this.#aborts.set(promise, abort);
+    await done;
+    abort.isDone = true;
+  }
+
+  /** Calls all mounters at once, so that a failing or hanging one does not keep the others' volumes mounted. */
+  async #forAll(call: (mounter: VolumeMounter) => Promise<void>): Promise<void> {
+    const calls = this.#mounters.map(async (mounter) => {
+      await this.#retained.get(mounter);
+      await call(mounter);
+    });
+    await Promise.allSettled(calls);
+    await Promise.all(calls);
+  }
+}

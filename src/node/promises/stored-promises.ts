@@ -1,0 +1,27 @@
+/** The promise table's rows in the node's store. */
+import type { PromiseTableRecord, SupervisorEffect } from "../../core/supervisor/protocol.ts";
+import type { ImageStore } from "../../ports/image-store.ts";
+import type { Store, StoreWrite } from "../../ports/store.ts";
+import { decodeAs, encode } from "../../wire/encoding/codec.ts";
+import { promiseTableRecordSchema } from "../../wire/cohort/promise-table.ts";
+import { withPins } from "./spec/pinned-images.ts";
+
+export async function loadRecords(
+  store: Pick<Store, "scan">,
+  images: ImageStore,
+): Promise<PromiseTableRecord[]> {
+  const stored = await store.scan("promises");
+  return Promise.all(stored.map(({ value }) => withPins(images, decodeAs(promiseTableRecordSchema, value))));
+}
+
+export function writesOf(effect: Extract<SupervisorEffect, { readonly kind: "persist" }>): StoreWrite[] {
+  return [
+    ...effect.records.map((record): StoreWrite => ({
+      kind: "put",
+      table: "promises",
+      key: record.kind === "promise" ? record.terms.id : record.promise,
+      value: encode(record),
+    })),
+    ...effect.removed.map((key): StoreWrite => ({ kind: "delete", table: "promises", key })),
+  ];
+}
