@@ -310,15 +310,14 @@ function powerCut(lab: Lab, names: readonly string[]): Injection {
       code: "unsuitable",
       what: "victim",
     });
-  const each = async (act: (name: string) => Promise<void>): Promise<void> => {
-    await Promise.all(names.map(act));
-  };
   return {
     machines: [first, ...rest],
     poweredOff: names,
     hasHit: () => names.every((name) => !lab.isOn(name)),
-    inject: () => each((name) => lab.kill(name)),
-    repair: () => each((name) => lab.start(name)),
+    inject: () => lab.kill(...names),
+    repair: async () => {
+      await Promise.all(names.map((name) => lab.start(name)));
+    },
   };
 }
 

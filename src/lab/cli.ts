@@ -34,7 +34,7 @@ export function labLocationOf(flags: LabFlags, env: CliContext["env"]): LabLocat
   if (flags.name === undefined && named !== undefined && !parseLabName(named).ok)
     throw usageFailure("$MUSTER_LAB is not a name of 1 to 8 lower-case letters and digits");
   const name = flags.name ?? named ?? defaultName;
-  return { name, directory: flags.dir ?? join(labsDirectory, name) };
+  return { name, directory: resolve(flags.dir ?? join(labsDirectory, name)) };
 }
 
 export function parseLabName(text: string) {
@@ -125,6 +125,7 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
       flags(parseMirror),
       [],
     )
+    .option("--lossy-disks", "give each machine a disk that loses unsynced writes at a power cut")
     .option("--vm-dir <dir>", "guest from muster vm prepare, which all machines share", (path) =>
       resolve(path),
     )
@@ -158,6 +159,7 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
           plainHttpRegistries: options.plainHttpRegistry,
           registryMirrors: options.registryMirror.map((pair) => pair.join("=")),
           metricsListen: options.metricsListen,
+          hasLossyDisks: options.lossyDisks,
           vmDir: options.vmDir,
           failureTimeoutFactor: options.failureTimeoutFactor,
           programs: new Map(options.program),
@@ -198,8 +200,13 @@ function registerChanges(command: ReturnType<typeof labCommands>, context: CliCo
 
   command("kill", "cut a machine's power, killing its agent and containers immediately")
     .argument("<machine>")
-    .action(async (machine, _options, self) =>
-      change(self.optsWithGlobals(), `${machine} is off`, (lab) => lab.kill(machine)),
+    .argument("[others...]", "machines that lose power at the same instant")
+    .action(async (machine, others, _options, self) =>
+      change(
+        self.optsWithGlobals(),
+        `${[machine, ...others].join(", ")} ${others.length === 0 ? "is" : "are"} off`,
+        (lab) => lab.kill(machine, ...others),
+      ),
     );
   command("start", "power a machine on again, with its disk preserved")
     .argument("<machine>")

@@ -27,6 +27,7 @@ const labSchema = v.object({
   /** The command that runs the agent: the binary, or the runtime and its entry file. */
   binary: v.array(v.string()),
   plainHttpRegistries: v.array(v.string()),
+  hasLossyDisks: v.exactOptional(v.boolean()),
   vmDir: v.exactOptional(v.string()),
   metricsListen: v.exactOptional(v.string()),
   failureTimeoutFactor: v.optional(v.number()),

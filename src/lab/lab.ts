@@ -3,7 +3,7 @@
  * machines are connected to one switch. Machines outlive the process that created them, and later processes
  * find the lab by its directory.
  */
-import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync } from "node:fs";
+import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
 import { processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
@@ -22,8 +22,9 @@ import {
   type LabLocation,
 } from "./lab-file.ts";
 import { labExists, labPrefix, removeLeftovers } from "./leftovers.ts";
+import { LossyDisk } from "./lossy-disk.ts";
 import { agentPids, killAgent, membersAlive, startAgent, type AgentLocation } from "./machine-agent.ts";
-import { boot, inMachine, isMachine, machineMark, powerOff } from "./machine.ts";
+import { boot, inMachine, isMachine, machineMark, pathInMachine, powerOff, suspend } from "./machine.ts";
 import {
   createSwitch,
   healAll,
@@ -62,6 +63,8 @@ export interface LabUpOptions {
   readonly failureTimeoutFactor?: number | undefined;
   /** Absolute paths of the binaries that override `binary`, by machine name. */
   readonly programs?: ReadonlyMap<string, string>;
+  /** Gives each machine a disk that loses unsynced writes at a power cut. */
+  readonly hasLossyDisks?: boolean | undefined;
   /** Aborts the setup and removes everything created so far. */
   readonly signal?: AbortSignal;
 }
@@ -131,7 +134,7 @@ export class Lab {
       binary: [...binary],
       plainHttpRegistries: [...plainHttpRegistries],
       registryMirrors: [...registryMirrors],
-      ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir }),
+      ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir, hasLossyDisks: up.hasLossyDisks }),
       failureTimeoutFactor: up.failureTimeoutFactor,
     };
     writeLabFile(place.directory, file);
@@ -139,7 +142,11 @@ export class Lab {
     try {
       for (const [name, program] of up.programs ?? []) lab.#setProgram(name, program);
       await createSwitch(lab.#switch);
-      await Promise.all(lab.machines.map((one) => lab.#boot(one)));
+      for (const one of lab.machines) await lab.#lossyDiskOf(one)?.format();
+      const boots = lab.machines.map((one) => lab.#boot(one));
+      // The cleanup after a failed boot must not race with the other boots.
+      await Promise.allSettled(boots);
+      await Promise.all(boots);
       signal?.throwIfAborted();
       await lab.#formFleet();
       signal?.throwIfAborted();
@@ -159,6 +166,8 @@ export class Lab {
     const hasFound = await removeLeftovers(file?.name ?? place.name);
     // A directory with other files and no lab.json may not belong to a lab, so it is kept.
     if (file === undefined) return removeUnfinishedDirectory(place.directory) || hasFound;
+    const lab = new Lab(place.directory, file);
+    for (const one of lab.machines) await lab.#lossyDiskOf(one)?.release();
     rmSync(place.directory, { recursive: true, force: true });
     return true;
   }
@@ -204,6 +213,11 @@ export class Lab {
     return join(this.#diskOf(this.machine(name)), "muster.sock");
   }
 
+  /** Returns the path by which the host reaches a file of a machine that is on. */
+  pathOf(name: string, path: string): string {
+    return pathInMachine(this.#mustBeOn(this.machine(name)), path);
+  }
+
   logOf(name: string): string {
     return join(this.#directory, `${this.machine(name).name}.log`);
   }
@@ -246,7 +260,7 @@ export class Lab {
     const argv = first === "muster" ? [...binary, ...rest] : [first, ...rest];
     if (name === switchName) return inNamespace(this.#switch.namespace, argv);
     const pid = this.#mustBeOn(this.machine(name));
-    const directory = existsSync(`/proc/${pid}/root${workingDirectory}`) ? workingDirectory : "/";
+    const directory = existsSync(pathInMachine(pid, workingDirectory)) ? workingDirectory : "/";
     return inMachine(pid, [
       "env",
       "-C",
@@ -261,17 +275,28 @@ export class Lab {
   }
 
   /**
-   * Simulates a power loss. The link goes down first, so that no FIN or RST reaches other machines, and then
-   * all processes die simultaneously.
+   * Simulates a simultaneous power loss of the machines. The links go down before any process dies, so that no
+   * FIN or RST reaches other machines.
    */
-  async kill(name: string): Promise<void> {
-    const one = this.machine(name);
-    const pid = this.#mustBeOn(one);
-    await unplug(this.#switch, one.index);
-    await powerOff(pid, this.#cgroupOf(one));
-    removePid(this.#directory, one.name);
-    await this.#removeNetwork(one);
-    await removeCgroups(this.#cgroupOf(one));
+  async kill(...names: readonly string[]): Promise<void> {
+    const victims = [...new Set(names)].map((name) => {
+      const one = this.machine(name);
+      return { one, pid: this.#mustBeOn(one), disk: this.#lossyDiskOf(one) };
+    });
+    // A disk must stop before its processes die, because unmounting syncs it. They must not see it fail.
+    if (this.#file.hasLossyDisks === true)
+      suspend(victims.map(({ one, pid }) => ({ pid, cgroup: this.#cgroupOf(one) })));
+    await Promise.all(victims.map(({ one }) => unplug(this.#switch, one.index)));
+    await Promise.all(
+      victims.map(async ({ one, pid, disk }) => {
+        await disk?.dropUnsyncedWrites(pid);
+        await powerOff(pid, this.#cgroupOf(one));
+        removePid(this.#directory, one.name);
+        await this.#removeNetwork(one);
+        await removeCgroups(this.#cgroupOf(one));
+        await disk?.release();
+      }),
+    );
   }
 
   /** Powers a machine on with its disk preserved. Resolves when the agent responds. */
@@ -354,6 +379,10 @@ export class Lab {
     return join(this.#directory, one.name);
   }
 
+  #lossyDiskOf(one: LabMachine): LossyDisk | undefined {
+    return this.#file.hasLossyDisks === true ? new LossyDisk(this.#diskOf(one)) : undefined;
+  }
+
   #agentPlace(one: LabMachine, pid: number): AgentLocation {
     return {
       machine: one.name,
@@ -361,6 +390,7 @@ export class Lab {
       dataDirectory: this.#diskOf(one),
       socketPath: this.socketOf(one.name),
       logPath: this.logOf(one.name),
+      hasLossyDisk: this.#file.hasLossyDisks === true,
     };
   }
 
@@ -436,6 +466,16 @@ export class Lab {
     const mark = machineMark(this.name, one.name);
     const pid = await boot({ name: one.name, mark, networkNamespace: namespace });
     writePid(this.#directory, one.name, pid);
+    const disk = this.#lossyDiskOf(one);
+    if (disk === undefined) return;
+    await disk.mount(pid).catch(async (error: unknown) => {
+      await powerOff(pid, this.#cgroupOf(one));
+      throw error;
+    });
+    // The host does not see the mount, so a symbolic link below the mount point leads to the socket.
+    const socket = this.socketOf(one.name);
+    rmSync(socket, { force: true });
+    symlinkSync(pathInMachine(pid, socket), socket);
   }
 
   async #removeNetwork(one: LabMachine): Promise<void> {

@@ -12,6 +12,7 @@ export interface AgentLocation {
   readonly dataDirectory: string;
   readonly socketPath: string;
   readonly logPath: string;
+  readonly hasLossyDisk: boolean;
 }
 
 const readyWaitMs = 20_000;
@@ -27,7 +28,11 @@ export async function startAgent(place: AgentLocation, args: readonly string[]):
     stdin: "ignore",
     stdout: log,
     stderr: log,
-    env: { ...agentEnvironment, ...machineEnvironment() },
+    env: {
+      ...agentEnvironment,
+      ...machineEnvironment(),
+      ...(place.hasLossyDisk ? lossyDiskEnvironment() : {}),
+    },
     detached: true,
   });
   closeSync(log);
@@ -51,6 +56,11 @@ export async function startAgent(place: AgentLocation, args: readonly string[]):
 /** Returns the environment without `MUSTER_` variables, which are meant for the host's own agent. */
 function machineEnvironment(): Readonly<Record<string, string | undefined>> {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("MUSTER_")));
+}
+
+/** Returns the variables that keep unflushed writes to replicated volumes in the page cache, where a power cut loses them. */
+function lossyDiskEnvironment(): Readonly<Record<string, string | undefined>> {
+  return { MUSTER_LAB_BUFFERED_COPIES: "1", MUSTER_LAB_DROP_FLUSHES: process.env["MUSTER_LAB_DROP_FLUSHES"] };
 }
 
 /** Kills only the agent and waits for it to exit. Resolves with false if none was running. */

@@ -4,9 +4,9 @@
  * containers, and removes the machine's mounts. The disk is preserved, as after a power cut.
  */
 import { readFileSync } from "node:fs";
-import { thawCgroups } from "./cgroups.ts";
+import { processesByContainer, thawCgroups } from "./cgroups.ts";
 import { LabError } from "./errors.ts";
-import { allPids, argumentsOf, isAlive, killProcess, parentOf } from "./processes.ts";
+import { allPids, argumentsOf, isAlive, killProcess, parentOf, pidNamespace } from "./processes.ts";
 
 export interface MachineOptions {
   readonly name: string;
@@ -80,6 +80,16 @@ export function isMachine(pid: number, mark: string): boolean {
   return isAlive(pid) && argumentsOf(pid)?.includes(mark) === true;
 }
 
+/** Sends SIGSTOP to all processes of the machines, including those of their containers. */
+export function suspend(machines: readonly { readonly pid: number; readonly cgroup: string }[]): void {
+  const namespaces = new Set(machines.flatMap(({ pid }) => pidNamespace(pid) ?? []));
+  const pids = [
+    ...allPids().filter((pid) => namespaces.has(pidNamespace(pid) ?? "")),
+    ...machines.flatMap(({ cgroup }) => [...processesByContainer(cgroup).values()].flat()),
+  ];
+  for (const pid of pids) killProcess(pid, "SIGSTOP");
+}
+
 /**
  * Cuts the power, killing all of the machine's processes simultaneously. Resolves when the last process has
  * exited, including the `unshare` process that held the machine's namespaces. `cgroup` is the parent cgroup
@@ -134,6 +144,11 @@ function killNsenters(machine: number): void {
   const entry = inMachine(machine, []);
   const isEntry = (args: readonly string[]): boolean => entry.every((word, at) => args[at] === word);
   for (const pid of allPids()) if (isEntry(argumentsOf(pid) ?? [])) killProcess(pid);
+}
+
+/** Returns the host's path to an absolute path in the machine's mount namespace. */
+export function pathInMachine(pid: number, path: string): string {
+  return `/proc/${pid}/root${path}`;
 }
 
 /** Returns the command line that runs `args` inside the machine. */

@@ -55,10 +55,10 @@ export function pidNamespace(pid: number): string | undefined {
   }
 }
 
-/** Sends SIGKILL. Does nothing if the process no longer exists. */
-export function killProcess(pid: number): void {
+/** Sends a signal. Does nothing if the process no longer exists. */
+export function killProcess(pid: number, signal: NodeJS.Signals = "SIGKILL"): void {
   try {
-    process.kill(pid, "SIGKILL");
+    process.kill(pid, signal);
   } catch {
     // The process has already exited.
   }

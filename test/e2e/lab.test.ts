@@ -81,6 +81,27 @@ describe.skipIf(missing.length > 0)("lab", () => {
     expect(leftovers()).toEqual([]);
   });
 
+  test.if(existsSync("/dev/loop-control"))(
+    "a power cut of lossy disks keeps only synced writes, and frees the loop devices",
+    async () => {
+      const machines = ["n1", "n2"];
+      const onDisk = (machine: string, script: string): Promise<string> =>
+        mustLab("exec", machine, "--", "env", "-C", join(directory, "lab", machine), "sh", "-ec", script);
+      await mustLab("up", "2", "--lossy-disks");
+      for (const machine of machines)
+        await onDisk(machine, "echo synced >file; sync file .; echo cached 1<>file");
+      await mustLab("kill", ...machines);
+      expect(await mustRun(["losetup", "--list"])).not.toContain(directory);
+      for (const machine of machines) {
+        await mustLab("start", machine);
+        expect(await onDisk(machine, "cat file")).toBe("synced\n");
+      }
+      await mustLab("down");
+      expect(await mustRun(["losetup", "--list"])).not.toContain(directory);
+      expect(leftovers()).toEqual([]);
+    },
+  );
+
   test("machines outlive the command that created them, and can be powered off and on", async () => {
     // Settings for the host's agent must not leak into the lab's agents.
     const settings = { MUSTER_ZONE: "leak", MUSTER_SOCKET: join(directory, "none"), MUSTER_NAME: "other" };

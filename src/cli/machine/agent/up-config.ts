@@ -295,6 +295,8 @@ const otherVariables: ReadonlySet<string> = new Set([
   "MUSTER_CONTEXT",
   "MUSTER_NAMESPACE",
   "MUSTER_LAB",
+  "MUSTER_LAB_BUFFERED_COPIES",
+  "MUSTER_LAB_DROP_FLUSHES",
 ]);
 
 /** Returns a setting's environment variable: `plainHttpRegistries` becomes `MUSTER_PLAIN_HTTP_REGISTRIES`. */
