@@ -202,6 +202,15 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: { [well]: always(0), [problem("no-place", "attention")]: always(1) },
     fires: { DeploymentUnwell: [15, minutes] },
   },
+  "a secondary is down for 17 minutes": {
+    series: { [well]: "0x67 1x80", [problem("one-copy", "attention")]: "1x67 stale" },
+    fires: { OneCurrentCopy: [2, 17] },
+  },
+  "a copy resyncs after a restart": { series: { [problem("one-copy", "time")]: "1x3 stale" }, fires: {} },
+  "a replicated volume is nearly full, and grows after ten minutes": {
+    series: { [web("volume_used_bytes")]: always(95), [web("volume_size_bytes")]: "100x39 200x80" },
+    fires: { VolumeNearlyFull: [5, 9] },
+  },
   "most voters are gone": {
     series: { [well]: always(0), [problem("no-steward", "attention")]: always(1) },
     fires: { DeploymentNoSteward: [2, minutes] },

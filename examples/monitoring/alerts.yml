@@ -95,8 +95,8 @@ groups:
             unless on (namespace, deployment)
               ALERTS{alertstate="firing", alertname=~"MusterDeployment(NeedsPerson|Down|NoSteward)|MusterCrashLoop|MusterJob(Failed|Missed)"}
             unless on (namespace, deployment) (
-              max_over_time(muster_deployment_reported_problem[1m])
-                unless on (namespace, deployment) max_over_time(muster_deployment_troubles{kind!="reported", needs!="time"}[1m])
+              (max_over_time(muster_deployment_reported_problem[1m]) or max_over_time(muster_deployment_troubles{kind="one-copy"}[1m]))
+                unless on (namespace, deployment) max_over_time(muster_deployment_troubles{kind!~"reported|one-copy", needs!="time"}[1m])
             )
         for: 15m
         labels: { severity: warning }
@@ -123,6 +123,19 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The store {{ $labels.namespace }}/{{ $labels.store }} has no leader, so reads, writes and locks fail: muster store ls {{ $labels.namespace }}/{{ $labels.store }}"
+      - alert: MusterOneCurrentCopy
+        # The short resync after each start of a replica has needs="time".
+        expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="one-copy", needs="attention"}[1m]))
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data of {{ $labels.namespace }}/{{ $labels.deployment }} is current on only one machine: muster inspect {{ $labels.namespace }}/{{ $labels.deployment }}"
+      - alert: MusterVolumeNearlyFull
+        expr: max by (namespace, deployment) (max_over_time(muster_volume_used_bytes[1m]) / max_over_time(muster_volume_size_bytes[1m])) > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The volumes of {{ $labels.namespace }}/{{ $labels.deployment }} are {{ $value | humanizePercentage }} full. Raise its storage, or delete files: muster volume ls -n {{ $labels.namespace }}"
       - alert: MusterCrashLoop
         # The second condition excludes restarts that a user requested or that follow a power failure.
         expr: |

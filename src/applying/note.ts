@@ -20,6 +20,10 @@ export type Note =
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first" }
+  | { readonly kind: "copies-added"; readonly storageBytes: number }
+  | { readonly kind: "copies-removed" | "storage-grows" }
+  /** The fleet is too small for a second copy, or for an automatic failover. */
+  | { readonly kind: "copies-on-one-node" | "copies-on-two-nodes" }
   /**
    * The declared template already runs. Declaring it again clears the recorded failure of a version that was
    * rolled back.

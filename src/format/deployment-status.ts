@@ -18,6 +18,7 @@ import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
+import { formatOneCopy } from "./copies-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -175,6 +176,8 @@ export function formatSymptom(symptom: Symptom): string {
       return "updates are paused";
     case "overloaded":
       return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
+    case "one-copy":
+      return formatOneCopy(symptom);
     case "reported":
       return `problem: ${symptom.message}`;
     case "run-failed":
@@ -307,6 +310,8 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return help.text;
     case "make-room":
       return "add or change a machine so that the replica fits, or change the spec";
+    case "add-copy-node":
+      return "add or change a machine so that it can keep the second copy; muster doctor on a machine shows what it lacks";
     case "raise-max":
       return "raise scale.max, or give each replica more CPU";
     case "raise-limit":

@@ -42,7 +42,13 @@ export interface Finding {
 const restartsReportedMin = 3;
 
 /** Prefix in `Finding.marks` for a problem that a program, such as the ingress, reports about itself. */
-export const reportedMark = "reported ";
+const reportedMark = "reported ";
+const oneCopyMark = "one copy";
+
+/** Returns whether the mark stands for a problem that can last for weeks while the deployment serves. */
+export function isBackgroundMark(mark: string): boolean {
+  return mark === oneCopyMark || mark.startsWith(reportedMark);
+}
 
 /**
  * Returns the findings, keyed by deployment name or node ID. The callback `sinceMs` returns the time up to
@@ -109,6 +115,7 @@ function markOf(problem: DeploymentProblem): string {
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
   if (problem.kind === "reported") return `${reportedMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
+  if (problem.kind === "one-copy") return oneCopyMark;
   return problem.needs;
 }
 

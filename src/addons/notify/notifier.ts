@@ -7,7 +7,7 @@
  */
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { death, replicaOutcomesOf, findingsOf, reportedMark, type Finding } from "./findings.ts";
+import { death, replicaOutcomesOf, findingsOf, isBackgroundMark, type Finding } from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
 
@@ -153,10 +153,9 @@ export class Notifier {
       this.#waiting.set(subject, { finding: change, sinceMs });
     };
     // `attention` is the generic problem identifier, used for a crash loop for example. `attention` counts as
-    // new only if every known problem is one that a program reported about itself. A program's own problems
-    // may last for weeks, and must not mask a crash loop.
+    // new only if every known problem is a background problem, which must not mask a crash loop or an outage.
     const isNew = (mark: string): boolean =>
-      mark === "attention" ? known.every((one) => one.startsWith(reportedMark)) : !known.includes(mark);
+      mark === "attention" ? known.every(isBackgroundMark) : !known.includes(mark);
     if (finding.marks.some(isNew)) return wait(finding);
     // If the node died and came back between two calls of `step`, the node's status is healthy and only the
     // deployments' event histories show the death.

@@ -167,6 +167,8 @@ function outageNotes(
   tags: MovedTags,
 ): readonly Note[] {
   if (view?.running !== 1 || !isOtherVersion(spec, view, tags)) return [];
+  // A change of `copies` has its own note.
+  if (spec.template.copies !== view.spec.template.copies) return [];
   const isReplaced = replacedBy(spec, view, tags).some(({ ready }) => ready);
   const isInterrupted =
     isReplaced && updateStopsFirst(view.spec.template, withCurrentReplicaCount(view.spec, spec));

@@ -21,6 +21,7 @@ import { portsFreedFirst } from "./port-conflicts.ts";
 import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-specs.ts";
 import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
+import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -58,9 +59,11 @@ export async function survey(
   const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), toPrune);
   const colocation = colocationNotes(specs, there, toPrune);
   const hosts = await surveyHosts(client, specs, toPrune);
+  const nodes = await nodesForCopies(client, specs);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...scrapeNotes(spec),
+    ...copiesNotes(spec, there.get(deploymentName(spec)), nodes),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),

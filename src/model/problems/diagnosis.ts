@@ -20,6 +20,7 @@ import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import { copiesProblems, type OneCopySymptom } from "./copies-diagnosis.ts";
 
 /**
  * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
@@ -31,7 +32,7 @@ export type Need = (typeof needs)[number];
 /** A suggested fix that is not a single command. */
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
-  | { readonly kind: "apply-again" }
+  | { readonly kind: "apply-again" | "add-copy-node" }
   /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
@@ -72,6 +73,7 @@ export type Symptom =
   | RunSymptom
   | OpenRun
   | ReportedSymptom
+  | OneCopySymptom
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "overloaded"; readonly max: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
@@ -187,6 +189,7 @@ export function problemsOfWatched(
   const all = [
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
+    ...copiesProblems(view, around.nowMs),
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
     ...(view.scale?.isOverloaded === true

@@ -12,6 +12,7 @@ import { withProblems, type DiagnosedDeployment } from "../../model/problems/dia
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
+import { activeCopies, availableCopies, criticalNodes } from "../../model/problems/copies-diagnosis.ts";
 
 interface Cohort {
   readonly state: CohortState | undefined;
@@ -79,6 +80,7 @@ export function deploymentMetrics(
       "1 if a deployment is healthy or only has work in progress, else 0.",
       ({ troubles: problems }) => Number(problems.every(({ needs }) => needs === "time")),
     ),
+    ...copiesMetrics(all),
     lastRunTimestamp(
       "muster_job_last_success_timestamp_seconds",
       "Time when a job's last successful run finished; 0 if there is none.",
@@ -113,6 +115,39 @@ export function deploymentMetrics(
         one.troubles
           .filter((problem) => problem.kind === "reported")
           .map(({ id }) => ({ labels: { ...labelsOf(one), id }, value: 1 })),
+      ),
+    },
+  ];
+}
+
+function copiesMetrics(views: readonly DiagnosedDeployment[]): readonly MetricFamily[] {
+  const slots = views.flatMap((view) =>
+    activeCopies(view).map((slot) => ({ slot, labels: { ...labelsOf(view), replica: `${slot.replica}` } })),
+  );
+  return [
+    {
+      type: "gauge",
+      name: "muster_volume_current_copies",
+      help: "Current copies of a replica's replicated volumes on nodes that are up.",
+      samples: slots.map(({ slot, labels }) => ({ labels, value: availableCopies(slot).length })),
+    },
+    {
+      type: "gauge",
+      name: "muster_volume_copy_current",
+      help: "1 if the copy on a node has every acknowledged write, else 0.",
+      samples: slots.flatMap(({ slot, labels }) =>
+        slot.copies.map(({ nodeName, state }) => ({
+          labels: { ...labels, member: nodeName },
+          value: Number(state === "current"),
+        })),
+      ),
+    },
+    {
+      type: "gauge",
+      name: "muster_deployment_stops_without",
+      help: "1 for each node whose loss alone would stop a replica that has replicated volumes.",
+      samples: views.flatMap((view) =>
+        criticalNodes(view).map((member) => ({ labels: { ...labelsOf(view), member }, value: 1 })),
       ),
     },
   ];

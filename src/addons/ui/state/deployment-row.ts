@@ -31,6 +31,7 @@ import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
+import { formatCopies } from "../../../format/copies-status.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -137,6 +138,8 @@ export interface Cell {
   readonly leads: boolean;
   /** Whether replicas are waiting for data that is on this node. */
   readonly hasAwaitedData: boolean;
+  /** The worst state of the copies of replicated volumes on this node. */
+  readonly copy?: "current" | "outdated";
   /** The cell as text for a screen reader, such as `replica 0 running, leader`. Empty for an empty cell. */
   readonly words: string;
 }
@@ -213,7 +216,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
       is?.tolerates,
       deadVoters.map(({ id }) => nameOf(id)),
     ),
-    dataText: is === undefined ? undefined : formatData(is),
+    dataText: is === undefined ? undefined : formatData(is, context.nowMs),
     replicas,
     cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
     ...usageOf(context.rates, state),
@@ -254,7 +257,10 @@ function formatRuns(is: WatchedDeployment | undefined): string {
   return is.job !== undefined && is.desired === 0 ? "job" : `${is.running}/${is.desired}`;
 }
 
-function formatData({ homes = [], replicas }: WatchedDeployment): string | undefined {
+function formatData(is: WatchedDeployment, nowMs: number): string | undefined {
+  const copies = formatCopies(is, nowMs);
+  if (copies.length > 0) return sanitize(`copies: ${copies.join("; ")}`);
+  const { homes = [], replicas } = is;
   // Ignore slots without a replica. A slot keeps its data after a scale-down, but no running replica needs
   // that data.
   const used = homes.filter((home) => replicas.some(({ replica }) => replica === home.replica));
@@ -331,14 +337,17 @@ function cellOf(
       (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,
     ) === true;
   const cell = { nodeName: sanitize(name), replicas, votes, leads, hasAwaitedData, words: "" };
+  const copies = is?.copies?.flatMap((slot) => slot.copies.filter(({ node }) => node === id)) ?? [];
   // Fast path: nearly all cells of a large fleet are empty.
-  if (replicas.length === 0 && !votes && !leads && !hasAwaitedData) return cell;
+  if (replicas.length === 0 && !votes && !leads && !hasAwaitedData && copies.length === 0) return cell;
   const parts = [
     ...replicas.map(({ replica, phase }) => `replica ${replica} ${phase}`),
     ...(hasAwaitedData ? ["has the data"] : []),
+    ...new Set(copies.map(({ state }) => `${sanitize(state)} copy`)),
     ...(leads ? ["leader"] : votes ? ["voter"] : []),
   ];
-  return { ...cell, words: parts.join(", ") };
+  const copy = copies.every(({ state }) => state === "current") ? "current" : "outdated";
+  return { ...cell, ...(copies.length === 0 ? {} : { copy }), words: parts.join(", ") };
 }
 
 function usageOf(rates: readonly ContainerRate[], { measured }: DashboardState): ResourceUsage {

@@ -18,6 +18,7 @@ import {
 import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-view-model.ts";
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
+import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
 
 export interface FleetViewModel {
   readonly isSynced: boolean;
@@ -70,6 +71,8 @@ export interface NodeRow extends ResourceUsage {
   readonly replicas: number;
   readonly votes: number;
   readonly leads: number;
+  /** The deployments with copies that this node's loss would stop, such as `its loss stops db`, or empty. */
+  readonly criticalText: string;
 }
 
 export interface Share {
@@ -163,6 +166,9 @@ function nodeRow(
     memoryBytes: Math.max(0, capacity.memoryBytes - free.memoryBytes),
   };
   const cells = rows.filter((row) => row.cells[at]?.words !== "").flatMap((row) => row.cells[at] ?? []);
+  const dependent = rows.filter(
+    (row) => row.is?.copies !== undefined && criticalNodes(row.is).includes(name),
+  );
   return {
     id,
     name: sanitize(name),
@@ -190,6 +196,10 @@ function nodeRow(
     replicas: cells.flatMap(({ replicas }) => replicas).filter((one) => one.assessment !== "broken").length,
     votes: cells.filter(({ votes }) => votes).length,
     leads: cells.filter(({ leads }) => leads).length,
+    criticalText:
+      isUnresponsive || dependent.length === 0
+        ? ""
+        : `its loss stops ${joined(dependent.map(({ label }) => label))}`,
   };
 }
 

@@ -7,6 +7,7 @@ import { formatBlock } from "../../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
+import { formatBytes } from "../../../format/bytes.ts";
 
 const listFormat = new Intl.ListFormat("en-GB");
 
@@ -20,6 +21,16 @@ export function formatNote(key: Key, note: Note): string {
       return "its hosts are not routed until the ingress is installed: muster add ingress mail=YOUR-ADDRESS";
     case "stops-first":
       return stopsFirstWarning;
+    case "copies-added":
+      return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines`;
+    case "copies-removed":
+      return "removing copies stops each replica once, while its data is copied into plain volumes; the data is then on one machine only";
+    case "storage-grows":
+      return "growing the volumes stops no replica; if a machine cannot grow a mounted file system, the space is available after the next restart";
+    case "copies-on-one-node":
+      return "only one machine suits this deployment, so its data has one copy: add a second machine for the other copy; automatic failover needs three";
+    case "copies-on-two-nodes":
+      return `two machines cannot fail over automatically: if the primary's machine is lost, the replica waits for it, or for muster recover ${deploymentName(key)} --may-run-twice; a third machine of any size can vote without keeping data (muster node taint)`;
     case "ends-failure":
       return "this apply clears the failure of the version that was rolled back";
     case "host-taken": {

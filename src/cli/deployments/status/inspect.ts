@@ -29,6 +29,8 @@ import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
+import { formatCopies } from "../../../format/copies-status.ts";
+import { storageBytesDefault } from "../../../model/storage/replication.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -110,6 +112,9 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
+  if (template.copies !== undefined)
+    facts.push(["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`]);
+  for (const text of formatCopies(view, Date.now())) facts.push(["copies", text]);
   const { job } = view.spec;
   if (job !== undefined)
     facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));

@@ -12,6 +12,8 @@ import { formatReason } from "../../../format/event-cause.ts";
 import { formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
+import { formatBriefCopies } from "../../../format/copies-status.ts";
+import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
   program
@@ -67,6 +69,10 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
     formatVmStarts(replicas.flatMap(({ phase, containers }) => (phase === "broken" ? [] : containers))),
   );
   const hasVms = vms.some((text) => text !== "");
+  const copies = views.map((view) => formatBriefCopies(view.copies ?? []));
+  const hasCopies = copies.some((text) => text !== "");
+  const critical = views.map((view) => criticalNodes(view).join());
+  const hasCritical = critical.some((text) => text !== "");
   return formatTable(
     [
       "NAMESPACE",
@@ -75,6 +81,8 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
       ...(hasScale ? ["SCALE"] : []),
       "IMAGE",
       "NODES",
+      ...(hasCopies ? ["COPIES"] : []),
+      ...(hasCritical ? ["STOPS WITHOUT"] : []),
       ...(hasVms ? ["VM"] : []),
       ...(hasPorts ? ["PORTS"] : []),
       ...(hasRestarts ? ["RESTARTS"] : []),
@@ -87,6 +95,8 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
       ...(hasScale ? [scaleCell(view)] : []),
       runningImages(view).join(","),
       [...new Set(view.replicas.map((replica) => replica.nodeName))].toSorted().join(","),
+      ...(hasCopies ? [copies[at] ?? ""] : []),
+      ...(hasCritical ? [critical[at] ?? ""] : []),
       ...(hasVms ? [vms[at] ?? ""] : []),
       ...(hasPorts ? [ports[at] ?? ""] : []),
       ...(hasRestarts ? [`${restarts[at]}`] : []),

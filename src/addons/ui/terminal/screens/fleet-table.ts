@@ -186,13 +186,15 @@ function machineHeading({ name, isUnresponsive }: NodeRow): Line {
 /**
  * Renders a matrix cell. Characters carry all the information, so nothing is lost without colours and styles.
  */
-function cellOf({ replicas, votes, leads, hasAwaitedData }: Cell, dots: number): Line {
+function cellOf({ replicas, votes, leads, hasAwaitedData, copy }: Cell, dots: number): Line {
   const mostSevere = Object.entries(marks).find(([mark]) => replicas.some((one) => one.mark === mark))?.[1];
   const replicaSymbols: Line =
     replicas.length > dotsMax && mostSevere !== undefined
       ? [mostSevere, span(`${replicas.length}`)]
       : replicas.map(({ mark }) => marks[mark]);
-  const inner = fit(hasAwaitedData ? [bad("◆")] : replicaSymbols, dots);
+  const symbols =
+    replicas.length > 0 || copy === undefined ? replicaSymbols : [copy === "current" ? span("=") : bad("~")];
+  const inner = fit(hasAwaitedData ? [bad("◆")] : symbols, dots);
   if (leads) return [span("["), ...inner, span("]"), bold("*")];
   return votes ? [dim("["), ...inner, dim("]")] : [gap(1), ...inner];
 }

@@ -61,7 +61,7 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
             [span(one.version)],
           ]
         : []),
-      [dim([one.zone, ...one.labels, one.runtimes].join(" ").trim())],
+      [dim([one.criticalText, one.zone, ...one.labels, one.runtimes].join(" ").trim())],
     ]),
   );
 }
@@ -153,6 +153,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
       "The fleet",
       [
         ["m", "matrix: ● running z asleep ○ starting × failed · ending ◆ needed data"],
+        ["", "= current copy of a volume ~ outdated copy"],
         ["", "[ ] the node is a voter  * the node is the leader"],
         ["n  p  e", "nodes, promises, ingress hosts"],
       ],

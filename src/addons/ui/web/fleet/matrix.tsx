@@ -94,6 +94,13 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
             <i class="dot data" /> has the data
           </span>
         )}
+        {["current", "outdated"]
+          .filter((state) => rows.some(({ cells }) => cells.some(({ copy }) => copy === state)))
+          .map((state) => (
+            <span key={state}>
+              <i class={`dot ${state}`} /> {state} copy
+            </span>
+          ))}
         {layout.by !== "fleet" && (
           <>
             <span>
@@ -160,7 +167,7 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
   );
 }
 
-type Mark = ReplicaRow["mark"] | "data";
+type Mark = ReplicaRow["mark"] | "data" | "current" | "outdated";
 
 const hasOnlyData = ({ hasAwaitedData, replicas }: DeploymentRow["cells"][number]): boolean =>
   hasAwaitedData && replicas.length === 0;
@@ -185,11 +192,12 @@ function cellModelOf(row: DeploymentRow, { members }: Column, { by }: Layout): C
     voting.every(({ machine }) => machine.isUnresponsive) && "away",
     cells.some(({ leads }) => leads) && "leads",
   ];
+  const marks = cells.flatMap((cell): readonly Mark[] =>
+    hasOnlyData(cell) ? ["data"] : cell.replicas.map(({ mark }) => mark),
+  );
   return {
     style: by === "fleet" ? "" : style.filter((one) => one !== false).join(" "),
-    marks: cells.flatMap((cell): readonly Mark[] =>
-      hasOnlyData(cell) ? ["data"] : cell.replicas.map(({ mark }) => mark),
-    ),
+    marks: marks.length > 0 ? marks : cells.flatMap(({ copy }) => copy ?? []),
     words: cells.map(({ nodeName, words }) => `${nodeName}: ${words}`).join("; "),
     leader: by === "fleet" ? row.leader : undefined,
   };
@@ -197,7 +205,16 @@ function cellModelOf(row: DeploymentRow, { members }: Column, { by }: Layout): C
 
 /** Maximum number of dots in a cell. More replicas are shown as a count. */
 const dotsMax = { few: 6, several: 4, many: 2 } as const;
-const mostSevereFirst: readonly Mark[] = ["fails", "data", "starts", "runs", "sleeps", "ends"];
+const mostSevereFirst: readonly Mark[] = [
+  "fails",
+  "data",
+  "starts",
+  "runs",
+  "sleeps",
+  "ends",
+  "outdated",
+  "current",
+];
 
 function Cell({
   seat: { style, marks, words, leader },

@@ -21,8 +21,9 @@ export function Machines({ machines }: { readonly machines: readonly NodeRow[] }
   );
 }
 
-export function nodeTitle({ name, runtimes }: NodeRow): string {
-  return runtimes === "" ? name : `${name}\nRuntimes: ${runtimes.replaceAll(",", ", ")}`;
+export function nodeTitle({ name, runtimes, criticalText }: NodeRow): string {
+  const title = criticalText === "" ? name : `${name}: ${criticalText}`;
+  return runtimes === "" ? title : `${title}\nRuntimes: ${runtimes.replaceAll(",", ", ")}`;
 }
 
 export function Meters({ machine }: { readonly machine: NodeRow }) {

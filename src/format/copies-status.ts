@@ -1,0 +1,58 @@
+/** Text about the copies of replicated volumes, for the CLI and the dashboards. */
+import {
+  activeCopies,
+  availableCopies,
+  type CopyView,
+  type OneCopySymptom,
+  type ViewWithCopies,
+} from "../model/problems/copies-diagnosis.ts";
+import type { CopiesView } from "../model/storage/replication.ts";
+import { joined } from "./counting.ts";
+import { formatAge } from "./duration.ts";
+
+export function formatOneCopy({ replica, nodeName, second, cause }: OneCopySymptom): string {
+  return `one current copy: ${formatSecondCopy(second, cause)} (replica ${replica} on ${nodeName})`;
+}
+
+function formatSecondCopy(second: CopyView | undefined, cause: string | undefined): string {
+  if (second === undefined) return cause ?? "no machine has a second copy yet";
+  if (!second.isNodeUp) return `${second.nodeName} is down`;
+  return `the copy on ${second.nodeName} is ${second.state}${cause === undefined ? "" : `: ${cause}`}`;
+}
+
+/** Formats a copy's role and state, such as `secondary, outdated for 3m, machine down`. */
+export function formatCopyState(
+  { isPrimary, state, isNodeUp, outdatedSinceMs }: Omit<CopyView, "node" | "nodeName">,
+  nowMs: number,
+): string {
+  const age =
+    state === "outdated" && outdatedSinceMs !== undefined ? ` for ${formatAge(nowMs - outdatedSinceMs)}` : "";
+  return `${isPrimary ? "primary" : "secondary"}, ${state}${age}${isNodeUp ? "" : ", machine down"}`;
+}
+
+/** Returns a line for each slot, with its copies and the machines that it depends on. */
+export function formatCopies(view: ViewWithCopies, nowMs: number): readonly string[] {
+  const { copies: slots = [] } = view;
+  const active = activeCopies(view);
+  return slots.map((slot) => {
+    const which = slots.length === 1 ? "" : `replica ${slot.replica}: `;
+    const copies = slot.copies.map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
+    return `${which}${copies.join(", ")}${active.includes(slot) ? `; ${formatDependence(slot)}` : ""}`;
+  });
+}
+
+function formatDependence(slot: CopiesView): string {
+  const { stopsWithout } = slot;
+  if (availableCopies(slot).length === 0) return "no current copy is available";
+  if (stopsWithout.length === 0) return "the replica survives the loss of any one machine";
+  return `the replica stops if ${stopsWithout.length === 1 ? "" : "one of "}${joined(stopsWithout)} is lost`;
+}
+
+/** Formats the copies for a table, such as `n1+n2(syncing)`. A name without a note has a current copy. */
+export function formatBriefCopies(slots: readonly CopiesView[]): string {
+  const brief = ({ nodeName, state, isNodeUp }: CopyView): string => {
+    const notes = [...(state === "current" ? [] : [state]), ...(isNodeUp ? [] : ["down"])];
+    return notes.length === 0 ? nodeName : `${nodeName}(${notes.join()})`;
+  };
+  return [...new Set(slots.map(({ copies }) => copies.map(brief).join("+")))].join();
+}
