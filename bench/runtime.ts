@@ -88,7 +88,7 @@ async function bareBundle(rig: OciRig, machine: Machine, id: string): Promise<Bu
   const sandboxes = new Sandboxes({ mounts: machine.mounts, metas }, { directory: directories.sandboxes });
   const spec = rig.spec(id, sleep);
   const appArmor = new AppArmor({ log: silentLogger });
-  const ports = { machine, sandboxes, metas, fills: new KeyedLock(), appArmor };
+  const ports = { machine, sandboxes, metas, fills: new KeyedLock(), appArmor, bundleCommand: [] };
   const { cgroupParent, logBytesMax, pidsMax, runtimePaths } = rig.options;
   const program = machine.program(...runtimePaths);
   const cgroup = `${cgroupParent}/${id}`;

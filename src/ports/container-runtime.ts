@@ -37,7 +37,7 @@ export type ContainerMount =
       readonly isVolume?: true;
       /**
        * Any access to `source` may wait without limit, as with a dead NFS server. Only child processes touch
-       * the source, and an exited container does not keep its file system busy.
+       * the source.
        */
       readonly mayHang?: true;
       /**
@@ -277,6 +277,11 @@ export interface ContainerRuntime {
    * replaced. Empty for an unknown ID.
    */
   writtenVolumes(id: string): Promise<readonly string[]>;
+  /**
+   * Removes the host mounts through which an exited container keeps its `mayHang` sources busy. Its logs stay,
+   * and a copy from or to its mounts is refused. Does nothing for an unknown ID.
+   */
+  releaseVolumes?(id: string): Promise<void>;
   /**
    * Takes a snapshot of a running container with a `snapshotScope`, unless a matching snapshot exists. Only the
    * first call for a container has an effect. Also rejects if the container had to boot because a snapshot was

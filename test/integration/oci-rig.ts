@@ -33,6 +33,7 @@ export function makeOciRig(changes: Partial<OciRuntimeOptions> = {}, adapter = o
     cgroupParent: `/${basename(directory)}`,
     reclaimCommand: [...musterCommand, "internal-reclaim"],
     copyCommand: [...musterCommand, "internal-copy"],
+    bundleCommand: [...musterCommand, "internal-bundle"],
     diskPauseMs: 100,
     ...changes,
   };

@@ -27,6 +27,7 @@ export function openRuntimes(
     cgroupParent,
     reclaimCommand: [...selfCommand, "internal-reclaim"],
     copyCommand: [...selfCommand, "internal-copy"],
+    bundleCommand: [...selfCommand, "internal-bundle"],
     launchCommand: [...selfCommand, "internal-launch"],
   };
   const daemonOptions = async (root: string, socket: string): Promise<DaemonOptions> => {

@@ -172,6 +172,10 @@ export class RuntimeRouter implements ContainerRuntime {
     return runtime === this.#ports.process ? [] : runtime.writtenVolumes(id);
   }
 
+  async releaseVolumes(id: string): Promise<void> {
+    await (await this.#runtimeOf(id)).releaseVolumes?.(id);
+  }
+
   async listeners(id: string, timeoutMs?: number): Promise<readonly ListeningSocket[]> {
     return (await this.#runtimeOf(id)).listeners?.(id, timeoutMs) ?? [];
   }

@@ -95,7 +95,7 @@ export class PromiseTableDriver {
       { all: () => this.#lane.readDurable(() => this.entries()), get: (promise) => this.get(promise) },
       options.awaitsEdge === true,
     );
-    this.mounts = new MountSteps({ ...ports, feed, cohortOf: (promise) => this.get(promise)?.cohort });
+    this.mounts = new MountSteps({ ...ports, feed, get: (promise) => this.get(promise) });
     const { sockets, mounts } = this;
     this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets, mounts }, options);
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });

@@ -42,7 +42,7 @@ export class DaemonContainers implements ContainerKind {
     this.#ports = ports;
     this.#options = options;
     this.#daemon = daemon;
-    this.#bundles = new Bundles(host, ports.log, options.copyCommand);
+    this.#bundles = new Bundles(host, ports.log, options);
     this.#exits = new ExitReporter({ ...ports, daemon, tree }, options);
     for (const id of listIds(directories.containers)) {
       const paths = bundlePaths(directories, id);
@@ -107,6 +107,10 @@ export class DaemonContainers implements ContainerKind {
     }
     this.#exits.remove(id);
     endRelay(paths, 128 + SIGKILL);
+  }
+
+  releaseVolumes(container: MonitoredContainer): Promise<void> {
+    return this.#bundles.releaseVolumes(container);
   }
 
   async release(container: MonitoredContainer): Promise<void> {

@@ -17,6 +17,8 @@ export interface DaemonPorts {
 export interface DaemonOptions extends MonitoredContainersOptions {
   readonly socket: string;
   readonly copyCommand: readonly string[];
+  /** Command line that starts `internal-bundle`. */
+  readonly bundleCommand: readonly string[];
   /** Time allowed for a request that does not wait for a program. */
   readonly requestTimeoutMs: number;
   /** Time that the daemon gets to report an exit or to delete a container, before the agent continues alone. */

@@ -8,6 +8,7 @@ import type { NewContainer } from "../monitored/container-kind.ts";
 import { badSpec } from "../monitored/runtime-failure.ts";
 import type { OciMount } from "../oci/config/mounts.ts";
 import { isMountTree } from "../oci/mounts/staging.ts";
+import { hangingTargetsOf } from "../monitored/bundle/hanging-mounts.ts";
 
 const texts = v.array(v.string());
 const numbers = v.optional(v.record(v.string(), v.number()), {});
@@ -76,7 +77,7 @@ export function containerConfig(
     linux.namespaces.some((one) => one.type === type) ? own : "host";
   const binds = mounts.filter(({ type }) => type === "bind");
   const problem = binds
-    .map((mount) => bindProblem(mount, settings.apiVersion))
+    .map((mount) => bindProblem(mount, spec, settings.apiVersion))
     .find((one) => one !== undefined);
   if (problem !== undefined) throw badSpec(spec.id, problem);
   const limit = (value: number): number => (Number.isSafeInteger(value) ? value : -1);
@@ -175,14 +176,18 @@ function bindMount({ source, destination, options }: OciMount): object {
   };
 }
 
-function bindProblem({ source, destination, options }: OciMount, apiVersion: number): string | undefined {
+function bindProblem(
+  { source, destination, options }: OciMount,
+  spec: NewContainer["spec"],
+  apiVersion: number,
+): string | undefined {
   // Docker would resolve these paths in a directory that other containers can change (oci/mounts/nested.ts).
   if (destination === "/etc")
     return "Docker mounts its own files in /etc, so /etc cannot be a mount: mount a path below it, or use another runtime";
   if (
     apiVersion < recursiveReadOnlySince &&
     options.includes("rro") &&
-    hasWritableSubmount(realpathSync(source))
+    hasWritableSubmount(hangingTargetsOf(spec).includes(destination) ? source : realpathSync(source))
   )
     return `Docker before version 25 cannot make the mounts below ${source} read-only: upgrade Docker, or use another runtime`;
   return undefined;

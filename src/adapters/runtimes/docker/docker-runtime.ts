@@ -81,7 +81,7 @@ export class DockerRuntime extends MonitoredContainers {
     const { merged, config, pid } = paths;
     if (status === undefined || status.pid !== undefined || !existsSync(pid)) return false;
     const place = copyLocation({
-      merged,
+      paths,
       config: readFileSync(config, "utf8"),
       path,
       isWriting: false,

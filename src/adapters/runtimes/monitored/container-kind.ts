@@ -67,6 +67,8 @@ export interface ContainerKind {
   release(container: MonitoredContainer): Promise<void>;
   /** Returns the status of an exited container, with details that conmon cannot know. */
   explainExit?(paths: BundlePaths, status: ContainerStatus): ContainerStatus;
+  /** See `ContainerRuntime.releaseVolumes`. */
+  releaseVolumes?(container: MonitoredContainer): Promise<void>;
   /** See `ContainerRuntime.prune`. */
   prune?(): Promise<void>;
   /** Closes this object and leaves the containers running. */

@@ -5,7 +5,6 @@
  * after a crash any partial container is listed and `remove` can clean it up.
  */
 import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
-import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { Semaphore } from "../../../linux/semaphore.ts";
@@ -63,10 +62,11 @@ import {
   unavailable,
 } from "./runtime-failure.ts";
 import { attachTo } from "./sessions/attach.ts";
-import { tearDown } from "./teardown.ts";
+import { removeUnusedVolumes, tearDown } from "./teardown.ts";
 import type { FileSpec } from "../../../model/deployment/spec.ts";
 import { writtenVolumes } from "./bundle/written-volumes.ts";
 import { rewriteFile } from "./bundle/declared-file.ts";
+import { hangingMountsOf, readHangingMounts } from "./bundle/hanging-mounts.ts";
 
 interface Opened {
   readonly tree: CgroupTree;
@@ -135,7 +135,7 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async #createFresh(spec: ContainerSpec, signal: AbortSignal | undefined): Promise<void> {
     const opened = this.#open();
-    await this.#change("create", spec.id, async () => {
+    await this.#change("create", spec.id, hangingMountsOf(spec).length > 0, async () => {
       await this.#tearDown(spec.id);
       try {
         const result = await opened.kind.make({ ...this.#newContainer(spec, opened), signal });
@@ -201,8 +201,9 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async remove(id: string): Promise<void> {
     this.#open();
-    if (!existsSync(this.#container(id).paths.directory)) return;
-    await this.#change("remove", id, () => this.#tearDown(id));
+    const { paths } = this.#container(id);
+    if (!existsSync(paths.directory)) return;
+    await this.#change("remove", id, readHangingMounts(paths) !== undefined, () => this.#tearDown(id));
     this.#exits.forget(id);
   }
 
@@ -283,6 +284,10 @@ export class MonitoredContainers implements ContainerRuntime {
     );
   }
 
+  async releaseVolumes(id: string): Promise<void> {
+    await this.#open().kind.releaseVolumes?.(this.#container(id));
+  }
+
   async prune(): Promise<void> {
     await this.#open().kind.prune?.();
   }
@@ -326,12 +331,12 @@ export class MonitoredContainers implements ContainerRuntime {
 
   /**
    * Runs a create or remove operation with limited concurrency. The container has no status and is omitted
-   * from `list` until the operation is done.
+   * from `list` until the operation is done. An operation that may hang takes no permit.
    */
-  async #change(attempt: string, id: string, work: () => Promise<void>): Promise<void> {
+  async #change(attempt: string, id: string, mayHang: boolean, work: () => Promise<void>): Promise<void> {
     this.#inTransition.add(id);
     try {
-      await attempting(attempt, id, () => this.#permits.run(work));
+      await attempting(attempt, id, mayHang ? work : () => this.#permits.run(work));
     } finally {
       this.#inTransition.delete(id);
     }
@@ -423,18 +428,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#disk.remove(id);
     await tearDown(container, { clock: this.#ports.clock, tree, release: () => kind.release(container) });
     this.#metas.forget(paths);
-    await this.#removeVolumes();
-  }
-
-  /** Removes image volumes that no container uses. Does nothing if any container's metadata is unreadable. */
-  async #removeVolumes(): Promise<void> {
-    const metas = listIds(this.#directories.containers).map((id) =>
-      this.#metas.read(this.#container(id).paths),
-    );
-    if (metas.includes(undefined)) return;
-    const kept = new Set(metas.map((meta) => meta?.volumes));
-    for (const id of listIds(this.#directories.volumes))
-      if (!kept.has(id)) await rm(join(this.#directories.volumes, id), { recursive: true, force: true });
+    await removeUnusedVolumes(this.#directories, this.#metas);
   }
 
   #status(id: string): ContainerStatus | undefined {

@@ -1,7 +1,8 @@
 /** Removes a container in any state, including after a crash. Every step is idempotent. */
 import { rm } from "node:fs/promises";
+import { join } from "node:path";
 import { type Clock, pause } from "../../../ports/clock.ts";
-import { readPid, type BundlePaths } from "./bundle/layout.ts";
+import { bundlePaths, listIds, readPid, type BundlePaths, type RuntimeDirectories } from "./bundle/layout.ts";
 import { cgroupProcesses, killCgroup, removeCgroup, type CgroupTree } from "./cgroups/cgroups.ts";
 import { thawCgroup } from "./cgroups/freezer.ts";
 import type { MonitoredContainer } from "./container-kind.ts";
@@ -14,6 +15,7 @@ import {
   sendSignal,
   SIGKILL,
 } from "./processes.ts";
+import type { BundleMetas } from "./bundle/metadata-cache.ts";
 
 /**
  * Time allowed for killed processes to exit. A process that takes longer is stuck in the kernel. conmon gets
@@ -61,6 +63,18 @@ export async function tearDown(
   await rm(paths.directory, { recursive: true, force: true });
 }
 
+/** Removes image volumes that no container uses. Does nothing if any container's metadata is unreadable. */
+export async function removeUnusedVolumes(
+  directories: RuntimeDirectories,
+  cache: BundleMetas,
+): Promise<void> {
+  const metas = listIds(directories.containers).map((id) => cache.read(bundlePaths(directories, id)));
+  if (metas.includes(undefined)) return;
+  const kept = new Set(metas.map((meta) => meta?.volumes));
+  for (const id of listIds(directories.volumes))
+    if (!kept.has(id)) await rm(join(directories.volumes, id), { recursive: true, force: true });
+}
+
 /**
  * Kills `pid` if the process belongs to the container: it is in the container's cgroup or, before the program
  * starts, has the config path as an argument. A process shows no arguments during execve(2), so the check is
@@ -69,6 +83,8 @@ export async function tearDown(
 async function killProcess(pid: number, { paths, cgroup }: MonitoredContainer, clock: Clock): Promise<void> {
   const end = clock.now() + execTimeoutMs;
   for (;;) {
+    // Check the cgroup first, because reading the arguments can block while a process waits for a volume.
+    if (livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);
     // Read the arguments once, because an exec may start or finish between two reads.
     const args = argumentsOf(pid);
     if (args.includes(paths.config) || livesInCgroup(pid, cgroup)) return sendSignal(pid, SIGKILL);

@@ -1,4 +1,5 @@
 /** The OCI bundles of one adapter: the host resources that they share, their file access and their removal. */
+import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
@@ -14,6 +15,9 @@ import type { BundlePorts } from "./make-bundle.ts";
 import { removeStaged, stagingDirectory } from "./mounts/staging.ts";
 import { Sandboxes } from "./sandbox.ts";
 import { AppArmor } from "./security/apparmor.ts";
+import { readHangingMounts, writeHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
+import type { BundlePaths } from "../monitored/bundle/layout.ts";
+import { runBundleProcess } from "./bundle-process.ts";
 
 interface CopyAccess {
   readonly pid: number | undefined;
@@ -22,19 +26,27 @@ interface CopyAccess {
   readonly isVisible: boolean;
 }
 
+/** The command lines that start the child processes. A request is appended to each. */
+export interface BundleCommands {
+  readonly copyCommand: readonly string[];
+  readonly bundleCommand: readonly string[];
+}
+
 export class Bundles implements BundlePorts {
   readonly machine: Machine;
   readonly sandboxes: Sandboxes;
   readonly metas: BundleMetas;
   readonly fills = new KeyedLock();
   readonly appArmor: AppArmor;
+  readonly bundleCommand: readonly string[];
   readonly #copyCommand: readonly string[];
 
-  constructor({ directories, metas, tree }: HostState, log: Logger, copyCommand: readonly string[]) {
+  constructor({ directories, metas, tree }: HostState, log: Logger, commands: BundleCommands) {
     this.machine = openMachine(tree);
     this.metas = metas;
     this.appArmor = new AppArmor({ log });
-    this.#copyCommand = copyCommand;
+    this.#copyCommand = commands.copyCommand;
+    this.bundleCommand = commands.bundleCommand;
     const ports = { mounts: this.machine.mounts, metas };
     this.sandboxes = new Sandboxes(ports, { directory: directories.sandboxes });
     this.sandboxes.sweep().catch((error: unknown) => {
@@ -60,7 +72,7 @@ export class Bundles implements BundlePorts {
     if (pid !== undefined && isVisible) return { ...target, root: `/proc/${pid}/root` };
     const config = readIfExists(paths.config) ?? '{"mounts":[]}';
     const isSandboxed = pid !== undefined;
-    const place = copyLocation({ merged: paths.merged, config, path, isWriting, isSandboxed });
+    const place = copyLocation({ paths, config, path, isWriting, isSandboxed });
     if (place.ok) return { ...target, root: place.root, path: place.path };
     const { detail, helps } = place;
     throw new RuntimeError(`cannot copy ${path} in container ${id}: ${detail}`, {
@@ -72,10 +84,25 @@ export class Bundles implements BundlePorts {
     });
   }
 
+  /** See `ContainerRuntime.releaseVolumes`. */
+  async releaseVolumes({ paths }: Pick<MonitoredContainer, "paths">): Promise<void> {
+    const hanging = readHangingMounts(paths);
+    if (hanging === undefined) return;
+    await this.#unstageInChild(paths);
+    if (!hanging.isReleased) writeHangingMounts(paths, { ...hanging, isReleased: true });
+  }
+
+  /** The last unmount of a file system waits for its writes. */
+  async #unstageInChild(paths: BundlePaths): Promise<void> {
+    if (existsSync(stagingDirectory(paths.directory)))
+      await runBundleProcess(this.bundleCommand, { paths }, "unstage");
+  }
+
   /** Unmounts a bundle, and removes its sandbox if no other container uses that. */
   async release({ paths }: MonitoredContainer): Promise<void> {
     const { metas } = this;
     const { mounts } = this.machine;
+    if (readHangingMounts(paths) !== undefined) await this.#unstageInChild(paths);
     removeStaged(mounts, stagingDirectory(paths.directory));
     mounts.unmount(paths.merged);
     mounts.unmount(paths.secrets);

@@ -9,6 +9,8 @@ import * as v from "valibot";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
 import { isMountTree } from "./mounts/staging.ts";
+import { readHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
+import type { BundlePaths } from "../monitored/bundle/layout.ts";
 
 export type CopyLocation =
   | { readonly ok: true; readonly root: string; readonly path: string }
@@ -26,8 +28,7 @@ const mountsSchema = v.object({
 });
 
 export interface CopyLocationInput {
-  /** The overlay's merged directory. */
-  readonly merged: string;
+  readonly paths: BundlePaths;
   /** The text of config.json. */
   readonly config: string;
   /** Absolute path in the container. */
@@ -38,12 +39,14 @@ export interface CopyLocationInput {
 }
 
 export function copyLocation({
-  merged,
+  paths,
   config,
   path,
   isWriting,
   isSandboxed,
 }: CopyLocationInput): CopyLocation {
+  const { merged } = paths;
+  const hanging = readHangingMounts(paths);
   const clean = posix.normalize(path);
   const isIn = (directory: string): boolean => `${clean}/`.startsWith(`${directory}/`);
   const memory = (directory: string): CopyLocation => ({
@@ -53,13 +56,19 @@ export function copyLocation({
   });
   const mount = v.parse(mountsSchema, JSON.parse(config)).mounts.findLast((one) => isIn(one.destination));
   if (mount?.type === "tmpfs") return memory(mount.destination);
-  if (mount?.type === "bind" && statSync(mount.source, { throwIfNoEntry: false })?.isDirectory() === true) {
+  if (mount?.type === "bind" && hanging?.isReleased === true)
+    return { ok: false, detail: `${mount.destination} is not mounted, because the replica has stopped` };
+  if (mount?.type === "bind" && (hanging?.targets.includes(mount.destination) || isDirectory(mount.source))) {
     if (isWriting && mount.options.includes("ro") && !isMountTree(mount.source))
       return { ok: false, detail: `${mount.destination} is read-only` };
     return { ok: true, root: mount.source, path: clean.slice(mount.destination.length) || "/" };
   }
   if (isSandboxed && isIn("/tmp") && isEmptyDirectory(join(merged, "tmp"))) return memory("/tmp");
   return { ok: true, root: merged, path };
+}
+
+function isDirectory(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
 }
 
 function isEmptyDirectory(path: string): boolean {

@@ -27,11 +27,14 @@ import { mountOverlay } from "./mounts/overlay.ts";
 import type { RuntimeProgram } from "./runtime-program.ts";
 import type { KeyedLock } from "../../../linux/keyed-lock.ts";
 import type { Sandboxes } from "./sandbox.ts";
-import { fillVolumes } from "./volumes/populate.ts";
+import { fillVolumes, withVolumeLocks } from "./volumes/populate.ts";
 import { stageSubpaths } from "./volumes/subpaths.ts";
 import { IdMappedMounts, withUserNamespace } from "./mounts/id-mapped.ts";
 import { makeStaging, stagingDirectory } from "./mounts/staging.ts";
 import { unsupportedIn } from "../unsupported-spec.ts";
+import { hangingMountsOf, hangingTargetsOf, writeHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
+import { runBundleProcess } from "./bundle-process.ts";
+import type { KernelMounts } from "./mounts/kernel-mounts.ts";
 
 export interface BundlePorts {
   readonly machine: Machine;
@@ -40,6 +43,7 @@ export interface BundlePorts {
   /** Locks on volume paths, held while a volume is populated from an image. */
   readonly fills: KeyedLock;
   readonly appArmor: AppArmor;
+  readonly bundleCommand: readonly string[];
 }
 
 /** The properties of a runtime that affect the bundle. */
@@ -104,30 +108,54 @@ function propagationProblem({ mounts = [] }: ContainerSpec, program: RuntimeFeat
     : undefined;
 }
 
+type BundleSettings = OpenBundle & { readonly program: RuntimeFeatures; readonly pidsMax: number };
+type BundlePlace = Pick<NewContainer, "spec" | "paths" | "cgroup" | "volumes">;
+
+/** The input of `assembleBundle`, as plain data that can be sent to a child process. */
+export interface BundleAssembly extends BundlePlace, BundleSettings {
+  readonly machine: Omit<Machine, "mounts" | "mustHave" | "program">;
+  readonly sandbox: Awaited<ReturnType<Sandboxes["ensure"]>> | undefined;
+  readonly appArmorProfile: string | undefined;
+}
+
 /** Completes the bundle with the container's root filesystem, files and config. */
 export async function fillBundle(
-  { spec: declaredSpec, paths, cgroup, volumes }: Pick<NewContainer, "spec" | "paths" | "cgroup" | "volumes">,
-  { machine, sandboxes, fills, appArmor }: BundlePorts,
-  {
-    program,
-    pidsMax,
-    capabilities,
-    rlimits,
-    devices,
-    range,
-  }: OpenBundle & { readonly program: RuntimeFeatures; readonly pidsMax: number },
+  container: BundlePlace & Pick<NewContainer, "signal">,
+  { machine: { mounts, mustHave: _mustHave, program: _program, ...machine }, ...ports }: BundlePorts,
+  settings: BundleSettings,
 ): Promise<void> {
-  await fillVolumes(declaredSpec, paths, { mounts: machine.mounts, fills });
+  const { spec, paths, cgroup, volumes } = container;
+  const { sandboxes, fills, appArmor, bundleCommand } = ports;
+  const { name, sharesKernel, canShareMounts, knowsRecursiveReadOnly, unknownCapabilities } =
+    settings.program;
+  const assembly: BundleAssembly = {
+    ...settings,
+    ...{ spec, paths, cgroup, volumes, machine },
+    program: { name, sharesKernel, canShareMounts, knowsRecursiveReadOnly, unknownCapabilities },
+    sandbox:
+      spec.sandbox === undefined ? undefined : await sandboxes.ensure(spec.sandbox, spec.sharedMemoryBytes),
+    appArmorProfile: sharesKernel ? await appArmor.profileFor(spec, settings.capabilities) : undefined,
+  };
+  const targets = hangingTargetsOf(spec);
+  // The child must not hold the lock of a plain volume, because other replicas would wait with it.
+  const plain = { ...spec, mounts: spec.mounts?.filter(({ target }) => !targets.includes(target)) ?? [] };
+  await withVolumeLocks(plain.mounts, fills, () => fillVolumes(plain, paths, mounts));
+  if (targets.length === 0) return assembleBundle(assembly, mounts);
+  writeHangingMounts(paths, { targets, isReleased: false });
+  await withVolumeLocks(hangingMountsOf(spec), fills, async () => {
+    await runBundleProcess(bundleCommand, container, "fill", assembly);
+  });
+}
+
+/** Mounts the root filesystem, and writes the files and the config. The volumes must be populated. */
+export async function assembleBundle(assembly: BundleAssembly, kernel: KernelMounts): Promise<void> {
+  const { spec: declaredSpec, paths, cgroup, volumes, machine, sandbox, appArmorProfile } = assembly;
+  const { program, pidsMax, capabilities, rlimits, devices, range } = assembly;
   const declared = declaredSpec.mounts?.map((mount) => withDefaultPropagation(mount, paths)) ?? [];
-  const staged = stageSubpaths(
-    { id: declaredSpec.id, directory: paths.directory, mounts: declared },
-    machine.mounts,
-  );
+  const staged = stageSubpaths({ id: declaredSpec.id, directory: paths.directory, mounts: declared }, kernel);
   const spec = { ...declaredSpec, mounts: staged };
-  const sandbox =
-    spec.sandbox === undefined ? undefined : await sandboxes.ensure(spec.sandbox, spec.sharedMemoryBytes);
   const tree =
-    range === undefined ? plainTree(spec, paths, machine) : await idMappedTree(spec, paths, machine, range);
+    range === undefined ? plainTree(spec, paths, kernel) : await idMappedTree(spec, paths, kernel, range);
   if (range !== undefined && spec.networkNamespace !== undefined)
     await applyNetworkSettings(spec, spec.networkNamespace);
   const user = withGroups(paths.merged, resolveImageUser(paths.merged, spec.user), spec.groups);
@@ -140,10 +168,10 @@ export async function fillBundle(
       directory: paths.directory,
       declared: spec.mounts,
       mounts: tree.mounts,
-      files: writeContainerFiles(paths, spec, { user: user.user, base: owner, mounts: machine.mounts }),
+      files: writeContainerFiles(paths, spec, { user: user.user, base: owner, mounts: kernel }),
       owner,
     },
-    machine.mounts,
+    kernel,
   );
   const config = ociConfig({
     spec,
@@ -170,7 +198,7 @@ export async function fillBundle(
     thermalCounters: machine.thermalCounters,
     canRecurseReadOnly: program.knowsRecursiveReadOnly && machine.hasRecursiveReadOnly,
     sharesKernel: program.sharesKernel,
-    appArmorProfile: program.sharesKernel ? await appArmor.profileFor(spec, capabilities) : undefined,
+    appArmorProfile,
   });
   writeFileSync(paths.config, configText(config), { mode: 0o600 });
 }
@@ -215,7 +243,7 @@ interface Tree {
   readonly mounts: readonly ContainerMount[];
 }
 
-function plainTree(spec: ContainerSpec, paths: BundlePaths, { mounts }: Machine): Tree {
+function plainTree(spec: ContainerSpec, paths: BundlePaths, mounts: KernelMounts): Tree {
   mountOverlay(mounts, paths.merged, { layers: spec.layers, upper: paths.upper, work: paths.work });
   return { root: paths.merged, mounts: spec.mounts ?? [] };
 }
@@ -223,7 +251,7 @@ function plainTree(spec: ContainerSpec, paths: BundlePaths, { mounts }: Machine)
 function idMappedTree(
   spec: ContainerSpec,
   paths: BundlePaths,
-  { mounts }: Machine,
+  mounts: KernelMounts,
   range: IdRange,
 ): Promise<Tree> {
   // The upper directory uses host IDs. Only the lower layers are ID-mapped.

@@ -31,6 +31,8 @@ export interface OciRuntimeOptions extends MonitoredContainersOptions {
   readonly runtimePaths: readonly string[];
   /** Command line that starts the copy process. The request is appended to it. */
   readonly copyCommand: readonly string[];
+  /** Command line that starts `internal-bundle`. */
+  readonly bundleCommand: readonly string[];
 }
 
 export const ociRuntimeDefaults = {
@@ -38,6 +40,7 @@ export const ociRuntimeDefaults = {
   // RHEL 10 and later ship only crun.
   runtimePaths: ["runc", "crun"],
   copyCommand: [],
+  bundleCommand: [],
 } as const;
 
 export function ociRuntime(ports: OciRuntimePorts, options: OciRuntimeOptions): MonitoredContainers {
@@ -55,7 +58,7 @@ export class OciContainers implements ContainerKind {
     const { directories, metas } = place;
     this.#place = place;
     this.#options = options;
-    this.#bundles = new Bundles(place, log, options.copyCommand);
+    this.#bundles = new Bundles(place, log, options);
     this.#commands = new RuntimeCommands(
       { machine: this.#bundles.machine, metas, log },
       { stateDirectory: directories.runtime, defaultRuntimes: options.runtimePaths },
@@ -122,6 +125,10 @@ export class OciContainers implements ContainerKind {
   ): CopyTarget {
     const isVisible = access.pid !== undefined && this.#commands.programOf(container.paths).hasVisibleProcess;
     return this.#bundles.copyTarget(container, path, { ...access, isVisible });
+  }
+
+  releaseVolumes(container: MonitoredContainer): Promise<void> {
+    return this.#bundles.releaseVolumes(container);
   }
 
   async release(container: MonitoredContainer): Promise<void> {

@@ -44,6 +44,8 @@ export interface VmRuntimeOptions extends MonitoredContainersOptions {
   readonly guestDirectory: string;
   /** Command line that starts the copy process. The request is appended to it. */
   readonly copyCommand: readonly string[];
+  /** Command line that starts `internal-bundle`. */
+  readonly bundleCommand: readonly string[];
 }
 
 /** A compromised QEMU could make the file with the exit code sparse and huge. */
@@ -60,7 +62,7 @@ export class VmContainers implements ContainerKind {
 
   constructor(place: HostState, { clock, log }: VmRuntimePorts, options: VmRuntimeOptions) {
     const { directories } = place;
-    const bundles = new Bundles(place, log, options.copyCommand);
+    const bundles = new Bundles(place, log, options);
     this.#place = place;
     this.#clock = clock;
     this.#options = options;
@@ -99,6 +101,7 @@ export class VmContainers implements ContainerKind {
       clock: this.#clock,
       tree,
       mounts: this.#context.bundles.machine.mounts,
+      bundleCommand: this.#options.bundleCommand,
       launcher: this.#launcher,
       control: this.#guest(container).control,
     });
@@ -132,7 +135,7 @@ export class VmContainers implements ContainerKind {
     { isWriting }: { readonly isWriting: boolean },
   ): CopyTarget {
     const config = readIfExists(vmPaths(paths).guestConfig) ?? '{"mounts":[]}';
-    const place = copyLocation({ merged: paths.merged, config, path, isWriting, isSandboxed: false });
+    const place = copyLocation({ paths, config, path, isWriting, isSandboxed: false });
     if (!place.ok) throw badPath({ id, path }, place.detail);
     if (place.root === paths.merged)
       throw badPath({ id, path }, "the VM is not running, so only files in its volumes can be copied");
@@ -158,6 +161,10 @@ export class VmContainers implements ContainerKind {
   /** Returns the handle on the container's Linux guest, if it has one. */
   guestOf(container: MonitoredContainer): Guest | undefined {
     return existsSync(vmPaths(container.paths).guestConfig) ? this.#guest(container) : undefined;
+  }
+
+  releaseVolumes(container: MonitoredContainer): Promise<void> {
+    return this.#context.bundles.releaseVolumes(container);
   }
 
   async release(container: MonitoredContainer): Promise<void> {

@@ -6,8 +6,12 @@ import { errorMessage } from "../../../model/error-message.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { MachineMountError, type MounterHost, type VolumeMounter } from "./volume-mounter.ts";
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 
-export interface MountStepsPorts extends Pick<MounterHost, "cohortOf"> {
+export interface MountStepsPorts {
+  readonly runtime: Pick<ContainerRuntime, "releaseVolumes">;
+  readonly get: (promise: PromiseId) => PromiseEntryView | undefined;
   readonly logger: Logger;
   readonly feed: (input: MountInput) => void;
 }
@@ -30,7 +34,7 @@ export class MountSteps implements MounterHost {
   }
 
   cohortOf(promise: PromiseId): CohortRef | undefined {
-    return this.#ports.cohortOf(promise);
+    return this.#ports.get(promise)?.cohort;
   }
 
   mountFailed(promise: PromiseId, cause: string): void {
@@ -97,6 +101,8 @@ export class MountSteps implements MounterHost {
   }
 
   async #unmount(terms: PromiseTerms): Promise<void> {
+    const { runtime, get } = this.#ports;
+    for (const { id } of get(terms.id)?.containers ?? []) await runtime.releaseVolumes?.(id);
     await this.#forAll((mounter) => mounter.unmount(terms));
     await this.#aborts.get(terms.id)?.done;
     this.#aborts.delete(terms.id);

@@ -10,6 +10,7 @@
  *       started                empty file; proves that `start` succeeded
  *       log, log.1, ...        output in CRI format, from conmon; the highest number is the oldest
  *       ended                  why the node killed the container, as a message for users
+ *       hanging-mounts.json    the mounts that only child processes may touch (hanging-mounts.ts)
  *       files                  contents of the declared files
  *       secrets                contents of the secret files, in a tmpfs
  *     <root>/volumes/<id>/     image volumes, inherited by replacement containers (image-volumes.ts)

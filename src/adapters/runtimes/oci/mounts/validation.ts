@@ -33,6 +33,7 @@ function sourceProblem(mount: ContainerMount): string | undefined {
     return `${JSON.stringify(mount.source)} is not an absolute path`;
   if (mount.subpath?.split("/").some((name) => /^\.{0,2}$/.test(name) || name.includes("\0")) === true)
     return `${JSON.stringify(mount.subpath)} is not a normalized relative path`;
+  if (mount.mayHang === true) return undefined;
   const stat = statSync(mount.source, { throwIfNoEntry: false });
   if (stat === undefined) return `there is no ${mount.source} on this node to mount at ${mount.target}`;
   if (mount.propagation === "shared" && !isShared(realpathSync(mount.source)))

@@ -11,6 +11,7 @@ import {
   readdirSync,
   renameSync,
   statSync,
+  type Stats,
 } from "node:fs";
 import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
@@ -38,6 +39,11 @@ interface Fillable {
    * volume. If it still exists after a crash, the next container finishes the move.
    */
   readonly completedCopy: string;
+  /**
+   * True if the volume is a whole file system, such as an NFS export. Such a volume gets no files, because it
+   * has no private place for the copy, and other machines may be writing to it.
+   */
+  readonly isFileSystem: boolean;
 }
 
 /**
@@ -47,33 +53,59 @@ interface Fillable {
 export async function fillVolumes(
   spec: ContainerSpec,
   paths: BundlePaths,
-  { mounts, fills }: { readonly mounts: KernelMounts; readonly fills: KeyedLock },
+  mounts: KernelMounts,
 ): Promise<void> {
-  const volumes = (spec.mounts ?? []).filter(
-    (mount): mount is Volume => mount.kind === "bind" && mount.isVolume === true,
-  );
-  // Lock the volumes, so that other containers that share a volume wait until it is populated.
-  const sources = [...new Set(volumes.map(({ source }) => source))].toSorted();
-  const fillAll = sources.reduceRight(
-    (next, source) => () => fills.run(source, next),
-    async () => {
-      const fullVolumes = volumes.filter((volume) => !isSubpathMount(volume));
-      await fillEmpty(
-        spec,
-        fullVolumes.map((volume) => ({ ...volume, completedCopy: completedCopyOf(volume) })),
-        paths,
-        mounts,
-      );
-      // Subpaths come last, because creating a subpath makes its volume non-empty, and only empty volumes are
-      // populated.
-      for (const part of volumes.filter(isSubpathMount)) {
-        using place = openSubpath(spec.id, part);
-        const fillable = { source: place.path, target: part.target, completedCopy: completedCopyOf(part) };
-        if (statSync(place.path).isDirectory()) await fillEmpty(spec, [fillable], paths, mounts);
-      }
-    },
-  );
-  await fillAll();
+  const volumes = volumesIn(spec.mounts ?? []);
+  const fullVolumes = volumes.filter((volume) => !isSubpathMount(volume));
+  await fillEmpty(spec, fullVolumes.map(fillableOf), paths, mounts);
+  // Subpaths come last, because creating a subpath makes its volume non-empty, and only empty volumes are
+  // populated.
+  for (const part of volumes.filter(isSubpathMount)) {
+    using place = openSubpath(spec.id, part);
+    if (statSync(place.path).isDirectory())
+      await fillEmpty(spec, [{ ...fillableOf(part), source: place.path }], paths, mounts);
+  }
+}
+
+/** Locks the volumes, so that other containers that share a volume wait until it is populated. */
+export function withVolumeLocks(
+  mounts: readonly ContainerMount[],
+  fills: KeyedLock,
+  work: () => Promise<void>,
+): Promise<void> {
+  const sources = [...new Set(volumesIn(mounts).map(({ source }) => source))].toSorted();
+  return sources.reduceRight((next, source) => () => fills.run(source, next), work)();
+}
+
+function volumesIn(mounts: readonly ContainerMount[]): readonly Volume[] {
+  return mounts.filter((mount): mount is Volume => mount.kind === "bind" && mount.isVolume === true);
+}
+
+function fillableOf(volume: Volume): Fillable {
+  const { source, target, mayHang } = volume;
+  const isFileSystem = mayHang === true && statSync(source).dev !== statSync(dirname(source)).dev;
+  return { source, target, completedCopy: completedCopyOf(volume), isFileSystem };
+}
+
+function isEmpty({ source, isFileSystem }: Fillable): boolean {
+  try {
+    return readdirSync(source).every((name) => isFileSystem && name === "lost+found");
+  } catch (error) {
+    // A file server may deny root what it allows the container's user.
+    if (isFileSystem && isErrno(error, "EACCES", "EPERM")) return false;
+    throw error;
+  }
+}
+
+/** Gives a directory of root to the image's user, unless the file server refuses that. */
+function takeOwner(directory: string, { uid, gid, mode }: Stats): void {
+  if (uid === 0 || statSync(directory).uid !== 0) return;
+  try {
+    chownSync(directory, uid, gid);
+    chmodSync(directory, mode & permissionBits);
+  } catch (error) {
+    if (!isErrno(error, "EACCES", "EPERM", "EROFS", "EINVAL", "ENOTSUP")) throw error;
+  }
 }
 
 async function fillEmpty(
@@ -84,7 +116,7 @@ async function fillEmpty(
 ): Promise<void> {
   for (const { source, completedCopy } of volumes)
     if (existsSync(completedCopy)) await moveIn(completedCopy, source);
-  const empty = volumes.filter(({ source }) => readdirSync(source).length === 0);
+  const empty = volumes.filter(isEmpty);
   if (empty.length === 0) return;
   const scratchDirectory = join(paths.directory, "fill");
   const [upper = "", work = ""] = ["upper", "work"].map((name) => join(scratchDirectory, name));
@@ -94,7 +126,9 @@ async function fillEmpty(
     for (const [index, volume] of empty.entries()) {
       const found = followInside(paths.merged, volume.target);
       if (found?.stat.isDirectory() !== true) continue;
-      await fill(spec.id, join(paths.merged, found.path), volume, join(scratchDirectory, `copy-${index}`));
+      if (volume.isFileSystem) takeOwner(volume.source, found.stat);
+      else
+        await fill(spec.id, join(paths.merged, found.path), volume, join(scratchDirectory, `copy-${index}`));
     }
   } finally {
     mounts.unmount(paths.merged);

@@ -79,14 +79,14 @@ async function fillGuestBundle(container: NewContainer, context: PlanContext): P
   const ulimits = rlimitsOf(spec.ulimits, allCapabilities, () => guestFilesMax);
   if (!ulimits.ok) throw badSpec(spec.id, ulimits.detail);
   const features = { hasSwapLimit: false, thermalCounters: [], oomScoreAdj: 0, filesMax: openFiles.hard };
-  const { machine, sandboxes, metas, fills, appArmor } = context.bundles;
+  const { machine, sandboxes, metas, fills, appArmor, bundleCommand } = context.bundles;
   await fillBundle(
     {
       ...container,
       spec: { ...spec, memoryBytes: memoryLimitOf({ runtime: "vm" }, spec.memoryBytes) },
       paths: { ...container.paths, config: vmPaths(container.paths).guestConfig },
     },
-    { sandboxes, metas, fills, appArmor, machine: { ...machine, ...features } },
+    { sandboxes, metas, fills, appArmor, bundleCommand, machine: { ...machine, ...features } },
     {
       program: {
         name: "vm",

@@ -30,11 +30,14 @@ import {
   sysctlLines,
 } from "./setup-lines.ts";
 import { allOf } from "./shell.ts";
+import { hangingMountsOf } from "../../monitored/bundle/hanging-mounts.ts";
+import { runBundleProcess } from "../../oci/bundle-process.ts";
 
 export interface BootPorts {
   readonly clock: Clock;
   readonly tree: CgroupTree;
   readonly mounts: KernelMounts;
+  readonly bundleCommand: readonly string[];
   readonly launcher: QemuLauncher;
   readonly control: ControlChannel;
 }
@@ -87,16 +90,22 @@ export async function bootGuest(container: NewContainer, plan: BootPlan, ports: 
 export async function launchGuest(
   container: NewContainer,
   { launch, config: { shares } }: BootPlan,
-  { launcher, control, clock, mounts, tree }: BootPorts,
+  { launcher, control, clock, mounts, tree, bundleCommand }: BootPorts,
 ): Promise<number> {
-  const { id, paths } = container;
+  const { id, paths, cgroup, spec } = container;
   const { run, code } = vmPaths(paths);
   await hostTool(["mkfifo", "-m", "666", ...controlFifos.map((name) => join(run, name))]);
   writeFileSync(code, "");
   chmodSync(code, 0o666);
   const created = await launcher.create(container, launch);
   if (!created.ok) throw failed(id, "create", `cannot create QEMU's sandbox: ${created.detail}`);
-  if (shares.length > 0) startVirtiofsd(container, stageShares(container, shares, mounts), tree, created.pid);
+  if (shares.length > 0) {
+    const directory =
+      hangingMountsOf(spec).length === 0
+        ? stageShares(container, shares, mounts)
+        : await runBundleProcess(bundleCommand, container, "share", { id, paths, cgroup, shares });
+    startVirtiofsd(container, directory, tree, created.pid);
+  }
   chmodSync(run, 0o770);
   await launcher.start(container);
   const end = clock.now() + bootTimeoutMs;
