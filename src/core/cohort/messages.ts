@@ -19,6 +19,7 @@ import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
 import type { ConfigCopy } from "../../model/storage/config.ts";
 import type { RuntimeLabel } from "../../model/runtimes/advertised.ts";
+import type { StorageNeed } from "../../model/storage/replication.ts";
 
 /** A node of the fleet, with the name to use in messages. */
 export interface NamedNode {
@@ -288,6 +289,7 @@ export type CohortEffect =
       readonly volumes?: readonly SharedVolume[];
       readonly name: DeploymentName;
       readonly place?: Place;
+      readonly storage?: StorageNeed;
     }
   /**
    * Asks a replica's node whether the replica has files outside named volumes, which a move would destroy

@@ -48,6 +48,10 @@ export interface CohortOptions {
    * five times this value.
    */
   readonly balanceMs: number;
+  /** Time for which a secondary may be dead or failing before another node gets the second copy. */
+  readonly secondaryGraceMs: number;
+  /** Interval for checking that a secondary has the images, and could run the replica. */
+  readonly secondaryCheckMs: number;
   /** A configuration change that has no effect within this time is proposed again. */
   readonly confChangeTimeoutMs: number;
   /** Timeout for a leadership transfer, after which a leaving leader tries the next voter. */
@@ -78,6 +82,8 @@ export const defaultCohortOptions: CohortOptions = {
   unfitGraceMs: 3_000,
   trialMs: 10_000,
   balanceMs: 30_000,
+  secondaryGraceMs: 5 * 60_000,
+  secondaryCheckMs: 60_000,
   confChangeTimeoutMs: 5_000,
   transferTimeoutMs: 500,
   proposePauseMs: 100,

@@ -7,6 +7,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { supportsProtocol, nodeName, type KnownFleet } from "./fleet.ts";
 import type { VoterChange } from "./messages.ts";
 import { isOccupying, protocolOfState, type CohortState } from "./state.ts";
+import { isWantedSlot } from "./slots.ts";
 
 /**
  * Returns 1 for one or two nodes, because two voters tolerate no more failures than one. Returns 5 if there
@@ -59,9 +60,30 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   if (newcomers.length > 0) return { addLearners: newcomers, promote: [], remove: lostLearners };
   const idle = liveLearners.slice(wantedLearners);
   if (idle.length > 0) return { addLearners: [], promote: [], remove: [...lostLearners, ...idle] };
+  const primary = nodeCount === 2 && going.length === 0 ? primaryToFollow(situation) : undefined;
+  if (primary !== undefined) return { addLearners: [], promote: [primary], remove: voters };
   const refill = promotion(situation, going, wantedVoters);
   if (refill !== undefined || liveLearners.length > 0) return refill;
   return shrinking(situation, votersTarget(nodeCount, state.spec.replicas));
+}
+
+/**
+ * Returns the learner that should replace the single voter, because it runs a replicated volume's primary and
+ * the voter runs none. A primary can continue without its secondary only if it can still reach the log.
+ */
+function primaryToFollow({ state, voters, learners, fleet, caughtUp }: VoterSituation): NodeId | undefined {
+  if (voters.length !== 1 || state.copies.size === 0) return undefined;
+  const primaries = new Set(
+    [...state.copies].flatMap(([slot, { primary }]) => (isWantedSlot(state, slot) ? primary : [])),
+  );
+  if (voters.some((node) => primaries.has(node))) return undefined;
+  return learners.find(
+    (node) =>
+      primaries.has(node) &&
+      caughtUp.has(node) &&
+      fleet.alive.has(node) &&
+      fleet.alive.get(node)?.isLeaving !== true,
+  );
 }
 
 /**

@@ -18,6 +18,7 @@ import { formatCopy, isReloaded } from "../storage/config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 import { neededRuntime } from "../runtimes/advertised.ts";
+import { storageNeedOf } from "../storage/replication.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -299,6 +300,7 @@ export function callNeedsOf(spec: {
   readonly namespace: string;
   readonly name: string;
   readonly template: ReplicaTemplate;
+  readonly storageBytes?: number;
   readonly place?: Place;
 }): Omit<PlacementRequest, "deployment" | "count"> {
   const volumes = sharedVolumesOf(spec);
@@ -309,6 +311,7 @@ export function callNeedsOf(spec: {
     ...(paths.length === 0 ? {} : { paths }),
     name: deploymentName(spec),
     ...omitUndefined({ place: spec.place }),
+    ...storageNeedOf(spec),
   };
 }
 

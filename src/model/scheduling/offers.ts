@@ -5,6 +5,7 @@ import type { Place } from "./constraints.ts";
 import type { Resources } from "../deployment/spec.ts";
 import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
+import type { StorageNeed } from "../storage/replication.ts";
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
@@ -26,6 +27,8 @@ export interface PlacementRequest extends PortNeeds {
   /** The deployment's name. Undefined in a request from an earlier release. */
   readonly name?: DeploymentName;
   readonly place?: Place;
+  /** Set for a replica with replicated volumes. */
+  readonly storage?: StorageNeed;
 }
 
 /** A node's offer. An offer reserves nothing. */
@@ -42,6 +45,8 @@ export interface Offer {
   readonly capacity: Resources;
   /** All of the images are on the node already. */
   readonly hasImages: boolean;
+  /** The node has a copy of the replica's replicated volumes, so a resync sends only the differences. */
+  readonly hasCopy?: true;
   /** The node's zone, if it has one. */
   readonly zone?: string;
   /** The node's score from `preference` in constraints.ts. Defaults to 0. */

@@ -4,6 +4,7 @@
  */
 import type { DeploymentId, NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
+import { omitUndefined } from "../omit-undefined.ts";
 
 export const storageBytesDefault = 10 * 1024 ** 3;
 export const storageBytesMin = 64 * 1024 ** 2;
@@ -51,9 +52,11 @@ export interface SlotCopies {
   readonly problem?: string;
   /** Why the leader finds no node for the second copy, or none to replace `secondary`. */
   readonly placementProblem?: string;
+  /** Why the secondary's node would refuse to run the replica. */
+  readonly refusal?: string;
   /** The cause of the latest `unusable` of the last current copy. The next `begin` clears it. */
   readonly failure?: string;
-  /** The node that becomes the primary once its copy is current. Set by `volume move`. */
+  /** The node that becomes the primary once its copy is current. Set by `volume move` and by a drain. */
   readonly moveTo?: NodeId;
 }
 
@@ -128,5 +131,25 @@ export interface CopiesView {
   }[];
   /** The names of the nodes whose loss alone would stop the replica, for lack of data or of a quorum. */
   readonly stopsWithout: readonly string[];
+  /** The node that the replica is moving to. */
+  readonly moveTo?: NodeId;
+  /** The second copy needs a new node, and none fits. */
+  readonly lacksNode?: true;
   readonly problem?: string;
+}
+
+/** The disk space that one copy needs on a node. */
+export interface StorageNeed {
+  readonly bytes: number;
+  /** The replica whose existing copy counts toward `bytes`. If undefined, any replica's copy counts. */
+  readonly replica?: number;
+}
+
+/** Returns a `storage` field to spread into a request for offers, or no field for a spec without copies. */
+export function storageNeedOf(
+  spec: { readonly template: { readonly copies?: number }; readonly storageBytes?: number },
+  replica?: number,
+): { readonly storage?: StorageNeed } {
+  if (spec.template.copies === undefined) return {};
+  return { storage: { bytes: spec.storageBytes ?? storageBytesDefault, ...omitUndefined({ replica }) } };
 }

@@ -38,7 +38,7 @@ import { obstacleOf, peerViewRules } from "../views/deployments.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
 import { storePrefix } from "../../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
-import { slotCopiesSchema, storageRequestSchema } from "./slot-storage.ts";
+import { slotCopiesSchema, storageRequestSchema, secondaryStepSchema } from "./slot-storage.ts";
 
 const hashSchema = v.pipe(v.string(), v.maxLength(128));
 export const requestIdLengthMax = 64;
@@ -97,7 +97,14 @@ const scaleChange = {
   keepsRunning: v.exactOptional(v.literal(true)),
 };
 const restartChange = { kind: v.literal("restart"), ...confinement, pins: v.exactOptional(pinsSchema) };
-const forgetDataChange = { kind: v.literal("forget-data"), ...confinement, node: idSchema };
+const forgetDataChange = {
+  kind: v.literal("forget-data"),
+  ...confinement,
+  node: idSchema,
+  fallbacks: v.exactOptional(
+    v.pipe(v.array(v.object({ replica: countSchema, node: v.exactOptional(idSchema) })), v.readonly()),
+  ),
+};
 const moveChange = {
   kind: v.literal("move"),
   stage: v.picklist(["moving", "moved", "stayed"]),
@@ -145,6 +152,12 @@ const storageChange = {
   promise: promiseIdSchema,
   request: storageRequestSchema,
 };
+const movePrimaryChange = {
+  kind: v.literal("move-primary"),
+  ...confinement,
+  replica: countSchema,
+  to: v.exactOptional(idSchema),
+};
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -154,6 +167,7 @@ export const userChangeSchema = v.variant("kind", [
   v.object(restartChange),
   v.object(forgetDataChange),
   v.object(moveChange),
+  v.object(movePrimaryChange),
   v.object(storageChange),
   v.object(undoChange),
   v.object(configsChange),
@@ -173,6 +187,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...restartChange, ...request }),
   v.object({ ...forgetDataChange, ...request }),
   v.object({ ...moveChange, ...request }),
+  v.object({ ...movePrimaryChange, ...request }),
   v.object({ ...storageChange, ...request }),
   v.object({ ...undoChange, ...request }),
   v.object({ ...configsChange, ...request }),
@@ -232,6 +247,13 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...stamp, kind: v.literal("released"), promises: promiseIdsSchema, reason: textSchema }),
   v.object({ ...stamp, kind: v.literal("unplaceable"), ...unplaced }),
   v.object({ ...stamp, kind: v.literal("placeable") }),
+  v.object({
+    ...stamp,
+    kind: v.literal("secondary"),
+    replica: countSchema,
+    basis: v.exactOptional(idSchema),
+    step: secondaryStepSchema,
+  }),
   v.object({ ...stamp, ...locksChange }),
   v.object({ ...stamp, kind: v.literal("hand-over"), to: idSchema, reason: textSchema }),
   v.object({
@@ -314,6 +336,9 @@ const rolloutSchema = v.object({
   isUnderWay: v.boolean(),
   hasRun: v.exactOptional(v.literal(true)),
   isPaused: v.exactOptional(v.literal(true)),
+  aroundCopies: v.exactOptional(
+    v.object({ wasAvailable: v.exactOptional(v.literal(true)), storageBytes: v.exactOptional(countSchema) }),
+  ),
   failure: v.exactOptional(
     v.object({
       version: countSchema,

@@ -24,9 +24,21 @@ export const slotCopiesSchema = v.object({
   isForced: v.exactOptional(v.literal(true)),
   problem: v.exactOptional(textSchema),
   placementProblem: v.exactOptional(textSchema),
+  refusal: v.exactOptional(textSchema),
   failure: v.exactOptional(textSchema),
   moveTo: v.exactOptional(idSchema),
 });
+
+export const secondaryStepSchema = v.variant("kind", [
+  v.object({ kind: v.literal("choose"), node: idSchema }),
+  v.object({
+    kind: v.literal("explain"),
+    placementProblem: v.exactOptional(textSchema),
+    refusal: v.exactOptional(textSchema),
+  }),
+  v.object({ kind: v.literal("swap"), reason: textSchema }),
+  v.object({ kind: v.literal("stay"), reason: textSchema }),
+]);
 
 export const storageRequestSchema = v.variant("kind", [
   v.object({ kind: v.literal("status"), problem: v.exactOptional(textSchema) }),

@@ -28,6 +28,7 @@ import {
   sharedVolumeSchema,
   sharedVolumesSchema,
   termsSchema,
+  storageNeedSchema,
 } from "../schemas/domain.ts";
 import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
@@ -66,6 +67,7 @@ const prepareRequestSchema = v.object({
   template: templateSchema,
   pins: v.exactOptional(pinsSchema),
   replaces: promiseIdSchema,
+  storage: v.exactOptional(storageNeedSchema),
   name: v.exactOptional(deploymentNameSchema),
   place: v.exactOptional(placeSchema),
 });

@@ -181,7 +181,10 @@ export const cohortRefSchema = v.object({
 export const sharedVolumeSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127));
 export const sharedVolumesSchema = v.pipe(v.array(sharedVolumeSchema), v.maxLength(1_024));
 
+export const storageNeedSchema = v.object({ bytes: countSchema, replica: v.exactOptional(countSchema) });
+
 export const placementRequestSchema = v.object({
+  storage: v.exactOptional(storageNeedSchema),
   deployment: idSchema,
   count: countSchema,
   resources: resourcesSchema,
@@ -204,6 +207,7 @@ export const offerSchema = v.object({
   free: resourcesSchema,
   capacity: resourcesSchema,
   hasImages: v.boolean(),
+  hasCopy: v.exactOptional(v.literal(true)),
   zone: v.exactOptional(nameSchema),
   preferred: v.exactOptional(countSchema),
 });

@@ -276,6 +276,8 @@ function copiesViewOf(is: ViewRules): Checked<CopiesView> {
       "Names of the nodes whose loss alone would stop the replica, for lack of data or of a quorum.",
     ),
     problem: optional(described(text, "Why the second copy is not current.")),
+    moveTo: optional(described(text, "ID of the node that the replica is moving to.")),
+    lacksNode: optional(described(v.literal(true), "The second copy needs a new node, and none fits.")),
   } satisfies FieldsOf<CopiesView>);
 }
 

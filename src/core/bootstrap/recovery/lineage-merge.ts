@@ -7,7 +7,7 @@
  * - R1: A spec is not dropped until it is in the log of the winning lineage's leader.
  * - R2: A replica keeps running until that leader decides whether to adopt the replica.
  * - R4: A leader that has led without interruption does not yield to a cohort that recovery created from the
- *   leader's own cohort.
+ *   leader's own cohort, unless the deployment has replicated volumes.
  * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
 import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
@@ -109,8 +109,11 @@ export class LineageMerger {
     }
     if (member?.isCurrentSteward === true) {
       // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
-      // local cohort (rule R4).
-      if (isDescendant(holding, group)) return this.#hold(round, member);
+      // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
+      const hasCopies = [member.applied?.spec, holding.declaration?.spec].some(
+        (spec) => spec?.template.copies !== undefined,
+      );
+      if (isDescendant(holding, group) && !hasCopies) return this.#hold(round, member);
       this.#context.emit({ kind: "stand", group, news: "yields" });
     }
     const voters = member?.voters ?? promisees[0]?.voters ?? [];

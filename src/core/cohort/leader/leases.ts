@@ -13,6 +13,12 @@ import { hasRun } from "../scheduling/data-nodes.ts";
 import { bootstrapTerm } from "../bootstrap.ts";
 import { isOccupying, type CohortState } from "../state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
+import { hasCopies } from "../storage/records.ts";
+
+/** Replicas with replicated volumes keep their leases while an update removes `copies` and the guarantee. */
+export function usesLeases(state: CohortState): boolean {
+  return state.spec.guarantee !== undefined || hasCopies(state);
+}
 
 export class Leases {
   /**
@@ -41,7 +47,7 @@ export class Leases {
   begin({ state, now }: Pick<StewardStep, "state" | "now">, term: number): void {
     if (this.#hasBegun) return;
     this.#hasBegun = true;
-    if (state.spec.guarantee === undefined) return;
+    if (!usesLeases(state)) return;
     const isNew = [...state.promises.values()].every(({ phase }) => !hasRun(phase));
     if (state.epoch > 1 && isNew) this.#opensAt = now + leaseWaitMs;
     // No lease can have been granted before the first leader's term.
@@ -69,8 +75,8 @@ export class Leases {
     return granted;
   }
 
-  isLeased({ spec }: Pick<CohortState, "spec">, promise: PromiseId, now: Instant): boolean {
-    if (spec.guarantee === undefined) return false;
+  isLeased(state: CohortState, promise: PromiseId, now: Instant): boolean {
+    if (!usesLeases(state)) return false;
     const grantedAt = this.#grantedAt.get(promise);
     return !this.#hasBegun || (grantedAt !== undefined && now < grantedAt + leaseWaitMs);
   }

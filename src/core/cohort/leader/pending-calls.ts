@@ -261,6 +261,8 @@ export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerm
     ...termsOfTry(state, promise, template),
     ...pinsField(pinsOfAward(state, promise.templateHash, template)),
     ...(kept.length === 0 ? {} : { keptImages: kept }),
-    ...omitUndefined({ guarantee: state.spec.guarantee }),
+    ...omitUndefined({
+      guarantee: template.copies === undefined ? state.spec.guarantee : ("exclusive" as const),
+    }),
   };
 }

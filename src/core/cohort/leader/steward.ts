@@ -39,6 +39,7 @@ import { Autoscaler } from "../load/autoscaler.ts";
 import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
 import { formatSleep } from "../../../model/deployment/sleep.ts";
+import { CopiesController } from "../storage/copies-controller.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -50,6 +51,7 @@ export class Steward {
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
   readonly #scheduler: Scheduler;
+  readonly #copies: CopiesController;
   readonly #dependencies = new DependencyTracker();
   readonly #pendingCalls = new PendingCalls();
   readonly #reports = new ReportBatcher();
@@ -86,6 +88,7 @@ export class Steward {
     this.#unknown = new UnknownNodes(who.self);
     this.#group = new VoterController(who.self, ports.proposeChange);
     this.#scheduler = new Scheduler(ports.policy, options);
+    this.#copies = new CopiesController(ports.policy, this.#scheduler);
     this.jobs = new JobController(ports.calendar);
     this.#controllers = [
       this.#unknown,
@@ -101,6 +104,7 @@ export class Steward {
         balance: this.balance,
         preparation: this.#preparation,
       }),
+      this.#copies,
       new ForgottenHomes(),
       this.load,
       new OneOffExpiry(),
@@ -142,10 +146,12 @@ export class Steward {
 
   handlePrepareResponse({ node, replaces, response }: Input<"prepare-answer">): void {
     this.#preparation.handleResponse(node, replaces, response);
+    this.#copies.handlePrepareResponse(node, replaces, response);
   }
 
   handleOfferResponse(input: Input<"call-answer">, now: Instant): void {
     this.#scheduler.handleResponse(input.callId, input.node, input.response, now);
+    this.#copies.handleOfferResponse(input.callId, input.node, input.response);
   }
 
   handleAwardResponse(step: StewardStep, input: Input<"award-answer">): void {
@@ -237,6 +243,7 @@ export class Steward {
 
   fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
     this.#scheduler.fleetChanged(before, step);
+    this.#copies.fleetChanged(before, step.fleet);
     for (const node of this.#returns.check(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 

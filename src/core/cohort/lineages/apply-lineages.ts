@@ -24,6 +24,7 @@ import { commonVersion, withMerged, type HeldInstance } from "../../../model/coh
 import { dropUpdate } from "../versions/held-update.ts";
 import { isAutoscaled, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
+import { isReplicatedSlot } from "../storage/forget-copies.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
 
@@ -177,6 +178,8 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
   const known = draft.promises.get(report.promise);
   if (draft.status !== "active" || (known !== undefined && isOccupying(known))) return;
   if (templateHash !== draft.templateHash || !isWantedSlot(draft, replica)) return;
+  // The other lineage's log decided which copy that replica uses.
+  if (isReplicatedSlot(draft, replica)) return;
   const home = draft.homes.get(replica);
   if (home !== undefined && home !== node && keepsData(draft.spec.template)) return;
   const { promise: id, phase, ready, restarts, sinceMs, containers } = report;

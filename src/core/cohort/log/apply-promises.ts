@@ -19,6 +19,7 @@ import { isWantedSlot } from "../slots.ts";
 import { isOccupying, isServing, type PromiseRecord } from "../state.ts";
 import { settlePins } from "../versions/pins.ts";
 import { noteSleep } from "./sleep-events.ts";
+import { cancelMove } from "../storage/apply-roles.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
@@ -71,6 +72,7 @@ export function applyResponse(draft: Draft, change: Change<"answer">): void {
     const { replica } = promise;
     if (!draft.copies.has(replica))
       draft.homes = homesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
+    if (draft.copies.get(replica)?.moveTo === promise.node) cancelMove(draft, replica, refusal.detail);
     if (promise.stage === "awarded") {
       if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
       note(draft, { kind: "refused", cause: refusal.detail }, promise);
@@ -241,19 +243,6 @@ export function applyReinstated(draft: Draft, { node, reports }: Change<"gone-on
     applyReport(draft, node, report);
   }
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
-}
-
-export function applyRelease(draft: Draft, change: Change<"release">): void {
-  for (const id of change.promises) {
-    const promise = draft.promises.get(id);
-    if (promise === undefined || !isServing(promise)) continue;
-    draft.promises.set(id, {
-      ...promise,
-      stage: "releasing",
-      sinceMs: draft.atMs,
-    });
-    note(draft, { kind: "releasing", cause: change.reason }, promise);
-  }
 }
 
 /**

@@ -3,7 +3,6 @@
  * Raft members must compute identically. The text of a refusal must therefore stay the same in every release.
  */
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
-import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused } from "../../../model/outcome.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
@@ -46,8 +45,10 @@ import { workloadOf } from "../../../model/deployment/workload.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
 import { undoTarget } from "../versions/undo.ts";
-import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
 import { applyStorage } from "../storage/slot-storage.ts";
+import { hasUnleasedReplica, rolledBack, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
+import { applyPrimaryMove } from "../storage/apply-roles.ts";
+import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -129,9 +130,15 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
         message: `${name} has one replica on each machine for it, however many there are`,
         ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
       });
+    const conflict = conflictProblem({ ...draft.spec, replicas: change.replicas });
+    if (conflict !== undefined) return refused(conflict);
     return replicasProblem(change.replicas) ?? scale(draft, change);
   }
-  if (change.kind === "forget-data") return forgetData(draft, change.node);
+  if (change.kind === "forget-data") return forgetData(draft, change);
+  if (change.kind === "move-primary") {
+    const problem = applyPrimaryMove(draft, change);
+    return problem === undefined ? receipt(draft, true) : refused(problem);
+  }
   // The hash of a held update may already contain `specVersion + 1` (see `restartedHash`). Skip that number
   // to keep the hashes distinct.
   if (change.kind === "restart" && waitingUpdate(draft) !== undefined) draft.specVersion += 1;
@@ -158,6 +165,8 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     });
   const guaranteeRefusal = guaranteeProblem(draft, change.spec);
   if (guaranteeRefusal !== undefined) return guaranteeRefusal;
+  const shrinking = shrinkProblem(draft, change.spec);
+  if (shrinking !== undefined) return refused(shrinking);
   const { basis } = change;
   const { templateHash: held, spec } = draft;
   if (basis !== undefined && !isSameVersion(basis, { ...spec, templateHash: held }))
@@ -294,15 +303,21 @@ function replicasProblem(replicas: number): { readonly ok: false; readonly error
 
 /**
  * Refuses a change of guarantee while replicas may still run. A replica that started without a lease can run
- * indefinitely, even on an unreachable node.
+ * indefinitely, even on an unreachable node. The exception is a change that comes with adding or removing
+ * `copies`: that replaces every replica, on a node that has its data.
  */
 function guaranteeProblem(
-  { spec, promises }: Draft,
+  draft: Draft,
   declared: DeploymentSpec,
 ): { readonly ok: false; readonly error: Problem } | undefined {
   const guarantee = declared.guarantee ?? "available";
-  const before = spec.guarantee ?? "available";
-  const left = [...promises.values()].filter((one) => guarantee === "exclusive" || isOccupying(one));
+  const { spec, promises } = draft;
+  const changesCopies = spec.template.copies !== declared.template.copies;
+  const before = changesCopies && hasUnleasedReplica(draft) ? "available" : (spec.guarantee ?? "available");
+  const isImplied = changesCopies && (declared.template.copies !== undefined || guarantee === "available");
+  const left = [...promises.values()].filter((one) =>
+    isOccupying(one) ? !isImplied : guarantee === "exclusive",
+  );
   if (guarantee === before || left.length === 0) return undefined;
   const isStopped = !left.some(isOccupying);
   return refused({
@@ -364,11 +379,13 @@ function undo(
   if (isCurrent) return receipt(draft, dropUpdate(draft, why));
   const former = formerVersion(draft, to);
   if (!former.ok) return former;
+  const conflict = conflictProblem(rolledBack(draft, former.value.template));
+  if (conflict !== undefined) return refused(conflict);
   // The hash of the dropped update may contain `specVersion + 1` (see `restartedHash`). Skip that number to
   // keep the hashes distinct.
   if (dropUpdate(draft, why) && keepsCopies === true) draft.specVersion += 1;
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
-  const response = applySpec(draft, withFormerTemplate(draft.spec, template), templateHash, {
+  const response = applySpec(draft, rolledBack(draft, template), templateHash, {
     resumes: true,
     description: `back to version ${former.value.version}: `,
   });
@@ -381,10 +398,16 @@ function undo(
  * Abandons the volume data on `node`. Only slots without a promise are affected, so replicas that run on
  * `node` continue.
  */
-function forgetData(draft: Draft, node: NodeId): RequestOutcome {
+function forgetData(
+  draft: Draft,
+  { node, fallbacks = [] }: Extract<UserChange, { readonly kind: "forget-data" }>,
+): RequestOutcome {
+  const hadCopies = forgetCopies(draft, node, fallbacks);
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
-  const abandoned = [...draft.homes].filter(([replica, home]) => home === node && !held.has(replica));
-  if (abandoned.length === 0) return receipt(draft, false);
+  const abandoned = [...draft.homes].filter(
+    ([replica, home]) => home === node && !held.has(replica) && !isReplicatedSlot(draft, replica),
+  );
+  if (abandoned.length === 0) return receipt(draft, hadCopies);
   const slots = new Set(abandoned.map(([replica]) => replica));
   draft.homes = new Map([...draft.homes].filter(([replica]) => !slots.has(replica)));
   const replicas = slots.size === 1 ? "replica" : "replicas";

@@ -13,7 +13,6 @@ import {
   applyAward,
   applyBreak,
   applyReinstated,
-  applyRelease,
   applyReleased,
   applyReports,
 } from "./apply-promises.ts";
@@ -28,6 +27,8 @@ import { applyKept, applyReplace, applyReplaced } from "../versions/replacements
 import type { CohortState } from "../state.ts";
 import { applyAwaited } from "../versions/held-update.ts";
 import { applySized } from "../load/apply-sized.ts";
+import { applySecondary } from "../storage/apply-roles.ts";
+import { applyRelease } from "./release.ts";
 
 export interface Applied {
   readonly state: CohortState;
@@ -47,6 +48,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
     case "restart":
     case "forget-data":
     case "move":
+    case "move-primary":
     case "storage":
     case "configs":
     case "undo":
@@ -106,6 +108,8 @@ function applySteward(draft: Draft, change: StewardChange): void {
       return applySettled(draft, change);
     case "sized":
       return applySized(draft, change);
+    case "secondary":
+      return applySecondary(draft, change);
     case "fitted":
       return applyEverywhereSlots(draft, change);
     case "released":

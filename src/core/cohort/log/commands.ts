@@ -25,6 +25,8 @@ import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
 import type { ConfigCopy } from "../../../model/storage/config.ts";
 import type { StorageChange } from "../storage/slot-storage.ts";
+import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
+import type { CopyFallback } from "../storage/forget-copies.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -68,9 +70,10 @@ type RequestedChange =
   | { readonly kind: "restart"; readonly pins?: readonly Pin[] }
   /**
    * Abandons the volume data on `node`. The affected slots may then start on other nodes, with whatever data
-   * those nodes have.
+   * those nodes have. A slot with replicated volumes follows its entry in `fallbacks`.
    */
-  | { readonly kind: "forget-data"; readonly node: NodeId }
+  | { readonly kind: "forget-data"; readonly node: NodeId; readonly fallbacks?: readonly CopyFallback[] }
+  | PrimaryMove
   | DataMove
   /** Sent by a promise's node, not by a user. */
   | StorageChange
@@ -118,6 +121,7 @@ export function protocolOfChange(change: UserChange): number {
 
 export type StewardChange =
   | DueChange
+  | SecondaryChange
   /** The first entry of a new leader. The leader acts only after this entry is committed. */
   | { readonly kind: "steward"; readonly node: NodeId; readonly term: number }
   /**

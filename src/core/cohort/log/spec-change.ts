@@ -13,6 +13,7 @@ import {
   type Rollout,
   type VersionFailure,
 } from "../versions/versions.ts";
+import { aroundCopies, bindSlots } from "../storage/spec-rules.ts";
 
 /**
  * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
@@ -47,7 +48,12 @@ export function changeSpec(
     draft.replacements = new Map();
   }
   const isKept = change.keepsVersion === true || change.failure !== undefined || draft.rollout !== undefined;
-  if (!isSameTemplate && isKept) draft.rollout = rolloutOf(draft, templateHash, change);
+  if (!isSameTemplate && isKept)
+    draft.rollout = {
+      ...rolloutOf(draft, templateHash, change),
+      ...omitUndefined({ aroundCopies: aroundCopies(draft, spec) }),
+    };
+  bindSlots(draft, spec);
   applyDependencies(draft, spec);
   draft.spec = spec;
   draft.templateHash = templateHash;

@@ -23,9 +23,13 @@ export interface DataMove {
  */
 export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataMove): boolean {
   const onSource = [...draft.promises.values()].filter((one) => one.node === from && isServing(one));
-  const moving = slots.filter((slot) =>
-    draft.homes.has(slot) ? draft.homes.get(slot) === from : onSource.some(({ replica }) => replica === slot),
-  );
+  const moving = slots
+    .filter((slot) => !draft.copies.has(slot))
+    .filter((slot) =>
+      draft.homes.has(slot)
+        ? draft.homes.get(slot) === from
+        : onSource.some(({ replica }) => replica === slot),
+    );
   if (moving.length === 0) return false;
   note(draft, { kind: stage, node: stage === "stayed" ? from : to, cause });
   if (stage !== "moved") return true;

@@ -1,7 +1,7 @@
 /**
  * Awards a slot that has volume data on a node directly to that node. After a refusal, the node is polled
  * with requests for offers, which add nothing to the log. The node gets another award once its response
- * changes.
+ * changes. A slot with two current copies goes to the other copy in the meantime.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
@@ -11,6 +11,7 @@ import type { CohortOptions } from "../options.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
 import { joined, refusedData, type Reasons } from "./reasons.ts";
+import { dataNodesOf, outdatedReasons } from "../storage/copy-choice.ts";
 
 interface Refused {
   readonly refusal: Refusal;
@@ -70,24 +71,33 @@ export class DataNodeScheduler {
     bound: readonly BoundSlot[],
     { uncleared, call }: { readonly uncleared: ReadonlySet<NodeId>; readonly call: Call },
   ): { readonly reasons: Reasons; readonly againAt: Instant | undefined } {
-    const awards: BoundSlot[] = [];
+    const choices = bound.flatMap((slot) => dataNodesOf(step, slot));
+    const willing = new Set<NodeId>();
     const reasons: Reasons[] = [];
     let againAt: Instant | undefined;
-    const reachable = bound.filter(({ node }) => !step.isLost(node));
+    const reachable = choices.filter(({ node }) => !step.isLost(node));
+    // One copy's refusal is not reported while the slot's other copy has yet to be asked.
+    const hopeful = new Set(
+      reachable.filter(({ node }) => !this.#refused.has(node)).map(({ replica }) => replica),
+    );
     for (const [node, slots] of Map.groupBy(reachable, (slot) => slot.node)) {
       const refused = this.#poll(step, node, () => call(node, slots.length));
-      if (refused !== undefined) {
-        const replicas = slots.map(({ replica }) => replica);
+      const replicas = slots.map(({ replica }) => replica).filter((replica) => !hopeful.has(replica));
+      if (refused !== undefined && replicas.length > 0) {
         const reason = refusedData(step, { node, replicas, refusal: refused.refusal });
         reasons.push(refused.isDoubted === true ? { ...reason, obstacles: undefined } : reason);
       }
       if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
-      else if (step.fleet.alive.has(node) && !uncleared.has(node)) awards.push(...slots);
+      else if (step.fleet.alive.has(node) && !uncleared.has(node)) willing.add(node);
     }
+    const open = choices.filter(({ node }) => willing.has(node));
+    const awarded = Map.groupBy(open, ({ replica }) => replica);
+    const awards = [...awarded.values()].flatMap((nodes) => nodes.slice(0, 1));
     const { templateHash, spec } = step.state;
     if (awards.length > 0 && !step.isInFlight("award"))
       step.propose({ kind: "award", templateHash, awards, reason: "its data is there" });
-    const away = bound.filter(({ node }) => step.isLost(node));
+    const away = choices.filter(({ node, replica }) => step.isLost(node) && !awarded.has(replica));
+    reasons.push(...away.map((slot) => outdatedReasons(step, slot)));
     return { reasons: joined(waitingReasons(away, step.fleet, deploymentName(spec)), ...reasons), againAt };
   }
 

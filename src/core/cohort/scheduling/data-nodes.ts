@@ -24,16 +24,17 @@ export interface BoundSlot {
 
 /** Splits the slots into those bound to one node and those that may run anywhere. */
 export function slotsByHome(
-  { homes, spec }: Pick<CohortState, "homes" | "spec">,
+  { homes, copies, spec }: Pick<CohortState, "homes" | "copies" | "spec">,
   slots: readonly number[],
 ): { readonly bound: readonly BoundSlot[]; readonly free: readonly number[] } {
-  if (homes.size === 0 || !keepsData(spec.template)) return { bound: [], free: slots };
+  const hasData = keepsData(spec.template);
+  if (homes.size === 0 || (!hasData && copies.size === 0)) return { bound: [], free: slots };
   // Replicas that share a volume run on the same node.
   const common = sharedVolumesOf(spec).length === 0 ? undefined : [...homes.values()][0];
   const bound: BoundSlot[] = [];
   const free: number[] = [];
   for (const replica of slots) {
-    const node = homes.get(replica) ?? common;
+    const node = hasData || copies.has(replica) ? (homes.get(replica) ?? common) : undefined;
     if (node === undefined) free.push(replica);
     else bound.push({ replica, node });
   }

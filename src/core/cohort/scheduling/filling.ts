@@ -28,7 +28,12 @@ export function nextFilling(
   { isDecided, isEmptied }: { readonly isDecided: boolean; readonly isEmptied: (slot: number) => boolean },
 ): { readonly slots: readonly number[]; readonly version: Filled } {
   const back = mayFail(state.rollout) && !isDecided ? lastThatRan(state.rollout) : undefined;
-  if (back !== undefined && back.template.restart !== "never") {
+  // A failover must not convert the volumes between plain and replicated.
+  if (
+    back !== undefined &&
+    back.template.restart !== "never" &&
+    back.template.copies === state.spec.template.copies
+  ) {
     const successors = new Set(state.replacements.values());
     // Find each slot's previous version from the promise that broke when its node died. New slots have no
     // promise, and completed replicas are skipped, so both get the desired version.

@@ -1,12 +1,14 @@
 /**
  * Ensures that no slot waits for data on a node that was permanently removed with `muster node forget`. That
  * command tells each leader to abandon the data. The request has no effect if the cohort has no leader at
- * that moment, or if a lease still holds the slot.
+ * that moment, or if a lease still holds the slot. The last current copy of a replicated volume is abandoned
+ * only at a user's request.
  */
-import { shortId } from "../../../model/ids.ts";
+import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isOccupying } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
+import { dispensableNodes, isReplicatedSlot } from "../storage/forget-copies.ts";
 
 /**
  * Delay before the leader abandons the data without a request. The request from `muster node forget` should
@@ -24,8 +26,15 @@ export class ForgottenHomes {
   advance({ state, fleet, now, propose }: StewardStep): void {
     const isHeld = (slot: number): boolean =>
       state.promises.values().some((promise) => promise.replica === slot && isOccupying(promise));
-    const [, node] =
-      state.homes.entries().find(([slot, home]) => fleet.dead.get(home)?.isForgotten && !isHeld(slot)) ?? [];
+    const isForgotten = (node: NodeId): boolean => fleet.dead.get(node)?.isForgotten === true;
+    const node =
+      state.homes
+        .entries()
+        .find(([slot, home]) => isForgotten(home) && !isHeld(slot) && !isReplicatedSlot(state, slot))?.[1] ??
+      state.copies
+        .entries()
+        .flatMap(([slot, record]) => dispensableNodes(state, slot, record))
+        .find(isForgotten);
     if (node === undefined || state.status !== "active") {
       this.#dueAt = undefined;
       return;

@@ -46,6 +46,11 @@ export class OfferRound {
     return this.#queried.size;
   }
 
+  /** Whether every queried node has responded. */
+  get isComplete(): boolean {
+    return this.#offers.size + this.#refusals.size === this.#queried.size;
+  }
+
   get offers(): readonly Offer[] {
     return [...this.#offers.values()];
   }

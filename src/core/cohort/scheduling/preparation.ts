@@ -18,12 +18,13 @@ import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/templat
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
-import type { PreparationResponse } from "../messages.ts";
+import type { PreparationResponse, CohortEffect } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
-import { isServing, type PromiseRecord } from "../state.ts";
+import { isServing, type PromiseRecord, type CohortState } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
+import { storageNeedOf } from "../../../model/storage/replication.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -113,16 +114,7 @@ export class Preparation {
     }
     if (request.requestAt <= now) {
       request = { ...request, requestAt: now + options.resendMs };
-      const { deployment, spec } = state;
-      const volumes = sharedVolumesOf(spec);
-      step.emit({
-        ...{ kind: "prepare", to: request.node, replaces: id, deployment },
-        template: spec.template,
-        ...pinsField(state.pins.get(templateHash)),
-        ...(volumes.length === 0 ? {} : { volumes }),
-        name: deploymentName(spec),
-        ...omitUndefined({ place: spec.place }),
-      });
+      step.emit(prepareEffect(state, request.node, outdated));
     }
     this.#request = request;
     return undefined;
@@ -134,6 +126,24 @@ export class Preparation {
     const reasons = request === undefined ? noReasons : reasonsOf(step, request);
     return request?.isDoubted === true && reasons.key !== "" ? { ...reasons, obstacles: undefined } : reasons;
   }
+}
+
+/** Returns the request with which a node prepares to run the desired template in place of a promise. */
+export function prepareEffect(
+  { deployment, spec, pins, templateHash }: CohortState,
+  to: NodeId,
+  { id, replica }: PromiseRecord,
+): CohortEffect {
+  const volumes = sharedVolumesOf(spec);
+  return {
+    ...{ kind: "prepare", to, replaces: id, deployment },
+    template: spec.template,
+    ...pinsField(pins.get(templateHash)),
+    ...(volumes.length === 0 ? {} : { volumes }),
+    name: deploymentName(spec),
+    ...omitUndefined({ place: spec.place }),
+    ...storageNeedOf(spec, replica),
+  };
 }
 
 function reasonsOf(step: StewardStep, request: PrepareRequest): Reasons {
@@ -185,10 +195,12 @@ function nextOf(
   // If the old replica's node is at its limit for this deployment, the old replica would have to stop first,
   // so prefer other nodes.
   const isLast = isFull(state, own);
+  // The other current copy is asked only after the primary has refused.
+  const copies = refusedBy.has(own) ? (state.copies.get(replica)?.current ?? []) : [];
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
   return [...fleet.alive.values()]
     .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
-    .filter((one) => (isBound ? one.id === own : one.isClosed !== true))
+    .filter((one) => (isBound ? one.id === own || copies.includes(one.id) : one.isClosed !== true))
     .filter((one) => specMisfit(state.spec, one) === undefined)
     .map((one) => ({
       ...one,

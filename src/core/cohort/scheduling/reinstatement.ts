@@ -13,7 +13,10 @@ import type { StewardStep } from "../leader/steward-step.ts";
 import { isFilling } from "./filling.ts";
 import { slotsByHome } from "./data-nodes.ts";
 
-type State = Pick<CohortState, "status" | "spec" | "templateHash" | "rollout" | "promises" | "homes">;
+type State = Pick<
+  CohortState,
+  "status" | "spec" | "templateHash" | "rollout" | "promises" | "homes" | "copies"
+>;
 
 /**
  * Returns whether the promise is broken, its slot is empty, and the slot could be awarded to the same node
@@ -25,6 +28,7 @@ export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   if (workloadOf(state.spec).kind === "job") return false;
   // An exclusive replica stopped when its lease expired, and its successor needs a higher fencing token.
   if (isOccupying(promise) || state.status !== "active" || state.spec.guarantee !== undefined) return false;
+  if (state.copies.has(replica)) return false;
   return (
     (templateHash === state.templateHash || isFilling(state, templateHash)) &&
     slotsByHome(state, [replica]).bound.every((slot) => slot.node === node) &&

@@ -79,6 +79,11 @@ export class Scheduler {
     this.#spare = { ...spare, offers: [...spare.offers, response.offer] };
   }
 
+  /** Returns an ID for a request for offers that is unique for this leader. */
+  nextCallId(): number {
+    return this.#nextCallId++;
+  }
+
   /** Clears the backoff of a node that accepted its award. */
   awardAccepted(node: NodeId): void {
     this.#backoffs.delete(node);
@@ -149,8 +154,8 @@ export class Scheduler {
    * Returns whether the award may preempt replicas of lower priority, because no other node has the capacity
    * or the data.
    */
-  makesRoom({ homes }: CohortState, { replica, node }: PromiseRecord): boolean {
-    return this.#preempting.get(replica) === node || homes.get(replica) === node;
+  makesRoom({ homes, copies }: CohortState, { replica, node }: PromiseRecord): boolean {
+    return this.#preempting.get(replica) === node || homes.get(replica) === node || copies.has(replica);
   }
 
   /** Advances the scheduling of the missing slots by one step. */

@@ -7,7 +7,7 @@ import {
   type Generation,
   type SlotCopies,
 } from "../../../model/storage/replication.ts";
-import { applyRelease } from "../log/apply-promises.ts";
+import { applyRelease } from "../log/release.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
 import { deleteCopies, setCopies, withCurrent } from "./records.ts";
@@ -46,7 +46,7 @@ export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request:
 function redirect(draft: Draft, holder: PromiseRecord, node: NodeId): boolean {
   if (node === holder.node || !isServing(holder)) return false;
   draft.homes = new Map(draft.homes).set(holder.replica, node);
-  applyRelease(draft, { kind: "release", promises: [holder.id], reason: "another node has a later copy" });
+  applyRelease(draft, { promises: [holder.id], reason: "another node has a later copy" });
   return true;
 }
 
@@ -76,6 +76,7 @@ function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, stored: 
     secondary: [secondary, primary].find((other) => other !== undefined && other !== node),
     moveTo: moveTo === node ? undefined : moveTo,
     isForced: undefined,
+    ...(primary === node ? {} : { problem: undefined, placementProblem: undefined, refusal: undefined }),
     failure: undefined,
   });
   if (primary !== node) note(draft, { kind: "copies", cause: "its copy is now the primary" }, holder);
@@ -109,7 +110,7 @@ function unusable(draft: Draft, holder: PromiseRecord, record: SlotCopies, cause
   if (others.length === 0) setCopies(draft, holder.replica, { ...record, failure: cause });
   else {
     setCopies(draft, holder.replica, { ...withCurrent(record, others, draft.atMs), moveTo: undefined });
-    applyRelease(draft, { kind: "release", promises: [holder.id], reason: "the other copy takes over" });
+    applyRelease(draft, { promises: [holder.id], reason: "the other copy takes over" });
   }
   return true;
 }

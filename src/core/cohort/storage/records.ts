@@ -3,6 +3,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import type { Draft } from "../log/draft.ts";
+import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 
 /** Maximum number of outdated copies in one record. The oldest are dropped. */
 const outdatedMax = 8;
@@ -32,4 +33,23 @@ export function withCurrent(record: SlotCopies, current: readonly NodeId[], atMs
     .filter(({ node }) => !current.includes(node))
     .slice(0, outdatedMax);
   return { ...record, current, outdated };
+}
+
+export function holderOfSlot(
+  { promises }: Pick<CohortState, "promises">,
+  slot: number,
+): PromiseRecord | undefined {
+  return promises.values().find((promise) => promise.replica === slot && isOccupying(promise));
+}
+
+/** Returns whether any volume is replicated. That remains true for a while after `copies` is removed. */
+export function hasCopies({ copies, templates }: Pick<CohortState, "copies" | "templates">): boolean {
+  return copies.size > 0 || templates.values().some((template) => template.copies !== undefined);
+}
+
+/** Returns the record with which the next replica continues from whatever consistent copy `node` has. */
+export function forcedOn(node: NodeId, before?: SlotCopies): SlotCopies {
+  const generation = before?.generation ?? { lineage: "unknown", number: 0 };
+  const outdated = before?.outdated.filter((copy) => copy.node !== node) ?? [];
+  return { generation, stored: generation, primary: node, current: [node], outdated, isForced: true };
 }

@@ -14,7 +14,7 @@ import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { runOfTemplate } from "../jobs/progress.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
 import { templateToReturnTo } from "./config-copies.ts";
-import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
+import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
@@ -26,13 +26,13 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   if (rollout === undefined || back === undefined || !mayFail(rollout)) return;
   const failure = { version: rollout.version, templateHash, cause };
   const failed = formatVersion({ ...rollout, template: spec.template });
-  if (spec.update?.onFailure === "pause") {
+  if (spec.update?.onFailure === "pause" || conflictProblem(rolledBack(draft, back.template)) !== undefined) {
     draft.rollout = { ...rollout, isPaused: true, failure };
     note(draft, { kind: "failed", cause: `${failed} has failed and is paused: ${cause}` });
     return;
   }
   const template = templateToReturnTo(draft, back, `has failed: ${cause}`);
-  changeSpec(draft, withFormerTemplate(spec, template), back.templateHash, { failure });
+  changeSpec(draft, rolledBack(draft, template), back.templateHash, { failure });
   note(draft, { kind: "failed", cause: `${failed} has failed, ${formatVersion(back)} comes back: ${cause}` });
 }
 

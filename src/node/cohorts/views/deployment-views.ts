@@ -42,6 +42,7 @@ import {
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { advertisedBy } from "../../../model/runtimes/advertised.ts";
+import { copiesField } from "./copies-views.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -211,6 +212,7 @@ export function deploymentView(
     epoch: state.epoch,
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
     ...homesField(state, fleet),
+    ...copiesField(state, { nameOf: (node) => nodeNameOf(fleet, node), isUp: (node) => isUp(fleet, node) }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles) }),
     ...helpsField(helps),
@@ -286,7 +288,15 @@ function rolloutView(state: CohortState): RolloutView {
   const { rollout, declaredMs, pins } = state;
   if (rollout === undefined)
     return { version: 1, declaredMs, status: hasYetToStart(state) ? "under-way" : "done", former: [] };
-  const { isPaused, isUnderWay, hasRun: _hasRun, former, failure, ...rest } = rollout;
+  const {
+    isPaused,
+    isUnderWay,
+    hasRun: _hasRun,
+    aroundCopies: _aroundCopies,
+    former,
+    failure,
+    ...rest
+  } = rollout;
   return {
     ...rest,
     ...(failure === undefined || failure.isOver === true ? {} : { failure }),

@@ -19,6 +19,9 @@ import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
 import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
+import { withStorage } from "./storage-offer.ts";
+import type { StorageNeed } from "../../../model/storage/replication.ts";
+import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -26,6 +29,7 @@ export interface OffersPorts extends PreparationsPorts {
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
+  readonly disks?: ReplicatedDisks;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
@@ -51,11 +55,12 @@ export class Offers {
     // first time builds it, which on a slow disk would exceed the RPC timeout.
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
-    return quote(
+    const response = quote(
       summary,
       request,
       found.every((image) => image !== undefined),
     );
+    return withStorage(this.#ports.disks, request, response);
   }
 
   /**
@@ -69,6 +74,7 @@ export class Offers {
     pins,
     volumes = [],
     name,
+    storage,
     place,
   }: {
     readonly replaces: PromiseId;
@@ -78,6 +84,7 @@ export class Offers {
     readonly volumes?: readonly SharedVolume[];
     readonly name?: DeploymentName;
     readonly place?: Place;
+    readonly storage?: StorageNeed;
   }): Promise<PreparationResponse> {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
@@ -89,8 +96,12 @@ export class Offers {
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
-    const where = omitUndefined({ name, place });
-    const result = quote({ ...summary, lines, isClosed }, { deployment, count: 1, ...needs, ...where }, true);
+    const request = { deployment, count: 1, ...needs, ...omitUndefined({ name, place, storage }) };
+    const result = await withStorage(
+      this.#ports.disks,
+      request,
+      quote({ ...summary, lines, isClosed }, request, true),
+    );
     return result.kind === "refusal" ? result : this.#preparations.images(template, pins);
   }
 

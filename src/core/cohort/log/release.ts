@@ -1,0 +1,20 @@
+/** Starts to release promises, for a `release` entry or as part of another entry. */
+import type { PromiseId } from "../../../model/ids.ts";
+import { isServing } from "../state.ts";
+import { note, type Draft } from "./draft.ts";
+
+export function applyRelease(
+  draft: Draft,
+  change: { readonly promises: readonly PromiseId[]; readonly reason: string },
+): void {
+  for (const id of change.promises) {
+    const promise = draft.promises.get(id);
+    if (promise === undefined || !isServing(promise)) continue;
+    draft.promises.set(id, {
+      ...promise,
+      stage: "releasing",
+      sinceMs: draft.atMs,
+    });
+    note(draft, { kind: "releasing", cause: change.reason }, promise);
+  }
+}

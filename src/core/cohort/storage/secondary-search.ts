@@ -1,0 +1,124 @@
+/** Finds a node for one slot's second copy, in rounds of requests for offers. */
+import { callNeedsOf } from "../../../model/deployment/template.ts";
+import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Offer, OfferResponse } from "../../../model/scheduling/offers.ts";
+import { storageNeedOf, type SlotCopies } from "../../../model/storage/replication.ts";
+import type { Instant } from "../../machine.ts";
+import { nodeName, supportsProtocol } from "../fleet.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
+import { OfferRound } from "../scheduling/offer-round.ts";
+import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
+
+export interface SearchPorts {
+  readonly policy: PlacementPolicy;
+  readonly nextCallId: () => number;
+}
+
+/** Maximum number of refusals that a problem quotes, and the length of each. */
+const quotedMax = 3;
+export const detailLengthMax = 500;
+
+export class SecondarySearch {
+  readonly #ports: SearchPorts;
+  #round: OfferRound | undefined;
+  #retryAt: Instant = 0;
+  #attempt = 0;
+  #failure: { readonly key: string; readonly text: string } | undefined;
+
+  constructor(ports: SearchPorts) {
+    this.#ports = ports;
+  }
+
+  /** Why the last round failed. The text stays the same while only the amounts in the refusals change. */
+  get problem(): string | undefined {
+    return this.#failure?.text;
+  }
+
+  deadline(): Instant {
+    return this.#round?.closesAt ?? this.#retryAt;
+  }
+
+  retryNow(): void {
+    this.#retryAt = 0;
+    this.#attempt = 0;
+  }
+
+  handleResponse(callId: number, node: NodeId, response: OfferResponse): void {
+    if (this.#round?.id === callId) this.#round.handleResponse(node, response);
+  }
+
+  /** Returns the best node once a round has ended with an offer. */
+  advance(step: StewardStep, slot: number, record: SlotCopies): NodeId | undefined {
+    const { now, options } = step;
+    if (this.#round === undefined && now < this.#retryAt) return undefined;
+    const round = (this.#round ??= this.#open(step, slot, record));
+    // The choice is costly to change, so the fastest nodes must not decide it.
+    if (!round.isComplete && now < round.closesAt) return undefined;
+    if (round.verdict(now) === "widen")
+      return void requestOffers(step, round, round.widen(now + options.callTimeoutMaxMs));
+    this.#round = undefined;
+    this.#retryAt = now + Math.min(options.backoffMinMs * 2 ** this.#attempt++, options.backoffMaxMs);
+    const zone = step.fleet.alive.get(record.primary)?.zone;
+    const apart = preferring(round.offers, (offer) => offer.zone !== zone);
+    const [node] = this.#ports.policy.assign(
+      preferring(apart, (offer) => offer.hasCopy === true),
+      round.request,
+    );
+    if (node === undefined) this.#recordFailure(step, round);
+    return node;
+  }
+
+  #open(step: StewardStep, slot: number, { primary, secondary, outdated }: SlotCopies): OfferRound {
+    const { deployment, spec, templateHash } = step.state;
+    const request = { deployment, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, slot) };
+    const candidates = [...step.fleet.alive.values()]
+      .filter(
+        ({ id, isLeaving, isClosed }) =>
+          id !== primary && id !== secondary && isLeaving !== true && isClosed !== true,
+      )
+      .filter((node) => supportsProtocol(node, protocolOfReplica(spec)));
+    const zone = step.fleet.alive.get(primary)?.zone;
+    const { policy, nextCallId } = this.#ports;
+    const sample = policy.sample(candidates, request);
+    const first = new Set([
+      ...candidates.filter(({ id }) => outdated.some(({ node }) => node === id)).map(({ id }) => id),
+      ...policy.sample(
+        candidates.filter((node) => node.zone !== zone),
+        request,
+      ).first,
+      ...sample.first,
+    ]);
+    const rest = sample.rest.filter((node) => !first.has(node));
+    const round = new OfferRound(
+      { id: nextCallId(), request, templateHash, first: [...first], rest },
+      step.now + step.options.callTimeoutMaxMs,
+    );
+    requestOffers(step, round, first);
+    return round;
+  }
+
+  #recordFailure({ fleet }: StewardStep, round: OfferRound): void {
+    const refusals = round
+      .refusals()
+      .toSorted((a, b) => (a.node < b.node ? -1 : 1))
+      .slice(0, quotedMax);
+    const details = refusals.map(
+      ({ node, detail }) => `${nodeName(fleet, node)}: ${detail.slice(0, detailLengthMax)}`,
+    );
+    const text =
+      details.length === 0
+        ? "no other machine is available for the second copy: add a machine"
+        : `no other machine fits the second copy: ${details.join("; ")}`;
+    const key = refusals.map(({ node, reason }) => `${node} ${reason}`).join();
+    if (this.#failure?.key !== key) this.#failure = { key, text };
+  }
+}
+
+function requestOffers({ emit }: StewardStep, { id, request }: OfferRound, nodes: Iterable<NodeId>): void {
+  for (const to of nodes) emit({ kind: "call", callId: id, to, request });
+}
+
+function preferring(offers: readonly Offer[], isBetter: (offer: Offer) => boolean): readonly Offer[] {
+  return offers.some(isBetter) ? offers.filter(isBetter) : offers;
+}

@@ -1,0 +1,140 @@
+/**
+ * The leader's decisions for one running primary and its secondary: when the secondary is replaced, and when
+ * the two swap roles. A watch lasts as long as the primary's promise and the choice of the secondary.
+ */
+import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { specMisfit } from "../../../model/scheduling/constraints.ts";
+import type { Refusal } from "../../../model/scheduling/offers.ts";
+import type { SlotCopies } from "../../../model/storage/replication.ts";
+import type { Instant } from "../../machine.ts";
+import { nodeName } from "../fleet.ts";
+import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import type { PreparationResponse } from "../messages.ts";
+import { prepareEffect } from "../scheduling/preparation.ts";
+import type { PromiseRecord } from "../state.ts";
+import type { SecondaryStep } from "./apply-roles.ts";
+import { detailLengthMax, SecondarySearch, type SearchPorts } from "./secondary-search.ts";
+
+export interface WatchedSlot {
+  readonly holder: PromiseRecord;
+  readonly record: SlotCopies;
+  /** Why the replica should move to its secondary, if it should. */
+  readonly moveReason: string | undefined;
+}
+
+export class SecondaryWatch {
+  readonly #ports: SearchPorts;
+  search: SecondarySearch | undefined;
+  #troubledSince: Instant | undefined;
+  /** Identifies the latest `prepare` request. A swap needs a response from after it became possible. */
+  #question = "";
+  #askedAt: Instant = -Infinity;
+  #response: PreparationResponse | undefined;
+  #deadline: Instant | undefined;
+
+  constructor(ports: SearchPorts) {
+    this.#ports = ports;
+  }
+
+  deadline(): Instant | undefined {
+    return this.#deadline;
+  }
+
+  handlePrepareResponse(response: PreparationResponse): void {
+    this.#response = response;
+  }
+
+  /** Returns the next step to log, if any. */
+  advance(step: StewardStep, slot: WatchedSlot): SecondaryStep | undefined {
+    const { holder, record, moveReason } = slot;
+    const { secondary, current, moveTo } = record;
+    this.#deadline = undefined;
+    const maySwap = moveReason !== undefined && current.some((node) => node === secondary);
+    this.#prepare(step, slot, maySwap);
+    const refusal = this.#refusal(record);
+    const isReplaced = secondary === undefined || this.#isReplacementDue(step, slot, secondary);
+    if (moveTo !== undefined && (isReplaced || step.isLost(moveTo)))
+      return {
+        kind: "stay",
+        reason: `${nodeName(step.fleet, moveTo)}: ${refusal ?? record.problem ?? "is not available"}`,
+      };
+    const isReady = this.#response?.kind === "ready" && step.fleet.alive.has(secondary ?? "");
+    if (maySwap && isReady && !isReplaced) return { kind: "swap", reason: moveReason };
+    this.search = isReplaced ? (this.search ?? new SecondarySearch(this.#ports)) : undefined;
+    const node = this.search?.advance(step, holder.replica, record);
+    this.#deadline = earlier(this.#deadline, this.search?.deadline());
+    if (node !== undefined) return { kind: "choose", node };
+    const placementProblem = this.search && (this.search.problem ?? record.placementProblem);
+    if (placementProblem === record.placementProblem && refusal === record.refusal) return undefined;
+    return { kind: "explain", ...omitUndefined({ placementProblem, refusal }) };
+  }
+
+  /** Makes the secondary pull the images, and checks regularly that it could still run the replica. */
+  #prepare(step: StewardStep, { holder, record }: WatchedSlot, maySwap: boolean): void {
+    const { state, fleet, now, options } = step;
+    const node = fleet.alive.get(record.secondary ?? "");
+    if (node === undefined) return;
+    const question = [state.specVersion, node.life, node.isClosed, node.isLeaving, maySwap].join();
+    if (question !== this.#question)
+      [this.#question, this.#response, this.#askedAt] = [question, undefined, -Infinity];
+    const { kind = "pulling" } = this.#response ?? {};
+    const pauseMs = kind === "pulling" ? options.resendMs : options.secondaryCheckMs;
+    if (now >= this.#askedAt + pauseMs) {
+      this.#askedAt = now;
+      step.emit(prepareEffect(state, node.id, holder));
+    }
+    this.#deadline = this.#askedAt + pauseMs;
+  }
+
+  /** Keeps the logged text of a refusal, because the amounts in it change all the time. */
+  #refusal({ refusal }: SlotCopies): string | undefined {
+    const response = this.#response;
+    if (response === undefined || response.kind === "pulling") return refusal;
+    if (response.kind === "ready" || (response.kind === "refusal" && acceptsAward(response.refusal)))
+      return undefined;
+    return (
+      refusal ?? (response.kind === "fault" ? response : response.refusal).detail.slice(0, detailLengthMax)
+    );
+  }
+
+  #isReplacementDue(step: StewardStep, slot: WatchedSlot, secondary: NodeId): boolean {
+    const graceMs = this.#graceMs(step, slot, secondary);
+    if (graceMs === undefined) {
+      this.#troubledSince = undefined;
+      return false;
+    }
+    const dueAt = (this.#troubledSince ??= step.now) + graceMs;
+    if (step.now < dueAt) this.#deadline = earlier(this.#deadline, dueAt);
+    return step.now >= dueAt;
+  }
+
+  /** Returns how long the secondary's present trouble is tolerated, or undefined if it has none. */
+  #graceMs(
+    { state, fleet, options, isLost }: StewardStep,
+    { record, moveReason }: WatchedSlot,
+    secondary: NodeId,
+  ): number | undefined {
+    const site = fleet.alive.get(secondary);
+    const { hasLeft, isForgotten } = fleet.dead.get(secondary) ?? {};
+    if (site?.isLeaving === true || hasLeft === true || isForgotten === true) return 0;
+    if (site !== undefined && specMisfit(state.spec, site) !== undefined) return options.unfitGraceMs;
+    const kind = this.#response?.kind;
+    if (moveReason !== undefined && (kind === "refusal" || isLost(secondary))) return 0;
+    // No other node could pull a faulty image either, so that only ends a move.
+    if (record.moveTo !== undefined && kind === "fault") return 0;
+    const refuses = this.#response?.kind === "refusal" && lacksRoom(this.#response.refusal);
+    const isFailing = record.problem !== undefined && !record.current.includes(secondary);
+    return isLost(secondary) || isFailing || refuses ? options.secondaryGraceMs : undefined;
+  }
+}
+
+/** A node accepts the replica of its own data although it is cordoned, or has to preempt other replicas. */
+function acceptsAward({ isClosed, displaces }: Refusal): boolean {
+  return isClosed === true || displaces !== undefined;
+}
+
+/** Excludes `policy`, which includes a registry that is down. That is no reason to give up a current copy. */
+function lacksRoom(refusal: Refusal): boolean {
+  return refusal.reason !== "policy" && !acceptsAward(refusal);
+}

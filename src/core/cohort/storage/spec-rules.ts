@@ -1,0 +1,73 @@
+/** The rules for spec changes that add, remove or resize replicated volumes. */
+import { exactBytes } from "../../../format/bytes.ts";
+import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts";
+import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { storageBytesDefault } from "../../../model/storage/replication.ts";
+import type { Draft } from "../log/draft.ts";
+import { isOccupying } from "../state.ts";
+import type { Rollout } from "../versions/versions.ts";
+import { copiesConflict } from "../../../model/storage/copies-conflicts.ts";
+
+export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
+  const [size, wanted] = [
+    spec.storageBytes ?? storageBytesDefault,
+    declared.storageBytes ?? storageBytesDefault,
+  ];
+  const staysReplicated = spec.template.copies !== undefined && declared.template.copies !== undefined;
+  if (!staysReplicated || copies.size === 0 || wanted >= size) return undefined;
+  return {
+    code: "conflict",
+    message: `the storage of ${deploymentName(spec)} cannot shrink from ${exactBytes(size)} to ${exactBytes(wanted)}`,
+    next: `set storage to ${exactBytes(size)} or more; to shrink it, apply once without copies, and then with the new size`,
+  };
+}
+
+/**
+ * Binds each occupied slot to its node when `copies` is added. The old replica may have no lease, so only
+ * that node can tell that it has stopped.
+ */
+export function bindSlots(draft: Draft, declared: DeploymentSpec): void {
+  if (draft.spec.template.copies !== undefined || declared.template.copies === undefined) return;
+  const occupied = [...draft.promises.values()].filter(isOccupying);
+  draft.homes = new Map([...occupied.map(({ replica, node }) => [replica, node] as const), ...draft.homes]);
+}
+
+/** Returns whether a replica from before `copies` was added may still run without a lease. */
+export function hasUnleasedReplica({ rollout, promises, base }: Draft): boolean {
+  return (
+    rollout?.aroundCopies?.wasAvailable === true &&
+    promises
+      .values()
+      .some((one) => isOccupying(one) && base.templates.get(one.templateHash)?.copies === undefined)
+  );
+}
+
+/** Returns what a later rollback needs to know about the spec that `declared` replaces. */
+export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec): Rollout["aroundCopies"] {
+  if (spec.template.copies === declared.template.copies) return rollout?.aroundCopies;
+  return spec.guarantee === undefined
+    ? { wasAvailable: true }
+    : omitUndefined({ storageBytes: spec.storageBytes });
+}
+
+/** Returns the spec after a rollback to `template`, with the guarantee and the size that go with its `copies`. */
+export function rolledBack({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
+  if (spec.template.copies === template.copies) return withFormerTemplate(spec, template);
+  const { guarantee: _guarantee, storageBytes: _storageBytes, ...rest } = spec;
+  const { wasAvailable, storageBytes } = rollout?.aroundCopies ?? {};
+  const isExclusive = template.copies !== undefined || wasAvailable !== true;
+  return withFormerTemplate(
+    isExclusive ? { ...rest, guarantee: "exclusive", ...omitUndefined({ storageBytes }) } : rest,
+    template,
+  );
+}
+
+/** Refuses a replica count or a rollback that would give the deployment a spec that `apply` refuses. */
+export function conflictProblem(spec: DeploymentSpec): Problem | undefined {
+  const conflict = copiesConflict(spec);
+  return conflict === undefined
+    ? undefined
+    : { code: "invalid-request", message: `${deploymentName(spec)}: copies ${conflict}` };
+}

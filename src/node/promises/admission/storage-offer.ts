@@ -1,0 +1,41 @@
+/** Limits a node's offer to the copies of replicated volumes that its disk has room for. */
+import { formatMemory } from "../../../format/bytes.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
+import type { CopyFiles } from "../../../ports/replicated-disks.ts";
+
+export async function withStorage(
+  disks: Pick<CopyFiles, "capacity" | "list"> | undefined,
+  { deployment, storage }: Pick<PlacementRequest, "deployment" | "storage">,
+  response: OfferResponse,
+): Promise<OfferResponse> {
+  // A refusal that invites preemption is checked too, because preemption frees no disk space.
+  if (storage === undefined || (response.kind === "refusal" && response.refusal.displaces === undefined))
+    return response;
+  const { node } = response.kind === "offer" ? response.offer : response.refusal;
+  const refuse = (reason: Refusal["reason"], detail: string): OfferResponse => ({
+    kind: "refusal",
+    refusal: { node, reason, detail },
+  });
+  if (disks === undefined) return refuse("policy", "cannot keep replicated volumes");
+  const capacity = await disks.capacity();
+  if ("missing" in capacity) return refuse("policy", `cannot keep replicated volumes: ${capacity.missing}`);
+  const copy = (await disks.list()).find(
+    ({ metadata, setAsideMs }) =>
+      setAsideMs === undefined &&
+      metadata.deployment === deployment &&
+      metadata.replica === (storage.replica ?? metadata.replica),
+  );
+  // A copy that cannot grow is still usable.
+  const fitting = Math.floor(capacity.freeBytes / storage.bytes) + (copy === undefined ? 0 : 1);
+  if (fitting < 1)
+    return refuse(
+      "busy",
+      `not enough disk space (needs ${formatMemory(storage.bytes)}, ${formatMemory(capacity.freeBytes)} free)`,
+    );
+  if (response.kind === "refusal") return response;
+  const slots = Math.min(response.offer.slots, fitting);
+  return {
+    kind: "offer",
+    offer: { ...response.offer, slots, ...(copy === undefined ? {} : { hasCopy: true }) },
+  };
+}
