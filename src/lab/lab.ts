@@ -23,7 +23,7 @@ import {
 } from "./lab-file.ts";
 import { labExists, labPrefix, removeLeftovers } from "./leftovers.ts";
 import { LossyDisk } from "./lossy-disk.ts";
-import { agentPids, killAgent, membersAlive, startAgent, type AgentLocation } from "./machine-agent.ts";
+import { agentPids, killAgent, startAgent, untilAllJoined, type AgentLocation } from "./machine-agent.ts";
 import { boot, inMachine, isMachine, machineMark, pathInMachine, powerOff, suspend } from "./machine.ts";
 import {
   createSwitch,
@@ -82,8 +82,6 @@ export interface MachineStatus {
 }
 
 const agentPort = 7440;
-/** Timeout until every machine sees all others. More machines on one computer take longer. */
-const joinTimeoutMs = (machines: number): number => 10_000 + 1_000 * machines;
 export const machinesMax = 64;
 /** The machine name that selects the switch's network namespace in commands. */
 export const switchName = "switch";
@@ -430,30 +428,7 @@ export class Lab {
     const { token }: { token: string } = JSON.parse(invite);
     const join = ["--join", `${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
     await Promise.all(rest.map((one) => this.#startAgent(one, join)));
-    await this.#waitUntilAllJoined();
-  }
-
-  /**
-   * Resolves when every machine sees all others. An agent's API already responds before the other machines
-   * have learned about the agent through gossip.
-   */
-  async #waitUntilAllJoined(): Promise<void> {
-    const waitMs = joinTimeoutMs(this.machines.length);
-    const until = performance.now() + waitMs;
-    for (const { name } of this.machines) {
-      while ((await membersAlive(this.socketOf(name))) < this.machines.length) {
-        if (performance.now() > until)
-          throw new LabError(
-            `the agent of ${name} does not see all lab machines as alive after ${waitMs / 1000} s`,
-            {
-              code: "timeout",
-              what: "fleet",
-              afterMs: waitMs,
-            },
-          );
-        await Bun.sleep(5);
-      }
-    }
+    await untilAllJoined(this.machines.map((one) => this.#agentPlace(one, this.#mustBeOn(one))));
   }
 
   async #boot(one: LabMachine): Promise<void> {

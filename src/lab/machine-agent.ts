@@ -16,6 +16,8 @@ export interface AgentLocation {
 }
 
 const readyWaitMs = 20_000;
+/** Timeout until every machine sees all others. More machines on one computer take longer. */
+const joinTimeoutMs = (machines: number): number => 10_000 + 1_000 * machines;
 const requestTimeoutMs = 1_000;
 const pollMs = 5;
 const logTailChars = 1_500;
@@ -83,8 +85,31 @@ export function agentPids(place: AgentLocation): readonly number[] {
   });
 }
 
+/**
+ * Resolves when every machine sees all others. An agent's API already responds before the other machines
+ * have learned about the agent through gossip.
+ */
+export async function untilAllJoined(agents: readonly AgentLocation[]): Promise<void> {
+  const waitMs = joinTimeoutMs(agents.length);
+  const until = performance.now() + waitMs;
+  for (const { machine, socketPath } of agents) {
+    while ((await membersAlive(socketPath)) < agents.length) {
+      if (performance.now() > until)
+        throw new LabError(
+          `the agent of ${machine} does not see all lab machines as alive after ${waitMs / 1000} s`,
+          {
+            code: "timeout",
+            what: "fleet",
+            afterMs: waitMs,
+          },
+        );
+      await Bun.sleep(5);
+    }
+  }
+}
+
 /** Returns the number of live nodes that the agent sees, including itself, or 0 if it does not respond. */
-export async function membersAlive(socketPath: string): Promise<number> {
+async function membersAlive(socketPath: string): Promise<number> {
   if (!existsSync(socketPath)) return 0;
   try {
     const response = await fetch("http://agent/v1/status", {
