@@ -144,11 +144,13 @@ export class Agent implements NodeApi {
     modules.quotas.close();
     modules.directory.close();
     modules.promiseTable.close();
+    modules.replication?.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
     await this.#ports.guard.close();
     await this.#ports.runtime.close();
+    await this.#ports.disks?.close();
     await this.#ports.nameServer?.close();
     await networkClosed;
     await this.#ports.fabric.close();
@@ -198,6 +200,7 @@ export class Agent implements NodeApi {
       peers,
     };
     await prepareShutdown(all, this.#options.name, how);
+    if (how.halt === true || !how.keep) await this.#modules.replication?.stopServing();
     await this.close();
   }
 

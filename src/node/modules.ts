@@ -45,6 +45,8 @@ import { Turn } from "./turn/turn.ts";
 import { Watching } from "./watch/watching.ts";
 import type { FleetView } from "./cohorts/views/deployment-views.ts";
 import { Moving } from "./moving/moving.ts";
+import { openReplication, type ReplicationParts } from "./replication/open-replication.ts";
+import type { Replication } from "./replication/replication.ts";
 import { Stores } from "./stores/stores.ts";
 import { ConfigRepository } from "./configs/config-repository.ts";
 import { ConfigValues } from "./configs/config-values.ts";
@@ -89,6 +91,8 @@ export class Modules {
   readonly recovery: Recovery;
   readonly requests: Requests;
   readonly moving: Moving;
+  /** Undefined if this machine cannot keep copies of replicated volumes. */
+  readonly replication: Replication | undefined;
   readonly stores: Stores;
   readonly configs: Configs;
   readonly watching: Watching;
@@ -167,6 +171,7 @@ export class Modules {
       groups,
       ...{ availability, labelsAndTaints, runtimes: this.runtimes },
     };
+    this.replication = this.#createReplication({ ...parts, charterOf, network: this.network });
     const isSearching = (): boolean => this.membership.isSearching;
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
@@ -316,6 +321,11 @@ export class Modules {
         ),
     };
     return new Network({ ...this.ports, ...parts, overlay }, this.#options);
+  }
+
+  #createReplication(parts: Omit<ReplicationParts, "deploymentsOf">): Replication | undefined {
+    const deploymentsOf = (namespace: string) => this.requests.deployments.listAwaitingLeaders(namespace);
+    return openReplication({ ...parts, deploymentsOf }, this.#options);
   }
 
   #createWatching(view: FleetView): Watching {

@@ -117,6 +117,7 @@ export class MemoryVolumes implements VolumeStore {
 
   async remove(deployment: DeploymentId, volume: string): Promise<boolean> {
     checkVolumePath(deployment, volume);
+    this.#shared.delete(pathOf(deployment, volume));
     this.#files.delete(pathOf(deployment, volume));
     return this.#held.delete(pathOf(deployment, volume));
   }

@@ -12,7 +12,7 @@ export const storageBytesMax = 4 * 1024 ** 4;
 /** Every size is a multiple of this. */
 export const storageBytesStep = 1024 ** 2;
 
-/** A period with one primary and at most one link to a secondary. Only the Raft log issues generations. */
+/** A period with one primary and at most one completed resync. Only the Raft log issues generations. */
 export interface Generation {
   /**
    * Identifies one unbroken history of writes. A new lineage starts with a new volume, and whenever a user
@@ -112,6 +112,13 @@ export interface CopyMetadata {
   readonly checkpoint?: string;
   /** The node of the other copy. */
   readonly peer?: NodeId;
+  /**
+   * The progress of a conversion from or to plain volumes. While `importing` or `exporting`, the image has the
+   * data, and the plain volumes are leftovers or incomplete. Once `exported`, the plain volumes have the data.
+   */
+  readonly conversion?: "importing" | "exporting" | "exported";
+  /** While `importing`: the volumes that came from the namespace's shared volumes. */
+  readonly sharedSources?: readonly string[];
   /** Wall clock when this record was written. */
   readonly writtenMs: number;
 }

@@ -49,6 +49,13 @@ interface RegisteredVolumesPorts {
   readonly logger: Logger;
 }
 
+/** This node's copies of replicated volumes, which share their directory entries with its plain volumes. */
+interface RegisteredCopies {
+  /** Registers the copies, and does their other periodic work. */
+  readonly sweep: () => Promise<void>;
+  readonly has: (deployment: DeploymentId) => Promise<boolean>;
+}
+
 const registerIntervalMs = 300_000;
 
 export class RegisteredVolumes implements VolumeStore {
@@ -58,6 +65,7 @@ export class RegisteredVolumes implements VolumeStore {
   readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger">;
   readonly #self: NodeId;
   #timer: (() => void) | undefined;
+  #copies: RegisteredCopies | undefined;
   #isClosed = false;
 
   constructor(ports: RegisteredVolumesPorts, self: NodeId) {
@@ -87,6 +95,10 @@ export class RegisteredVolumes implements VolumeStore {
       });
   }
 
+  include(copies: RegisteredCopies): void {
+    this.#copies = copies;
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#timer?.();
@@ -98,6 +110,7 @@ export class RegisteredVolumes implements VolumeStore {
         for (const volume of volumes) await this.#homes.registerExisting(`${owner.namespace}/${volume}`);
       else
         for (const use of uses) await this.#places.register(owner.deployment, { node: this.#self, ...use });
+    await this.#copies?.sweep();
   }
 
   async directory(
@@ -168,6 +181,7 @@ export class RegisteredVolumes implements VolumeStore {
     const isOf = ({ owner }: OwnedData): boolean => owner.deployment === deployment;
     const before = (await this.#store.owners()).find(isOf);
     const isChanged = await change();
+    if ((await this.#copies?.has(deployment)) === true) return isChanged;
     if (before?.owner.name !== undefined && !(await this.#has(deployment)))
       for (const use of before.uses) await this.#places.unregister(deployment, { node: this.#self, ...use });
     return isChanged;

@@ -33,7 +33,7 @@ export interface Pass extends PassCounts {
 }
 
 const openTimeoutMs = 2_000;
-const oldCopyKeptMs = 7 * 24 * 3_600_000;
+export const oldCopyKeptMs = 7 * 24 * 3_600_000;
 
 export class VolumeCopies {
   readonly #ports: VolumeCopiesPorts;

@@ -31,7 +31,7 @@ import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
-import { KeyedMutex } from "../requests/keyed-mutex.ts";
+import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-messages.ts";
 

@@ -49,6 +49,7 @@ import {
 } from "../schemas/scalars.ts";
 import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
+import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
 import { storageMethod } from "../cohort/slot-storage.ts";
@@ -340,6 +341,7 @@ export const methods = {
     response: shareVolumeResponseSchema,
   },
   ...movingMethods,
+  ...replicationMethods,
   ...storeMethods,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },

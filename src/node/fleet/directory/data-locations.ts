@@ -39,6 +39,17 @@ export class DataLocations {
       .toSorted((a, b) => b.atMs - a.atMs || (a.node < b.node ? -1 : 1));
   }
 
+  /** Returns one replica's locations, including those whose data a user has removed or abandoned. */
+  async ofReplica(
+    deployment: DeploymentId,
+    replica: number,
+  ): Promise<readonly (DataLocation & { readonly isGone: boolean })[]> {
+    const { entries } = await this.#ports.directory.get(refOf(deployment));
+    return entries
+      .filter((entry) => entry.replica === replica)
+      .map((entry) => ({ ...entry, isGone: entry.isGone || this.#ports.keyring.isForgotten(entry.node) }));
+  }
+
   /**
    * Registers a location. A failure is only logged, because the location is registered again when the replica
    * or the agent next starts.

@@ -46,7 +46,7 @@ import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
-import { KeyedMutex } from "../keyed-mutex.ts";
+import { KeyedMutex } from "../../turn/keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
 import { callStewardForUser } from "../../cohorts/routing/steward-route.ts";
 import { pause } from "../../../ports/clock.ts";

@@ -1,0 +1,99 @@
+/** Decides whether a replica may start on this node's copy (V3). See docs/internals/protocols/replication.md. */
+import type { NodeId } from "../../model/ids.ts";
+import { isSameGeneration, type CopyMetadata, type SlotCopies } from "../../model/storage/replication.ts";
+
+export function isSolePrimary({ primary, current }: SlotCopies, node: NodeId): boolean {
+  return primary === node && current.length === 1 && current[0] === node;
+}
+
+export interface CopyFault {
+  readonly cause: string;
+  /** False if the other copy may be even older, and so must not take over. */
+  readonly isUnusable: boolean;
+}
+
+/** Compares a copy that the log lists as current with its metadata. */
+export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): CopyFault | undefined {
+  if (copy === undefined) return { cause: "the copy is missing", isUnusable: true };
+  const isForced = record.isForced === true;
+  if (!isForced && copy.generation.number > record.generation.number)
+    return { cause: "the copy is newer than the deployment's record of it", isUnusable: false };
+  if (copy.state === "inconsistent")
+    return { cause: "a resync of the copy did not finish", isUnusable: true };
+  const isExpected = [record.generation, record.stored].some((one) => isSameGeneration(one, copy.generation));
+  return isForced || isExpected
+    ? undefined
+    : { cause: "the copy is older than the deployment's record of it", isUnusable: true };
+}
+
+/** Another node that may have data of a slot. */
+export interface Witness {
+  readonly node: NodeId;
+  /** When the directory last saw data there. */
+  readonly atMs: number;
+  /** The node's data was removed, or a user has abandoned it. */
+  readonly isGone: boolean;
+  /** Undefined if the node does not respond. */
+  readonly report?: {
+    readonly isPrimary: boolean;
+    /** When a replica began to use plain volumes there. */
+    readonly plainSinceMs?: number;
+    readonly copy?: Pick<CopyMetadata, "generation" | "state" | "peer">;
+  };
+}
+
+export type Doubt = "unreachable" | "mounted" | "lost" | "diverged";
+
+export type Adoption =
+  /** No node has data of the slot. */
+  | { readonly kind: "create" }
+  /** `isForced` if the copy may lack writes that a user has abandoned. */
+  | { readonly kind: "adopt"; readonly isForced: boolean }
+  | { readonly kind: "redirect"; readonly node: NodeId }
+  | { readonly kind: "wait"; readonly node: NodeId; readonly doubt: Doubt };
+
+/** Decides how a slot without a record starts. `witnesses` must include the peer of `own`. */
+export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Witness[]): Adoption {
+  const usable = own?.state === "inconsistent" ? undefined : own;
+  const [later] = witnesses
+    .filter((witness) => hasLaterData(witness, own))
+    .toSorted((a, b) => b.atMs - a.atMs);
+  if (later !== undefined) return { kind: "redirect", node: later.node };
+  // Only this node or its peer can have begun the next generation, and would have stored it before mounting.
+  const peerCopy = witnesses.find(({ node }) => node === own?.peer)?.report?.copy;
+  const isConfirmed =
+    usable !== undefined &&
+    (usable.peer === undefined ||
+      (peerCopy?.generation.lineage === usable.generation.lineage &&
+        peerCopy.generation.number <= usable.generation.number));
+  const gone = new Set(witnesses.filter(({ isGone }) => isGone).map(({ node }) => node));
+  for (const { node, atMs, isGone, report } of witnesses) {
+    if (isGone) continue;
+    const wait = (doubt: Doubt): Adoption => ({ kind: "wait", node, doubt });
+    if (report === undefined) {
+      if (isConfirmed && atMs <= usable.writtenMs) continue;
+      return wait("unreachable");
+    }
+    const { copy, isPrimary } = report;
+    if (isPrimary) return wait("mounted");
+    if (copy === undefined) {
+      if (node === own?.peer) return wait("lost");
+    } else if (copy.state !== "inconsistent") {
+      if (copy.generation.lineage !== usable?.generation.lineage) return wait("diverged");
+    } else if (!isConfirmed && copy.peer !== undefined && !gone.has(copy.peer))
+      // The source of that resync had a complete copy.
+      return { kind: "wait", node: copy.peer, doubt: "lost" };
+  }
+  return usable === undefined ? { kind: "create" } : { kind: "adopt", isForced: !isConfirmed };
+}
+
+function hasLaterData({ node, isGone, report }: Witness, own: CopyMetadata | undefined): boolean {
+  const { copy, plainSinceMs } = report ?? {};
+  const hasNone = own === undefined || own.state === "inconsistent";
+  // A node has plain volumes beside a copy, or in its place, only if they are the later data.
+  if (plainSinceMs !== undefined && !isGone)
+    return hasNone || node === own.peer || plainSinceMs > own.writtenMs;
+  if (copy === undefined || copy.state === "inconsistent") return false;
+  if (hasNone) return !isGone;
+  return copy.generation.lineage === own.generation.lineage && copy.generation.number > own.generation.number;
+}

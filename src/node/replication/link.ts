@@ -1,0 +1,204 @@
+/** The primary's operations for one resync attempt, and for the link that results from it. */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Outcome } from "../../model/outcome.ts";
+import type { Generation } from "../../model/storage/replication.ts";
+import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
+import { defined } from "../../model/assert.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
+import { volumeNamesOf } from "./plain-volumes.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+
+export const queryTimeoutMs = 2_000;
+export const closeTimeoutMs = 5_000;
+/** For calls that sync or read much of an image. The heartbeat detects a dead node sooner. */
+const diskTimeoutMs = 60_000;
+
+export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): string {
+  return entropy.bytes(12).toHex();
+}
+
+export class Link {
+  readonly node: NodeId;
+  readonly #ports: ReplicationPorts;
+  readonly #copies: LocalCopies;
+  readonly #terms: PromiseTerms;
+  readonly #id: CopyId;
+  readonly #call: Slot & { readonly generation: Generation };
+  readonly #cancelled = new AbortController();
+  readonly #begunAt: number;
+  #token = "";
+  #session = "";
+  #prepared: { readonly target: LinkTarget; readonly checkpoint: string } | undefined;
+  #connecting: Promise<void> | undefined;
+  /** The checkpoint that the secondary has yet to confirm. */
+  #unconfirmed: string | undefined;
+  #kind: "full" | "incremental" = "incremental";
+  #sentBytes = 0;
+
+  constructor(
+    ports: ReplicationPorts,
+    copies: LocalCopies,
+    { terms, node, generation }: { terms: PromiseTerms; node: NodeId; generation: Generation },
+  ) {
+    this.node = node;
+    this.#ports = ports;
+    this.#copies = copies;
+    this.#terms = terms;
+    this.#id = copyIdOf(terms);
+    this.#call = { deployment: terms.deployment, replica: terms.replica, generation };
+    this.#begunAt = ports.clock.now();
+  }
+
+  /** Stops the operations in flight at their next step. Returns the connection attempt, if one is running. */
+  cancel(): Promise<void> | undefined {
+    this.#cancelled.abort();
+    return this.#connecting?.catch(() => {});
+  }
+
+  async inspect(): Promise<void> {
+    const { peers, nameOf } = this.#ports;
+    const call = { ...this.#call, volumes: [] };
+    const report = await this.#result(peers.call(this.node, methods.inspectCopy, call, queryTimeoutMs));
+    if (report.isPrimary) throw new Error(`an earlier replica on ${nameOf(this.node)} is still stopping`);
+    this.#token = report.token;
+  }
+
+  async prepare(prefersOverlay: boolean): Promise<void> {
+    const { peers, disks, addresses } = this.#ports;
+    const { group, namespace, name } = this.#terms;
+    const { metadata, sizeBytes } = await this.#copies.get(this.#id);
+    const { checkpoints = [] } = (await this.#step(disks.status(this.#id))) ?? {};
+    const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
+    const open = { ...this.#call, token: this.#token, group, namespace, name, ...image };
+    const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));
+    this.#session = opened.session;
+    const checkpoint = opened.checkpoint ?? (await this.#compare());
+    const hasOverlay = addresses().overlay !== undefined;
+    const serve = { ...this.#inSession(), checkpoint, prefersOverlay: prefersOverlay && hasOverlay };
+    const target = await this.#result(peers.call(this.node, methods.serveCopy, serve, diskTimeoutMs));
+    this.#prepared = { target, checkpoint };
+  }
+
+  /** Sends the blocks that differ, and returns the checkpoint that records the writes since the start. */
+  async #compare(): Promise<string> {
+    const { peers, disks } = this.#ports;
+    const checkpoint = newCheckpoint(this.#ports);
+    this.#kind = "full";
+    await this.#step(disks.addCheckpoint(this.#id, checkpoint));
+    await this.#step(disks.dropCheckpointsBefore(this.#id, checkpoint));
+    for (let offset: number | undefined = 0; offset !== undefined;) {
+      const range: { digests: Uint8Array; next?: number } = await this.#result(
+        peers.call(this.node, methods.copyDigests, { ...this.#inSession(), offset }, diskTimeoutMs),
+      );
+      for await (const patch of disks.differences(this.#id, range.digests)) {
+        const call = { ...this.#inSession(), patch };
+        await this.#result(peers.call(this.node, methods.patchCopy, call, diskTimeoutMs));
+        this.#sentBytes += patch.byteLength;
+      }
+      offset = range.next;
+    }
+    return checkpoint;
+  }
+
+  async connect(): Promise<void> {
+    const { disks, nameOf } = this.#ports;
+    const { target, checkpoint } = defined(this.#prepared, "the secondary's server");
+    // A start without the log must ask this node, so store its ID before its copy can become consistent.
+    await this.#step(
+      this.#copies.locked(this.#id, async () => {
+        const { metadata } = await this.#step(this.#copies.get(this.#id));
+        if (metadata.peer !== this.node) await this.#copies.update(this.#id, { peer: this.node });
+      }),
+    );
+    try {
+      this.#cancelled.signal.throwIfAborted();
+      this.#connecting = disks.link(this.#id, target).finally(() => (this.#connecting = undefined));
+      await this.#step(this.#connecting);
+      this.#sentBytes += await disks.resync(this.#id, checkpoint);
+    } catch (error) {
+      const where = `${nameOf(this.node)} (${target.address}, TCP port ${target.port})`;
+      const detail = errorMessage(error).replaceAll(target.key, "KEY");
+      throw new Error(`the link to ${where} failed: ${detail}`, { cause: error });
+    }
+  }
+
+  async finish(): Promise<void> {
+    const { peers, logger, clock, nameOf } = this.#ports;
+    await this.#result(peers.call(this.node, methods.finishResync, this.#inSession(), diskTimeoutMs));
+    logger.info("resynced the second copy", {
+      deployment: deploymentName(this.#terms),
+      replica: this.#terms.replica,
+      secondary: nameOf(this.node),
+      kind: this.#kind,
+      sentBytes: this.#sentBytes,
+      tookMs: Math.round(clock.now() - this.#begunAt),
+    });
+  }
+
+  heartbeat(): Promise<"serving" | "refused" | "silent"> {
+    return this.#ports.peers.call(this.node, methods.copyHeartbeat, this.#call, queryTimeoutMs).then(
+      ({ ok }) => (ok ? "serving" : "refused"),
+      () => "silent",
+    );
+  }
+
+  /** V6. `cancel` precedes every unlink, so the secondary only gets a checkpoint that began on the link. */
+  async checkpoint(): Promise<void> {
+    const { peers, disks } = this.#ports;
+    const checkpoint = this.#unconfirmed ?? newCheckpoint(this.#ports);
+    if (this.#unconfirmed === undefined) await this.#step(disks.addCheckpoint(this.#id, checkpoint));
+    this.#unconfirmed = checkpoint;
+    const call = { ...this.#call, checkpoint };
+    await this.#result(peers.call(this.node, methods.checkpointCopy, call, diskTimeoutMs));
+    this.#unconfirmed = undefined;
+    await disks.dropCheckpointsBefore(this.#id, checkpoint);
+  }
+
+  async reserve(sizeBytes: number): Promise<void> {
+    const call = { ...this.#call, sizeBytes };
+    await this.#result(this.#ports.peers.call(this.node, methods.reserveCopy, call, diskTimeoutMs));
+  }
+
+  /** Marks the secondary's copy as closed, and returns whether that is confirmed. */
+  close(): Promise<boolean> {
+    return this.#ports.peers.call(this.node, methods.closeCopy, this.#call, closeTimeoutMs).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  }
+
+  /** Removes the copies of earlier secondaries. Both ends of this link must be current. Never rejects. */
+  async discardOthers(): Promise<void> {
+    const { peers, dataPlaces } = this.#ports;
+    const locations = await dataPlaces.ofReplica(this.#call.deployment, this.#call.replica).catch(() => []);
+    if (this.#cancelled.signal.aborted) return;
+    const others = locations.filter(
+      ({ node, isGone }) => !isGone && node !== peers.self && node !== this.node,
+    );
+    const nodes = others.map(({ node }) => node);
+    await Promise.allSettled(peers.callEach(nodes, methods.discardCopy, this.#call, queryTimeoutMs));
+  }
+
+  #inSession(): Slot & { readonly session: string } {
+    return { deployment: this.#call.deployment, replica: this.#call.replica, session: this.#session };
+  }
+
+  /** Returns the operation's result, unless the link was cancelled meanwhile. */
+  async #step<T>(operation: Promise<T>): Promise<T> {
+    const result = await operation;
+    this.#cancelled.signal.throwIfAborted();
+    return result;
+  }
+
+  async #result<T>(call: Promise<Outcome<T, string>>): Promise<T> {
+    const name = this.#ports.nameOf(this.node);
+    const response = await this.#step(call.catch(() => undefined));
+    if (response === undefined) throw new Error(`${name} does not respond`);
+    if (!response.ok) throw new Error(`${name}: ${response.error}`);
+    return response.value;
+  }
+}

@@ -1,0 +1,124 @@
+/** This node's copies: their metadata, their entries in the fleet's directory, and who may change them. */
+import type { DeploymentId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { CopyMetadata } from "../../model/storage/replication.ts";
+import type { CopyId, StoredCopy, VolumeDirectories } from "../../ports/replicated-disks.ts";
+import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+
+export interface Slot {
+  readonly deployment: DeploymentId;
+  readonly replica: number;
+}
+
+export function copyIdOf({ deployment, replica }: Slot): CopyId {
+  return `${deployment}-${replica}`;
+}
+
+type Optional = "checkpoint" | "peer" | "conversion" | "sharedSources";
+/** An optional field that is set to undefined is deleted. */
+type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
+  readonly [Field in Optional]?: CopyMetadata[Field] | undefined;
+};
+
+export class LocalCopies {
+  readonly #ports: ReplicationPorts;
+  readonly #mutex = new KeyedMutex();
+  readonly #claimed = new Set<CopyId>();
+  readonly #tokens = new Map<CopyId, string>();
+
+  constructor(ports: ReplicationPorts) {
+    this.#ports = ports;
+  }
+
+  /** Serializes the operations on one copy. */
+  locked<T>(id: CopyId, operation: () => Promise<T>): Promise<T> {
+    return this.#mutex.run(id, operation);
+  }
+
+  /** Returns a random value that lasts until the next `revokeToken` or agent restart. */
+  token(id: CopyId): string {
+    const token = this.#tokens.get(id) ?? this.#ports.entropy.bytes(16).toHex();
+    this.#tokens.set(id, token);
+    return token;
+  }
+
+  revokeToken(id: CopyId): void {
+    this.#tokens.delete(id);
+  }
+
+  /** Reserves a copy for a local replica. Once this resolves, no other node can change the copy (V3). */
+  async claim(id: CopyId): Promise<void> {
+    this.#claimed.add(id);
+    await this.locked(id, () => this.#ports.disks.stopServing(id));
+  }
+
+  release(id: CopyId): void {
+    if (this.#claimed.delete(id)) this.revokeToken(id);
+  }
+
+  /** Returns whether a local replica has claimed the copy, under this agent or an earlier one. */
+  async isPrimary(id: CopyId): Promise<boolean> {
+    return (await this.#ports.disks.status(id)) !== undefined || this.#claimed.has(id);
+  }
+
+  async find(id: CopyId): Promise<StoredCopy | undefined> {
+    return (await this.#ports.disks.list()).find((copy) => copy.id === id);
+  }
+
+  async get(id: CopyId): Promise<StoredCopy> {
+    const copy = await this.find(id);
+    if (copy === undefined) throw new Error("the copy is missing");
+    return copy;
+  }
+
+  async create(
+    fields: Omit<CopyMetadata, "writtenMs">,
+    sizeBytes: number,
+    content?: VolumeDirectories,
+  ): Promise<CopyMetadata> {
+    const metadata = { ...fields, writtenMs: Math.round(this.#ports.clock.wallMs()) };
+    await this.#ports.disks.create(copyIdOf(metadata), metadata, sizeBytes, content);
+    void this.register(metadata);
+    return metadata;
+  }
+
+  /** Syncs the image, and then changes its metadata durably. */
+  async update(id: CopyId, change: MetadataChange): Promise<CopyMetadata> {
+    const { disks, clock } = this.#ports;
+    const merged = { ...(await this.get(id)).metadata, writtenMs: Math.round(clock.wallMs()), ...change };
+    const { checkpoint, peer, conversion, sharedSources, ...required } = merged;
+    const metadata = { ...required, ...omitUndefined({ checkpoint, peer, conversion, sharedSources }) };
+    await disks.writeMetadata(id, metadata);
+    if (change.generation !== undefined) void this.register(metadata);
+    return metadata;
+  }
+
+  /** Never rejects. */
+  register({ deployment, replica, writtenMs }: CopyMetadata): Promise<void> {
+    const { dataPlaces, peers } = this.#ports;
+    return dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs });
+  }
+
+  /** Keeps a copy as an old copy, on which no replica starts. An inconsistent copy is of no use, and is removed. */
+  async setAside(metadata: CopyMetadata): Promise<void> {
+    const { disks, clock, logger } = this.#ports;
+    const { namespace, name, replica, state } = metadata;
+    if (state === "inconsistent") return disks.remove(copyIdOf(metadata));
+    await disks.setAside(copyIdOf(metadata), Math.round(clock.wallMs()));
+    logger.info("kept a copy of a replicated volume as an old copy", { namespace, name, replica });
+  }
+
+  async remove({ id, metadata, setAsideMs }: StoredCopy): Promise<void> {
+    const { disks, dataPlaces, volumes, peers, logger } = this.#ports;
+    const { deployment, namespace, name, replica, writtenMs } = metadata;
+    this.revokeToken(id);
+    if (setAsideMs === undefined) await disks.stopServing(id);
+    await disks.remove(id);
+    logger.info("removed a copy of a replicated volume", { namespace, name, replica });
+    if (setAsideMs !== undefined) return;
+    const plain = (await volumes.owners()).find(({ owner }) => owner.deployment === deployment);
+    if (plain?.volumes.some((volume) => metadata.volumes.includes(volume)) !== true)
+      await dataPlaces.unregister(deployment, { node: peers.self, replica, atMs: writtenMs });
+  }
+}

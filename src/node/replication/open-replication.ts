@@ -1,0 +1,64 @@
+/** Connects the replication module to the node's other modules. */
+import { nodeAddress } from "../../model/network/address.ts";
+import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
+import type { Address } from "../../ports/transport.ts";
+import { requestStorage } from "../cohorts/routing/storage-request.ts";
+import type { StewardRoutePorts } from "../cohorts/routing/steward-route.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import type { RegisteredVolumes } from "../containers/registered-volumes.ts";
+import type { Network } from "../network/network.ts";
+import { hostOf } from "../network/peers/peer-table.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+import { Replication } from "./replication.ts";
+
+type Derived = "disks" | "request" | "mountFailed" | "activePromises" | "nameOf" | "addresses";
+
+export type ReplicationParts = Omit<ReplicationPorts, Derived> &
+  StewardRoutePorts & {
+    readonly disks?: ReplicatedDisks;
+    readonly volumes: RegisteredVolumes;
+    readonly promiseTable: PromiseTableDriver;
+    readonly view: FleetView;
+    readonly network: Pick<Network, "block"> | undefined;
+  };
+
+/** Returns undefined if this machine cannot keep copies. */
+export function openReplication(
+  parts: ReplicationParts,
+  options: { readonly addresses: readonly Address[] },
+): Replication | undefined {
+  const { disks, promiseTable, view, network, peers } = parts;
+  if (disks === undefined) return undefined;
+  const { mounts } = promiseTable;
+  const replication = new Replication({
+    ...parts,
+    disks,
+    request: async (promise, request) => {
+      const cohort = mounts.cohortOf(promise);
+      return cohort && requestStorage(parts, cohort, promise, request);
+    },
+    mountFailed: (promise, cause) => mounts.mountFailed(promise, cause),
+    activePromises: () =>
+      promiseTable
+        .entries()
+        .flatMap(({ terms, report: { phase } }) =>
+          phase === "stopped" || phase === "completed" ? [] : terms,
+        ),
+    nameOf: (node) => nodeNameOf(view, node),
+    addresses: () => ({
+      overlay:
+        network?.block === undefined ? undefined : nodeAddress(view.fleetPrefix, peers.self, "machine"),
+      peer: hostOf(options.addresses[0] ?? ""),
+    }),
+  });
+  mounts.register(replication);
+  parts.volumes.include({
+    sweep: () => replication.sweep(),
+    has: async (deployment) =>
+      (await disks.list()).some(
+        (copy) => copy.metadata.deployment === deployment && copy.setAsideMs === undefined,
+      ),
+  });
+  return replication;
+}

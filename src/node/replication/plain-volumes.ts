@@ -1,0 +1,186 @@
+/** The conversion between a replica's plain volumes and its image, when a spec adds or removes `copies`. */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { allKnown } from "../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { localVolumeMountsOf, sharedVolumesOf, volumeName } from "../../model/deployment/template.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import type { CopyMetadata } from "../../model/storage/replication.ts";
+import type { VolumeOwner, VolumeStore } from "../../ports/volume-store.ts";
+import { placeOfVolume, sharedOwner } from "../promises/spec/volume-locations.ts";
+import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+
+/** Returns the names of the replica's volumes with data, as they appear in an image or on a node. */
+export function volumeNamesOf({ template, replica }: PromiseTerms): readonly string[] {
+  const mounts = localVolumeMountsOf(template).filter(({ cache }) => cache !== true);
+  return [...new Set(mounts.map((mount) => volumeName(mount, replica)))];
+}
+
+/** Returns which of these volumes are plain volumes on this node, and when a replica began to use them. */
+export async function plainVolumesOf(
+  store: VolumeStore,
+  { deployment }: Pick<Slot, "deployment">,
+  volumes: readonly string[],
+): Promise<{ readonly names: readonly string[]; readonly sinceMs?: number }> {
+  if (volumes.length === 0) return { names: [] };
+  const data = (await store.owners()).find(({ owner }) => owner.deployment === deployment);
+  const names = volumes.filter((volume) => data?.volumes.includes(volume) === true);
+  if (data === undefined || names.length === 0) return { names };
+  return { names, sinceMs: Math.max(...data.uses.map(({ atMs }) => atMs)) };
+}
+
+/** The plain volumes that have a replica's data. */
+export interface Sources {
+  readonly own: readonly string[];
+  /** The namespace's shared volumes with the names of the other volumes. */
+  readonly shared: readonly { readonly volume: string; readonly node: NodeId }[];
+}
+
+export class PlainVolumes {
+  readonly #ports: ReplicationPorts;
+  readonly #copies: LocalCopies;
+  readonly #terms: PromiseTerms;
+  readonly #owner: VolumeOwner;
+
+  constructor(ports: ReplicationPorts, copies: LocalCopies, terms: PromiseTerms) {
+    this.#ports = ports;
+    this.#copies = copies;
+    this.#terms = terms;
+    this.#owner = { deployment: terms.deployment, namespace: terms.namespace, name: terms.name };
+  }
+
+  async own(volumes: readonly string[]): Promise<readonly string[]> {
+    return (await plainVolumesOf(this.#ports.volumes, this.#owner, volumes)).names;
+  }
+
+  async sources(volumes: readonly string[]): Promise<Sources> {
+    const { volumeHomes, peers } = this.#ports;
+    const own = await this.own(volumes);
+    const shared = [];
+    // Only the name of a per-replica volume has a dot, and such a volume was never shared.
+    for (const volume of volumes.filter((name) => !own.includes(name) && !name.includes("."))) {
+      const home = await volumeHomes.of(`${this.#terms.namespace}/${volume}`);
+      if (home?.isMade === true && home.node !== peers.self) shared.push({ volume, node: home.node });
+      else if (await this.#hasShared(volume)) shared.push({ volume, node: peers.self });
+    }
+    return { own, shared };
+  }
+
+  /** Rejects if a volume that is new to the image has data elsewhere, which an empty directory would hide. */
+  async checkAdded(metadata: CopyMetadata): Promise<void> {
+    const added = volumeNamesOf(this.#terms).filter((volume) => !metadata.volumes.includes(volume));
+    const { own, shared } = await this.sources(added);
+    const volume = own[0] ?? shared[0]?.volume;
+    if (volume !== undefined)
+      throw new Error(
+        `volume ${volume} has data that is not replicated; to include the data, apply the deployment once without copies and then with copies again, or else give the volume another name`,
+      );
+  }
+
+  /** Creates the first copy of a new lineage from the sources, which must all be on this node. */
+  async import(sources: Sources, lineage: string, sizeBytes: number): Promise<CopyMetadata> {
+    const { deployment, namespace, name, replica } = this.#terms;
+    const sharedSources = sources.shared.map(({ volume }) => volume);
+    const places = this.#placesOf(sources.own, sharedSources);
+    await this.#checkUnused(sources.own, sharedSources);
+    const content = new Map<string, string>();
+    for (const { owner, volume } of places) content.set(volume, await this.#directory(owner, volume));
+    const fields = {
+      ...{ deployment, namespace, name, replica },
+      volumes: volumeNamesOf(this.#terms),
+      generation: { lineage, number: 0 },
+      state: "consistent" as const,
+      ...(content.size === 0 ? {} : { conversion: "importing" as const, sharedSources }),
+    };
+    return this.settle(await this.#copies.create(fields, sizeBytes, content));
+  }
+
+  /** Completes an import, or undoes an unfinished export. The plain volumes become old copies. */
+  async settle(metadata: CopyMetadata): Promise<CopyMetadata> {
+    const { conversion, volumes, sharedSources = [], namespace, writtenMs } = metadata;
+    if (conversion !== "importing" && conversion !== "exporting") return metadata;
+    const { volumeHomes, peers } = this.#ports;
+    await this.#setAside(await this.own(volumes), sharedSources);
+    for (const volume of sharedSources) await volumeHomes.abandon(`${namespace}/${volume}`, peers.self);
+    const change = { conversion: undefined, sharedSources: undefined, writtenMs };
+    return this.#copies.update(copyIdOf(metadata), change);
+  }
+
+  /** Writes all volumes of the image to the deployment's own plain volumes. */
+  async extract(metadata: CopyMetadata): Promise<void> {
+    const { disks, volumes: store } = this.#ports;
+    const id = copyIdOf(metadata);
+    if (metadata.conversion !== "exporting") await this.#setAside(await this.own(metadata.volumes), []);
+    await this.#copies.update(id, { conversion: "exporting" });
+    const into = new Map<string, string>();
+    for (const volume of metadata.volumes) {
+      // Also removes the symlink of a volume that was once shared, which may lead to another deployment's data.
+      await store.remove(metadata.deployment, volume);
+      into.set(volume, await this.#directory(this.#owner, volume));
+    }
+    await disks.extract(id, into);
+  }
+
+  /** Turns the extracted volumes into shared volumes, where the template asks for that. */
+  async share(metadata: CopyMetadata): Promise<void> {
+    const { deployment, namespace } = this.#terms;
+    const wanted = sharedVolumesOf(this.#terms);
+    for (const volume of await this.own(metadata.volumes)) {
+      if (!wanted.includes(`${namespace}/${volume}`)) continue;
+      if (!(await this.#ports.volumes.share(deployment, volume, sharedOwner(namespace, volume))))
+        throw new Error(
+          `volume ${volume} cannot become shared, because the namespace already has a shared volume of that name; remove that one with ${removeVolumeCommand({ namespace }, volume)}`,
+        );
+    }
+  }
+
+  async #checkUnused(own: readonly string[], shared: readonly string[]): Promise<void> {
+    const { activePromises, deploymentsOf } = this.#ports;
+    const { id, namespace, name } = this.#terms;
+    const listed = shared.length === 0 ? [] : await deploymentsOf(namespace);
+    for (const { spec, status } of allKnown(listed, "it is not known whether it mounts the same volumes")) {
+      const volume = shared.find((one) => sharedVolumesOf(spec).includes(`${namespace}/${one}`));
+      if (volume !== undefined && status === "active" && spec.name !== name)
+        throw new Error(
+          `the shared volume ${volume} cannot be replicated while ${deploymentName(spec)} mounts it; remove that mount, or give one of the volumes another name`,
+        );
+    }
+    // A replica of an earlier spec reaches a shared volume under the deployment's own name too.
+    const places = this.#placesOf([...own, ...shared], shared);
+    const keys = new Set(places.map(({ owner, volume }) => `${owner.deployment}/${volume}`));
+    for (const other of activePromises()) {
+      const mount = localVolumeMountsOf(other.template).find((one) =>
+        keys.has(placeOfVolume(other, one).key),
+      );
+      if (other.id !== id && mount !== undefined)
+        throw new Error(
+          `waiting for a replica of ${deploymentName(other)} to stop using volume ${mount.volume}`,
+        );
+    }
+  }
+
+  async #setAside(own: readonly string[], shared: readonly string[]): Promise<void> {
+    const { copier, clock, entropy } = this.#ports;
+    const old = { move: `copies-${entropy.bytes(8).toHex()}`, atMs: Math.round(clock.wallMs()) };
+    for (const place of this.#placesOf(own, shared)) await copier.setAside({ ...place, ...old });
+  }
+
+  #placesOf(own: readonly string[], shared: readonly string[]): { owner: VolumeOwner; volume: string }[] {
+    return [
+      ...own.map((volume) => ({ owner: this.#owner, volume })),
+      ...shared.map((volume) => ({ owner: sharedOwner(this.#terms.namespace, volume), volume })),
+    ];
+  }
+
+  async #hasShared(volume: string): Promise<boolean> {
+    const owner = sharedOwner(this.#terms.namespace, volume);
+    return (await plainVolumesOf(this.#ports.volumes, owner, [volume])).names.length > 0;
+  }
+
+  async #directory(owner: VolumeOwner, volume: string): Promise<string> {
+    const { volumes, clock } = this.#ports;
+    const user = { replica: this.#terms.replica, promise: this.#terms.id, atMs: clock.wallMs() };
+    return (await volumes.directory(owner, volume, user)).path;
+  }
+}

@@ -1,0 +1,39 @@
+/** The dependencies of the replication module. */
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
+import type { CopiesRequest, CopiesResponse } from "../../model/storage/replication.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Entropy } from "../../ports/entropy.ts";
+import type { Logger } from "../../ports/logger.ts";
+import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
+import type { VolumeCopier } from "../../ports/volume-copier.ts";
+import type { VolumeStore } from "../../ports/volume-store.ts";
+import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { Keyring } from "../identity/keyring.ts";
+import type { Peers } from "../peers/peers.ts";
+
+export interface ReplicationPorts {
+  readonly disks: ReplicatedDisks;
+  readonly volumes: VolumeStore;
+  readonly copier: Pick<VolumeCopier, "setAside">;
+  readonly dataPlaces: DataLocations;
+  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly keyring: Pick<Keyring, "isForgotten">;
+  readonly peers: Peers;
+  readonly clock: Clock;
+  readonly entropy: Entropy;
+  readonly logger: Logger;
+  /** Returns undefined if no leader responds. Never rejects. */
+  readonly request: (promise: PromiseId, request: CopiesRequest) => Promise<CopiesResponse | undefined>;
+  readonly mountFailed: (promise: PromiseId, cause: string) => void;
+  /** Returns this node's promises whose containers may run. */
+  readonly activePromises: () => readonly PromiseTerms[];
+  readonly deploymentsOf: (namespace: string) => Promise<readonly ListedDeployment[]>;
+  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+  readonly nameOf: (node: NodeId) => string;
+  /** Returns this machine's address in the overlay, if it has one, and the host of its peer address. */
+  readonly addresses: () => { readonly overlay: string | undefined; readonly peer: string };
+}

@@ -1,0 +1,243 @@
+/**
+ * Replicated volumes on this node: the mounter of its primaries, and the owner of its copies. See
+ * docs/internals/protocols/replication.md.
+ */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { isLocalVolume, volumeName, type VolumeMount } from "../../model/deployment/template.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { PromiseId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
+import { oldCopyKeptMs } from "../containers/volume-copies.ts";
+import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
+import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
+import { volumeNamesOf } from "./plain-volumes.ts";
+import { Primary } from "./primary.ts";
+import { Promotion } from "./promotion.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+import { Secondary } from "./secondary.ts";
+
+export interface ListedCopy extends StoredCopy {
+  /** Undefined if the copy is not in use. */
+  readonly role?: "primary" | "secondary";
+  /** The size of the file system and its used part, while the copy is mounted. */
+  readonly usage?: { readonly sizeBytes: number; readonly usedBytes: number };
+}
+
+/** A server is ended when its primary has made no call for this long. */
+const abandonedServerMs = 120_000;
+
+export class Replication implements VolumeMounter {
+  readonly #ports: ReplicationPorts;
+  readonly #copies: LocalCopies;
+  readonly #secondary: Secondary;
+  readonly #primaries = new Map<CopyId, Primary>();
+  /** The failures of this node's disk that the leader has yet to receive (V8). */
+  readonly #diskFaults = new Map<CopyId, { readonly promise: PromiseId; readonly cause: string }>();
+  readonly #unmountHooks: ((slot: Slot) => Promise<void>)[] = [];
+  /** The promises that an earlier agent may have mounted. */
+  readonly #inherited = new Set<PromiseId>();
+  #isClosed = false;
+
+  constructor(ports: ReplicationPorts) {
+    this.#ports = ports;
+    this.#copies = new LocalCopies(ports);
+    this.#secondary = new Secondary(ports, this.#copies);
+  }
+
+  /** Stops this agent's work. Mounts, links and servers stay. */
+  close(): void {
+    this.#isClosed = true;
+    for (const primary of this.#primaries.values()) primary.stop();
+  }
+
+  async mount(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
+    const id = copyIdOf(terms);
+    const isReplicated = terms.template.copies !== undefined;
+    if (!isReplicated && (volumeNamesOf(terms).length === 0 || (await this.#copies.find(id)) === undefined))
+      return;
+    const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
+    if (running?.terms.id === terms.id) return running.ready(signal);
+    if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");
+    await this.#removeLeftovers(terms);
+    const promotion = new Promotion(this.#ports, this.#copies, terms, signal);
+    try {
+      const fault = this.#diskFaults.get(id);
+      if (fault?.promise === terms.id) await promotion.reportUnusable(fault.cause);
+      this.#diskFaults.delete(id);
+      if (!isReplicated) return await promotion.export();
+      const mounted = await promotion.mount();
+      const { sizeBytes } = await this.#copies.get(id);
+      await this.#drive(terms, { ...mounted, sizeBytes }).ready(signal);
+    } finally {
+      if (!this.#primaries.has(id)) this.#copies.release(id);
+    }
+  }
+
+  async directory(terms: PromiseTerms, mount: VolumeMount): Promise<string | undefined> {
+    if (terms.template.copies === undefined || mount.cache === true || !isLocalVolume(mount))
+      return undefined;
+    const primary = this.#primaryOf(terms);
+    if (primary?.isUsable !== true) throw new Error(`volume ${mount.volume} is not mounted`);
+    return this.#ports.disks.directory(copyIdOf(terms), volumeName(mount, terms.replica));
+  }
+
+  async abort(terms: PromiseTerms): Promise<void> {
+    if (!this.#owns(terms)) return;
+    this.#primaryOf(terms)?.stop();
+    await this.#ports.disks.abort(copyIdOf(terms));
+  }
+
+  async unmount(terms: PromiseTerms): Promise<void> {
+    if (!this.#owns(terms)) return;
+    const primary = this.#primaryOf(terms) ?? (await this.#adopt(terms));
+    if (primary === undefined) return this.#removeLeftovers(terms);
+    await primary.close(() => this.#runHooks(terms));
+    this.#primaries.delete(copyIdOf(terms));
+    this.#copies.release(copyIdOf(terms));
+  }
+
+  async retain(promises: readonly PromiseTerms[]): Promise<void> {
+    const { disks, logger } = this.#ports;
+    const replicated = promises.filter(({ template }) => template.copies !== undefined);
+    const kept = new Set(replicated.map(copyIdOf));
+    for (const { id } of replicated) this.#inherited.add(id);
+    for (const { id, metadata, setAsideMs } of await disks.list()) {
+      if (setAsideMs !== undefined || kept.has(id)) continue;
+      // In the background, because the hooks wait for other replicas.
+      void this.#removeLeftovers(metadata).catch((error: unknown) =>
+        logger.warn("failed to unmount a copy that no replica uses", {
+          copy: id,
+          error: errorMessage(error),
+        }),
+      );
+    }
+  }
+
+  /**
+   * Returns the directory of a volume in the mount of a replica that runs on this node. Returns undefined if
+   * there is no such mount or volume, and from the moment that the unmount hooks run.
+   */
+  async guestDirectory(slot: Slot, volume: string): Promise<string | undefined> {
+    const primary = this.#primaries.get(copyIdOf(slot));
+    if (primary?.isUsable !== true) return undefined;
+    const name = volumeNamesOf(primary.terms).find((one) =>
+      [volume, `${volume}.${slot.replica}`].includes(one),
+    );
+    if (name === undefined) return undefined;
+    const directory = await this.#ports.disks.directory(copyIdOf(slot), name);
+    return primary.isUsable ? directory : undefined;
+  }
+
+  /** Adds a hook that is awaited before every unmount. After a rejection, the unmount is retried. */
+  beforeUnmount(hook: (slot: Slot) => Promise<void>): void {
+    this.#unmountHooks.push(hook);
+  }
+
+  /** Lists this node's copies, including old copies. */
+  async list(): Promise<readonly ListedCopy[]> {
+    const { disks } = this.#ports;
+    const describe = async (copy: StoredCopy): Promise<ListedCopy> => {
+      const role = await this.#roleOf(copy);
+      const usage = role === "primary" ? await disks.usage(copy.id).catch(() => undefined) : undefined;
+      return { ...copy, ...omitUndefined({ role, usage }) };
+    };
+    return Promise.all((await disks.list()).map(describe));
+  }
+
+  /** Removes a copy or an old copy, with all its volumes. */
+  remove(id: CopyId): Promise<"removed" | "in-use" | "not-found"> {
+    return this.#copies.locked(id, async () => {
+      const copy = await this.#copies.find(id);
+      if (copy === undefined) return "not-found";
+      if ((await this.#roleOf(copy)) !== undefined) return "in-use";
+      await this.#copies.remove(copy);
+      return "removed";
+    });
+  }
+
+  /** Registers the copies in the directory, ends abandoned servers, and removes expired exported copies. */
+  async sweep(): Promise<void> {
+    const { disks, clock } = this.#ports;
+    for (const copy of await disks.list()) {
+      const { id, metadata, setAsideMs } = copy;
+      if (setAsideMs === undefined) {
+        await this.#copies.register(metadata);
+        await this.#copies.locked(id, async () => {
+          if (!(await this.#secondary.isInUse(id, abandonedServerMs))) await disks.stopServing(id);
+        });
+      } else if (metadata.conversion === "exported" && clock.wallMs() >= setAsideMs + oldCopyKeptMs)
+        await this.#copies.remove(copy);
+    }
+  }
+
+  /** Ends this node's servers for good, so that their primaries go on without a wait. Never rejects. */
+  async stopServing(): Promise<void> {
+    const { disks, logger } = this.#ports;
+    try {
+      for (const { id, setAsideMs } of await disks.list())
+        if (setAsideMs === undefined) await this.#copies.claim(id);
+    } catch (error) {
+      logger.warn("failed to end the servers of replicated volumes", { error: errorMessage(error) });
+    }
+  }
+
+  async #roleOf({ id, setAsideMs }: StoredCopy): Promise<ListedCopy["role"]> {
+    if (setAsideMs !== undefined) return undefined;
+    if (await this.#copies.isPrimary(id)) return "primary";
+    return (await this.#secondary.isInUse(id)) ? "secondary" : undefined;
+  }
+
+  #primaryOf(terms: PromiseTerms): Primary | undefined {
+    const primary = this.#primaries.get(copyIdOf(terms));
+    return primary?.terms.id === terms.id ? primary : undefined;
+  }
+
+  #owns(terms: PromiseTerms): boolean {
+    const owner = this.#primaries.get(copyIdOf(terms))?.terms ?? terms;
+    return terms.template.copies !== undefined && owner.id === terms.id;
+  }
+
+  /** Takes over the mount of an earlier agent, with its link. Needs no other node. */
+  async #adopt(terms: PromiseTerms): Promise<Primary | undefined> {
+    if (!this.#inherited.has(terms.id)) return undefined;
+    const id = copyIdOf(terms);
+    const status = await this.#ports.disks.status(id);
+    const copy = await this.#copies.find(id);
+    if (status !== undefined && copy !== undefined) await this.#copies.claim(id);
+    this.#inherited.delete(terms.id);
+    if (status === undefined) return undefined;
+    if (copy === undefined) {
+      this.#ports.mountFailed(terms.id, "its copy is missing");
+      throw new Error("this node's copy is missing");
+    }
+    const { generation, peer } = copy.metadata;
+    const adopted = { peer: status.link === "none" ? undefined : peer };
+    return this.#drive(terms, { generation, adopted, sizeBytes: copy.sizeBytes, waitsForSecondary: false });
+  }
+
+  #drive(terms: PromiseTerms, options: ConstructorParameters<typeof Primary>[3]): Primary {
+    if (this.#isClosed) throw new Error("the agent is stopping");
+    const id = copyIdOf(terms);
+    const diskFailed = (cause: string): void => void this.#diskFaults.set(id, { promise: terms.id, cause });
+    const primary = new Primary({ ...this.#ports, diskFailed }, this.#copies, terms, options);
+    this.#primaries.set(id, primary);
+    return primary;
+  }
+
+  /** Removes the rest of a mount that no replica uses. */
+  async #removeLeftovers(slot: Slot): Promise<void> {
+    const { disks } = this.#ports;
+    const id = copyIdOf(slot);
+    await this.#copies.locked(id, async () => {
+      if ((await disks.status(id)) === undefined) return;
+      await disks.abort(id);
+      await this.#runHooks(slot);
+      await disks.unmount(id);
+    });
+  }
+
+  async #runHooks({ deployment, replica }: Slot): Promise<void> {
+    for (const hook of this.#unmountHooks) await hook({ deployment, replica });
+  }
+}

@@ -1,0 +1,225 @@
+/** The handlers of a primary's calls to this node's copies. */
+import type * as v from "valibot";
+import { isSecondaryOf, isSupersededBy, resyncPlan } from "../../core/replication/secondary.ts";
+import { timing } from "../../core/replication/protocol.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
+import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
+import { plainVolumesOf } from "./plain-volumes.ts";
+import type { ReplicationPorts } from "./replication-ports.ts";
+
+type Request<Name extends keyof typeof methods> = v.InferOutput<(typeof methods)[Name]["request"]>;
+type LinkCall = Slot & { readonly generation: Generation };
+
+/** A resync. Sessions are in memory only, because a power cut loses the unsynced part of their work. */
+interface Session {
+  /** The copy's token, so that whatever revokes the token also ends the session. */
+  readonly id: string;
+  target?: LinkTarget;
+}
+
+export const errorLengthMax = 1_000;
+
+export class Secondary {
+  readonly #ports: ReplicationPorts;
+  readonly #copies: LocalCopies;
+  readonly #sessions = new Map<CopyId, Session>();
+  readonly #calledAt = new Map<CopyId, number>();
+  readonly #startedAt: number;
+
+  constructor(ports: ReplicationPorts, copies: LocalCopies) {
+    this.#ports = ports;
+    this.#copies = copies;
+    this.#startedAt = ports.clock.now();
+    const { peers, disks } = ports;
+    peers.handle(methods.inspectCopy, (_from, call) => outcomeOf(this.#inspect(call)));
+    peers.handle(methods.openResync, (from, call) => this.#locked(call, (id) => this.#open(id, from, call)));
+    peers.handle(methods.copyDigests, (_from, call) =>
+      this.#inSession(call, (id) => disks.digests(id, call.offset)),
+    );
+    peers.handle(methods.patchCopy, (_from, call) =>
+      this.#inSession(call, async (id, { target }) => {
+        // A late duplicate would overwrite a newer block from the link.
+        if (target !== undefined) throw new Error("the comparison has ended");
+        await disks.patch(id, call.patch);
+        return {};
+      }),
+    );
+    peers.handle(methods.serveCopy, (_from, call) =>
+      this.#inSession(call, async (id, session) => (session.target ??= await this.#serve(id, call))),
+    );
+    peers.handle(methods.finishResync, (_from, call) => this.#inSession(call, (id) => this.#finish(id)));
+    // Without the lock, so that a long sync does not look like a dead node.
+    peers.handle(methods.copyHeartbeat, (from, call) => outcomeOf(this.#linked(from, call).then(() => ({}))));
+    peers.handle(methods.checkpointCopy, (from, call) =>
+      this.#onLink(from, call, (id) => this.#checkpoint(id, call.checkpoint)),
+    );
+    peers.handle(methods.reserveCopy, (from, call) =>
+      this.#onLink(from, call, (id) => disks.reserve(id, call.sizeBytes)),
+    );
+    peers.handle(methods.closeCopy, (from, call) =>
+      this.#onLink(from, call, async (id) => {
+        await disks.stopServing(id);
+        await copies.update(id, { state: "closed", checkpoint: undefined });
+      }),
+    );
+    peers.handle(methods.discardCopy, (_from, call) =>
+      this.#locked(call, async (id) => {
+        const copy = await copies.find(id);
+        if (copy !== undefined && isSupersededBy(copy.metadata, call.generation)) await copies.remove(copy);
+        return {};
+      }),
+    );
+  }
+
+  /** Returns whether a primary has a link or a resync, and has made a call within `withinMs`. */
+  async isInUse(id: CopyId, withinMs: number = timing.silenceMs): Promise<boolean> {
+    const { clock, disks } = this.#ports;
+    if (clock.now() >= (this.#calledAt.get(id) ?? this.#startedAt) + withinMs) return false;
+    return this.#sessions.has(id) || disks.isServing(id);
+  }
+
+  async #inspect(call: Request<"inspectCopy">) {
+    const id = copyIdOf(call);
+    const token = this.#copies.token(id);
+    const isPrimary = await this.#copies.isPrimary(id);
+    const metadata = (await this.#copies.find(id))?.metadata;
+    const plain = await plainVolumesOf(this.#ports.volumes, call, call.volumes);
+    const copy = metadata && {
+      generation: metadata.generation,
+      state: metadata.state,
+      ...omitUndefined({ peer: metadata.peer }),
+    };
+    return { token, isPrimary, ...omitUndefined({ copy, plainSinceMs: plain.sinceMs }) };
+  }
+
+  /**
+   * The caller got the token before the leader confirmed that this copy is not current. The copy can become
+   * current only through a resync or a claim, and both revoke the token. A late call therefore changes nothing.
+   */
+  async #open(
+    id: CopyId,
+    from: NodeId,
+    call: Request<"openResync">,
+  ): Promise<{ readonly session: string; readonly checkpoint?: string }> {
+    const { disks, volumes: store, charterOf } = this.#ports;
+    const copies = this.#copies;
+    const { deployment, namespace, name, replica, volumes, generation, sizeBytes } = call;
+    if (call.token !== copies.token(id)) throw new Error("the copy has changed since the resync began");
+    const [plain] = (await plainVolumesOf(store, call, call.mounted)).names;
+    if (plain !== undefined)
+      throw new Error(
+        `an earlier volume ${plain} is in the way; to remove it, run ${removeVolumeCommand(call, plain)} there`,
+      );
+    const capacity = await disks.capacity();
+    if ("missing" in capacity) throw new Error(capacity.missing);
+    const before = (await copies.find(id))?.metadata;
+    const plan = resyncPlan(before, generation, call.checkpoints);
+    // The leader of a cohort that a recovery has replaced still confirms its primary.
+    if (plan.kind === "set-aside" && (await charterOf(deployment))?.group !== call.group)
+      throw new Error("the copy belongs to another lineage of the deployment");
+    copies.revokeToken(id);
+    await disks.stopServing(id);
+    const fields = { volumes, generation, state: "inconsistent", peer: from } as const;
+    const checkpoint = plan.kind === "overwrite" ? plan.checkpoint : undefined;
+    if (plan.kind === "overwrite") {
+      await disks.reserve(id, sizeBytes);
+      await copies.update(id, { ...fields, checkpoint, conversion: undefined });
+    } else {
+      if (before !== undefined) await copies.setAside(before);
+      await copies.create({ deployment, namespace, name, replica, ...fields }, sizeBytes);
+    }
+    const session = copies.token(id);
+    this.#sessions.set(id, { id: session });
+    return { session, ...omitUndefined({ checkpoint }) };
+  }
+
+  /** Stores the checkpoint first, so that a failed link does not repeat the comparison. */
+  async #serve(id: CopyId, { checkpoint, prefersOverlay }: Request<"serveCopy">): Promise<LinkTarget> {
+    const { disks, entropy, addresses } = this.#ports;
+    if ((await this.#copies.get(id)).metadata.checkpoint !== checkpoint)
+      await this.#copies.update(id, { checkpoint });
+    const { overlay, peer } = addresses();
+    const address = (prefersOverlay ? overlay : undefined) ?? peer;
+    return disks.serve(id, { address, key: entropy.bytes(32).toHex() });
+  }
+
+  async #finish(id: CopyId): Promise<object> {
+    if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
+    await this.#copies.update(id, { state: "consistent" });
+    this.#copies.revokeToken(id);
+    this.#sessions.delete(id);
+    return {};
+  }
+
+  async #checkpoint(id: CopyId, checkpoint: string): Promise<void> {
+    try {
+      await this.#copies.update(id, { checkpoint });
+    } catch (error) {
+      // A failed sync may have dropped writes, and the next one would succeed without them.
+      await this.#ports.disks.stopServing(id);
+      throw error;
+    }
+  }
+
+  /** Returns the metadata if the caller's server still runs, which proves that no write was lost (V4). */
+  async #linked(from: NodeId, call: LinkCall): Promise<CopyMetadata> {
+    const id = copyIdOf(call);
+    const { metadata } = await this.#copies.get(id);
+    if (!isSecondaryOf(metadata, from, call.generation)) throw new Error("the copy has another generation");
+    this.#calledAt.set(id, this.#ports.clock.now());
+    if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
+    return metadata;
+  }
+
+  #onLink(
+    from: NodeId,
+    call: LinkCall,
+    act: (id: CopyId) => Promise<void>,
+  ): Promise<Outcome<object, string>> {
+    return this.#locked(call, async (id) => {
+      if ((await this.#linked(from, call)).state !== "consistent")
+        throw new Error("the resync did not finish");
+      await act(id);
+      return {};
+    });
+  }
+
+  #inSession<T>(
+    call: Slot & { readonly session: string },
+    act: (id: CopyId, session: Session) => Promise<T>,
+  ): Promise<Outcome<T, string>> {
+    return this.#locked(call, async (id) => {
+      const session = this.#sessions.get(id);
+      if (session?.id !== call.session || session.id !== this.#copies.token(id))
+        throw new Error("the resync was interrupted");
+      this.#calledAt.set(id, this.#ports.clock.now());
+      try {
+        return await act(id, session);
+      } catch (error) {
+        this.#sessions.delete(id);
+        throw error;
+      }
+    });
+  }
+
+  #locked<T>(slot: Slot, act: (id: CopyId) => Promise<T>): Promise<Outcome<T, string>> {
+    const id = copyIdOf(slot);
+    return outcomeOf(
+      this.#copies.locked(id, async () => {
+        if (await this.#copies.isPrimary(id)) throw new Error("a replica on that node uses the copy");
+        return act(id);
+      }),
+    );
+  }
+}
+
+function outcomeOf<T>(operation: Promise<T>): Promise<Outcome<T, string>> {
+  return operation.then(ok, (error: unknown) => refused(errorMessage(error).slice(0, errorLengthMax)));
+}

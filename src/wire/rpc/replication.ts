@@ -1,0 +1,95 @@
+/** The RPCs from a replicated volume's primary to its secondary. See docs/internals/protocols/replication.md. */
+import * as v from "valibot";
+import { storageBytesMax } from "../../model/storage/replication.ts";
+import { generationSchema } from "../cohort/slot-storage.ts";
+import {
+  bytesSchema,
+  countSchema,
+  groupIdSchema,
+  idSchema,
+  millisSchema,
+  nameSchema,
+  textSchema,
+} from "../schemas/scalars.ts";
+
+const checkpointSchema = v.pipe(v.string(), v.regex(/^[a-z0-9-]{1,40}$/));
+const sizeSchema = v.pipe(countSchema, v.maxValue(storageBytesMax));
+const volumesSchema = v.pipe(v.array(textSchema), v.maxLength(10_000));
+
+const slot = { deployment: idSchema, replica: countSchema };
+/** The calls of a resync name its session, and the later calls name their generation. */
+const ofSession = { ...slot, session: idSchema };
+const ofGeneration = { ...slot, generation: generationSchema };
+
+/** A method whose failures on the secondary are responses, so that the caller can tell them from silence. */
+function method<Request extends v.ObjectEntries, Response extends v.ObjectEntries>(
+  name: string,
+  request: Request,
+  response: Response,
+) {
+  return {
+    name,
+    request: v.object(request),
+    response: v.variant("ok", [
+      v.object({ ok: v.literal(true), value: v.object(response) }),
+      v.object({ ok: v.literal(false), error: textSchema }),
+    ]),
+  };
+}
+
+export const replicationMethods = {
+  inspectCopy: method(
+    "copy.inspect",
+    { ...slot, volumes: volumesSchema },
+    {
+      token: idSchema,
+      isPrimary: v.boolean(),
+      plainSinceMs: v.exactOptional(millisSchema),
+      copy: v.exactOptional(
+        v.object({
+          generation: generationSchema,
+          state: v.picklist(["inconsistent", "consistent", "closed"]),
+          peer: v.exactOptional(idSchema),
+        }),
+      ),
+    },
+  ),
+  openResync: method(
+    "copy.open",
+    {
+      ...ofGeneration,
+      token: idSchema,
+      group: groupIdSchema,
+      namespace: nameSchema,
+      name: nameSchema,
+      /** All volumes of the image, and those that the replica mounts. */
+      volumes: volumesSchema,
+      mounted: volumesSchema,
+      sizeBytes: sizeSchema,
+      checkpoints: v.array(checkpointSchema),
+    },
+    { session: idSchema, checkpoint: v.exactOptional(checkpointSchema) },
+  ),
+  copyDigests: method(
+    "copy.digests",
+    { ...ofSession, offset: countSchema },
+    { digests: bytesSchema, next: v.exactOptional(countSchema) },
+  ),
+  patchCopy: method("copy.patch", { ...ofSession, patch: bytesSchema }, {}),
+  serveCopy: method(
+    "copy.serve",
+    { ...ofSession, checkpoint: checkpointSchema, prefersOverlay: v.boolean() },
+    {
+      address: v.pipe(v.string(), v.regex(/^[A-Za-z0-9:][A-Za-z0-9.:-]{0,252}$/)),
+      port: v.pipe(countSchema, v.maxValue(65_535)),
+      // The fixed message keeps a malformed key out of the logs.
+      key: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits")),
+    },
+  ),
+  finishResync: method("copy.finish", ofSession, {}),
+  copyHeartbeat: method("copy.heartbeat", ofGeneration, {}),
+  checkpointCopy: method("copy.checkpoint", { ...ofGeneration, checkpoint: checkpointSchema }, {}),
+  reserveCopy: method("copy.reserve", { ...ofGeneration, sizeBytes: sizeSchema }, {}),
+  closeCopy: method("copy.close", ofGeneration, {}),
+  discardCopy: method("copy.discard", ofGeneration, {}),
+} as const;
