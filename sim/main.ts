@@ -6,11 +6,13 @@
  *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh seed from 3: only high-latency fleets
  *   bun sim/main.ts --seeds 40 --regressions        adds regression seeds, determinism and coverage checks
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
+ *   bun sim/main.ts --replication --seeds 2000      storms on replicated volumes; also with --seed
  */
 import { parseArgs } from "node:util";
 import { Coverage } from "./checkers/coverage.ts";
-import { regressions } from "./seeds/regressions.ts";
-import { storm, type StormResult } from "./workloads/storm.ts";
+import { replicationStorm } from "./replication/storm.ts";
+import { regressions as generalRegressions } from "./seeds/regressions.ts";
+import { storm as generalStorm, type StormSummary } from "./workloads/storm.ts";
 
 const { values } = parseArgs({
   options: {
@@ -19,9 +21,13 @@ const { values } = parseArgs({
     from: { type: "string", default: "1" },
     step: { type: "string", default: "1" },
     regressions: { type: "boolean", default: false },
+    replication: { type: "boolean", default: false },
     trace: { type: "boolean", default: false },
   },
 });
+
+const storm = values.replication ? replicationStorm : generalStorm;
+const regressions = values.replication ? [] : generalRegressions;
 
 /** `--regressions` runs these seeds twice. */
 const repeatedSeeds: readonly number[] = [2, 3, 5, 8];
@@ -34,7 +40,9 @@ function fail(seed: number, message: string): void {
   console.log(`seed ${seed} ${message}`);
   const regression = regressions.find((one) => one.seed === seed);
   if (regression !== undefined) console.log(`  this seed once found: ${regression.broke}`);
-  console.log(`  replay: bun sim/main.ts --seed ${seed} --trace`);
+  console.log(
+    `  replay: bun sim/main.ts${values.replication ? " --replication" : ""} --seed ${seed} --trace`,
+  );
 }
 
 process.on("unhandledRejection", (reason) => {
@@ -54,7 +62,7 @@ async function runTwice(seed: number): Promise<void> {
 }
 
 /** Runs the simulation for one seed and reports its problems. Returns undefined if the simulation threw. */
-async function run(seed: number, coverage: Coverage): Promise<StormResult | undefined> {
+async function run(seed: number, coverage: Coverage): Promise<StormSummary | undefined> {
   currentSeed = seed;
   try {
     const result = await storm({ seed, trace: coverage.trace });
@@ -68,7 +76,7 @@ async function run(seed: number, coverage: Coverage): Promise<StormResult | unde
 }
 
 /** Equal seeds must give equal results, and different seeds different traces. */
-async function checkDeterminism(results: readonly StormResult[]): Promise<void> {
+async function checkDeterminism(results: readonly StormSummary[]): Promise<void> {
   const seedsByHash = new Map<string, number>();
   for (const result of results) {
     const { seed, traceHash } = result;
@@ -87,13 +95,13 @@ async function runMany(range: readonly number[]): Promise<void> {
   const added = values.regressions ? [...repeatedSeeds, ...regressions.map(({ seed }) => seed)] : [];
   const seeds = new Set([...range, ...added]);
   const coverage = new Coverage();
-  const results: StormResult[] = [];
+  const results: StormSummary[] = [];
   for (const seed of seeds) {
     const result = await run(seed, coverage);
     if (result !== undefined) results.push(result);
   }
-  if (values.regressions) {
-    await checkDeterminism(results);
+  if (values.regressions) await checkDeterminism(results);
+  if (values.regressions && !values.replication) {
     for (const kind of coverage.missing) console.log(`no storm had ${kind}: add a seed that has it`);
     failures += coverage.missing.length;
   }

@@ -357,3 +357,9 @@ const kinds = [
   "drain",
   "majority",
 ] as const satisfies readonly (keyof Weights)[];
+
+/** The results that every kind of storm has. */
+export type StormSummary = Pick<
+  StormResult,
+  "seed" | "nodes" | "problems" | "acknowledged" | "faults" | "convergedMs" | "traceHash"
+> & { readonly profile: string };

@@ -53,6 +53,8 @@ export interface MemoryContainer {
   isReclaimed: boolean;
   /** The exit code of a program that would have exited while frozen. The program exits at the thaw. */
   pendingExitCode?: number;
+  /** True during `uninterruptible`, which also defers the exit with `pendingExitCode`. */
+  isInKernel?: boolean;
   /** Set by a test to simulate the program's cumulative CPU time. */
   cpuMicros: number;
   /** Set by a test to simulate the kernel's counters. */
@@ -140,7 +142,19 @@ export class MemoryMachine {
   end(id: string, exitCode: number): void {
     const container = this.#containers.get(id);
     if (container === undefined || container.status.phase !== "running") return;
-    this.#ended(container, { phase: "exited", exitCode });
+    if (container.isInKernel === true) container.pendingExitCode ??= exitCode;
+    else this.#ended(container, { phase: "exited", exitCode });
+  }
+
+  /** Simulates a system call that waits for a disk. Even a killed program exits only when the call returns. */
+  async uninterruptible<T>(container: MemoryContainer, call: Promise<T>): Promise<T> {
+    container.isInKernel = true;
+    const result = await call;
+    container.isInKernel = false;
+    const { pendingExitCode: exitCode, status } = container;
+    if (exitCode !== undefined && status.phase === "running")
+      this.#ended(container, { phase: "exited", exitCode });
+    return result;
   }
 
   /** Returns the IDs of an instance's containers. */

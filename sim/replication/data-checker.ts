@@ -1,0 +1,165 @@
+/**
+ * The safety checks of replicated volumes:
+ * - R1: every start finds files that a crash could have left.
+ * - R2: every start finds all acknowledged transactions, and these form one history.
+ * - R3: no commit that starts after another node has begun a later generation is acknowledged.
+ * - R4: `recover` and `volume forget` lose only transactions from after the chosen copy was last current, and
+ *   the abandoned copy keeps those.
+ */
+import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import type { NodeId } from "../../src/model/ids.ts";
+import { isSameGeneration, type Generation, type SlotCopies } from "../../src/model/storage/replication.ts";
+import type { CopyId } from "../../src/ports/replicated-disks.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
+import { emptyDatabase, includes, Transactions, type ReadFile, type Transaction } from "./transactions.ts";
+
+interface Writer {
+  readonly node: SimulatedNode;
+  readonly replica: number;
+  /** Undefined for plain volumes. */
+  readonly copy: CopyId | undefined;
+}
+
+interface Session {
+  readonly head: Transaction;
+  /** Called before the transaction's head is written. Returns the function that acknowledges it. */
+  committing(transaction: Transaction): () => void;
+}
+
+interface History {
+  lineage: string | undefined;
+  acknowledged: Transaction;
+  acknowledgedAt: number;
+}
+
+interface Slot {
+  history: History;
+  readonly abandoned: History[];
+  /** By node, the last transaction that was acknowledged while its copy was current. */
+  readonly lastCurrent: Map<NodeId, Transaction>;
+  /** The node whose copy a user has given up, until a new lineage starts. */
+  givenUp?: SimulatedNode;
+}
+
+export class DataChecker {
+  readonly transactions = new Transactions();
+  readonly violations: string[] = [];
+  acknowledged = 0;
+  readonly #world: World;
+  readonly #slots = new Map<number, Slot>();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** Checks the files that a new process finds. Returns undefined if they are corrupt. */
+  started(writer: Writer, read: ReadFile): Session | undefined {
+    const head = this.transactions.recover(read);
+    this.#world.trace(`db/${writer.replica} starts on ${writer.node.name} at transaction ${head?.id}`);
+    if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
+    const history = this.#historyOf(writer);
+    if (!includes(head, history.acknowledged))
+      this.#fail("R2", writer, `starts at transaction ${head.id}, without ${history.acknowledged.id}`);
+    return { head, committing: (transaction) => this.#committing(writer, history, transaction) };
+  }
+
+  /** Allows each slot one new lineage on another node, as the user gives up this node's copies. */
+  giveUp(node: SimulatedNode): void {
+    for (const slot of this.#slots.values()) slot.givenUp = node;
+  }
+
+  /** Returns the time of the last acknowledgement in the history that the user expects to continue. */
+  acknowledgedAt(replica: number): number {
+    return this.#slot(replica).history.acknowledgedAt;
+  }
+
+  checkAbandonedCopies(): void {
+    const heads = this.#world.nodes.flatMap(({ disks }) =>
+      [...disks.copies.values()].flatMap((copy) => this.#headOf(copy) ?? []),
+    );
+    for (const [replica, { abandoned }] of this.#slots)
+      for (const { acknowledged } of abandoned)
+        if (!heads.some((head) => includes(head, acknowledged)))
+          this.violations.push(
+            `R4: no copy of db/${replica} keeps the abandoned transaction ${acknowledged.id}`,
+          );
+  }
+
+  #historyOf(writer: Writer): History {
+    const slot = this.#slot(writer.replica);
+    const lineage = generationOf(writer)?.lineage;
+    const abandoned = slot.abandoned.find((history) => history.lineage === lineage);
+    if (abandoned !== undefined) return abandoned;
+    if (lineage !== slot.history.lineage && slot.givenUp !== undefined && slot.givenUp !== writer.node) {
+      this.#world.trace(`db/${writer.replica} continues in a new lineage`);
+      delete slot.givenUp;
+      slot.abandoned.push(slot.history);
+      const acknowledged = slot.lastCurrent.get(writer.node.id) ?? emptyDatabase;
+      slot.history = { lineage, acknowledged, acknowledgedAt: 0 };
+      slot.lastCurrent.clear();
+    }
+    slot.history.lineage = lineage;
+    return slot.history;
+  }
+
+  #committing(writer: Writer, history: History, transaction: Transaction): () => void {
+    const slot = this.#slot(writer.replica);
+    const own = generationOf(writer);
+    const later = this.#records(writer).find(
+      ({ generation, primary }) =>
+        generation.lineage === own?.lineage && generation.number > own.number && primary !== writer.node.id,
+    );
+    return () => {
+      const { id } = transaction;
+      this.acknowledged += 1;
+      if (later !== undefined)
+        this.#fail(
+          "R3",
+          writer,
+          `acknowledges ${id} after generation ${later.generation.number} began elsewhere`,
+        );
+      // The secondary's last response may arrive after that node has taken over with the transaction.
+      if (includes(history.acknowledged, transaction)) return;
+      if (!includes(transaction, history.acknowledged))
+        this.#fail("R2", writer, `acknowledges transaction ${id}, without ${history.acknowledged.id}`);
+      history.acknowledged = transaction;
+      history.acknowledgedAt = this.#world.clock.now();
+      if (history !== slot.history) return;
+      for (const { generation, current } of this.#records(writer))
+        if (isSameGeneration(generation, generationOf(writer)))
+          for (const node of current) slot.lastCurrent.set(node, transaction);
+    };
+  }
+
+  /** Returns the slot's record from every running member of the cohort. */
+  #records({ replica }: Writer): readonly SlotCopies[] {
+    const groups = this.#world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    return groups.flatMap(({ state }) => state?.copies.get(replica) ?? []);
+  }
+
+  #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {
+    return this.transactions.recover((volume, file) =>
+      image.read(`${metadata.volumes.find((name) => name.startsWith(volume))}/${file}`),
+    );
+  }
+
+  #slot(replica: number): Slot {
+    const slot: Slot = this.#slots.get(replica) ?? {
+      history: { lineage: undefined, acknowledged: emptyDatabase, acknowledgedAt: 0 },
+      abandoned: [],
+      lastCurrent: new Map(),
+    };
+    this.#slots.set(replica, slot);
+    return slot;
+  }
+
+  #fail(check: string, { node, replica }: Writer, text: string): void {
+    const violation = `${check}: db/${replica} on ${node.name} ${text}`;
+    this.#world.trace(violation);
+    this.violations.push(violation);
+  }
+}
+
+function generationOf({ node, copy }: Writer): Generation | undefined {
+  return copy === undefined ? undefined : node.disks.copies.get(copy)?.metadata.generation;
+}

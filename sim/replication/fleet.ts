@@ -1,0 +1,122 @@
+/** A simulated fleet that runs one database, `db`, on replicated volumes. */
+import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import { createRng, type Rng } from "../../src/core/rng.ts";
+import { defined } from "../../src/model/assert.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
+import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
+import { lanLink, World, type Doubles, type SimulatedNode } from "../world/world.ts";
+import { DataChecker } from "./data-checker.ts";
+import { runWriter } from "./writer.ts";
+
+export interface FleetOptions {
+  readonly seed: number;
+  readonly nodes: number;
+  readonly trace?: (line: string) => void;
+  readonly disks?: Doubles["disks"];
+}
+
+/** The methods that agents poll, which the trace leaves out. */
+const polled: ReadonlySet<string> = new Set(["status", "list", "capacity", "usage", "isServing"]);
+const stepMs = 250;
+
+export class Fleet implements AsyncDisposable {
+  readonly world: World;
+  readonly rng: Rng;
+  readonly checker: DataChecker;
+  /** Called when an agent calls a method of its disks. */
+  onDiskCall: (method: string, node: SimulatedNode) => void = () => {};
+  /** The time at which each node without an agent starts one. */
+  readonly restarts = new Map<SimulatedNode, number>();
+
+  constructor({ seed, nodes, trace, disks }: FleetOptions) {
+    this.rng = createRng(seed * 7_919);
+    this.world = new World({
+      seed,
+      nodes,
+      link: lanLink,
+      runtimeFailures: this.pick([0, 0, 0.03]),
+      log: this.pick([logDefaults, { entriesPerSnapshot: 8, tailEntries: 2 }]),
+      clockRates: Array.from({ length: nodes }, () => this.pick([0.9, 1, 1.1])),
+      recoverAfterMs: 5_000,
+      ...(trace === undefined ? {} : { trace }),
+      doubles: {
+        runtime: (real, node) => this.#withWriters(real, node),
+        disks: (real, node) => this.#observed(disks?.(real, node) ?? real, node),
+      },
+    });
+    for (const node of this.world.nodes) node.disks.canGrowMounted = this.rng.int(4) > 0;
+    this.checker = new DataChecker(this.world);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.world.close();
+  }
+
+  pick<T>(items: readonly T[]): T {
+    return defined(items[this.rng.int(items.length)], "an item");
+  }
+
+  after(delayMs: number, act: () => void): void {
+    this.world.clock.at(this.world.clock.now() + delayMs, act);
+  }
+
+  /** The deployment's state according to a leader, if there is one. */
+  get state(): CohortState | undefined {
+    const groups = this.world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    return groups.find(({ isSteward, state }) => isSteward && state?.status === "active")?.state;
+  }
+
+  get primaries(): readonly SimulatedNode[] {
+    return this.world.nodes.filter(({ disks }) => disks.mounts.size > 0);
+  }
+
+  get secondaries(): readonly SimulatedNode[] {
+    return this.world.nodes.filter(({ disks }) => disks.servers.size > 0);
+  }
+
+  copyOn({ disks }: SimulatedNode, replica: number): MemoryCopy | undefined {
+    return [...disks.copies.values()].find(
+      ({ metadata, setAsideMs }) => metadata.replica === replica && setAsideMs === undefined,
+    );
+  }
+
+  /** Lets time pass and restarts agents, until `isDone`, a violation or the limit. Returns `isDone()`. */
+  async run(limitMs: number, isDone: () => boolean = () => false): Promise<boolean> {
+    const { world } = this;
+    const end = world.clock.now() + limitMs;
+    while (world.clock.now() < end && this.checker.violations.length === 0 && !isDone()) {
+      await world.run(Math.min(stepMs, end - world.clock.now()));
+      for (const node of world.nodes)
+        if (node.agent === undefined && !node.isGone && (this.restarts.get(node) ?? 0) <= world.clock.now())
+          await world.startAgent(node);
+    }
+    return isDone();
+  }
+
+  #withWriters(runtime: ContainerRuntime, node: SimulatedNode): ContainerRuntime {
+    const start = async (id: string): Promise<void> => {
+      const container = node.machine.get(id);
+      const isNew = container?.status.phase === "created";
+      await runtime.start(id);
+      if (isNew) void runWriter(node, container, this.checker, this.rng);
+    };
+    return { ...runtime, start };
+  }
+
+  #observed(disks: ReplicatedDisks, node: SimulatedNode): ReplicatedDisks {
+    return new Proxy(disks, {
+      get:
+        (target, method: keyof ReplicatedDisks) =>
+        (...args: readonly unknown[]): unknown => {
+          if (!polled.has(method)) {
+            const shown = args.filter((arg) => !(arg instanceof Uint8Array));
+            this.world.trace(`${node.name} disks.${method} ${JSON.stringify(shown)}`);
+            this.onDiskCall(method, node);
+          }
+          return Reflect.apply(target[method], target, args);
+        },
+    });
+  }
+}

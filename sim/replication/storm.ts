@@ -1,0 +1,170 @@
+/** A replication storm: a database on 2 to 5 nodes, under random faults and user requests. */
+import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import { defined } from "../../src/model/assert.ts";
+import { isSameGeneration } from "../../src/model/storage/replication.ts";
+import { isolate } from "../workloads/exclusive.ts";
+import type { StormSummary } from "../workloads/storm.ts";
+import { checkEqualCopies, unconverged } from "./convergence.ts";
+import { FaultInjector, faultNames, faults, powerOff, type FaultName } from "./faults.ts";
+import { Fleet, type FleetOptions } from "./fleet.ts";
+import { key, User, type ActionName } from "./user.ts";
+
+export interface Profile {
+  readonly name: string;
+  readonly faults: readonly FaultName[];
+  readonly actions: readonly ActionName[];
+  /** A permanent loss, which occurs once, in a fleet that has converged. */
+  readonly loss?: (fleet: Fleet, user: User) => Promise<void>;
+}
+
+const anyFault: readonly FaultName[] = [...faultNames, "power cut", "power cut", "power cut", "agent kill"];
+
+/** The number of profiles is odd, so that each meets every fleet size. */
+const profiles: readonly Profile[] = [
+  { name: "faults", faults: anyFault, actions: [] },
+  { name: "updates", faults: anyFault, actions: ["update", "restart", "stop and start", "scale", "grow"] },
+  { name: "moves", faults: anyFault, actions: ["drain", "move", "move", "scale"] },
+  { name: "deletions", faults: anyFault, actions: ["delete and create", "delete and create", "move"] },
+  {
+    name: "conversions",
+    faults: anyFault,
+    actions: ["add or remove copies", "add or remove copies", "move", "scale"],
+  },
+  // A failure of the other disk would be the loss of both copies.
+  {
+    name: "lost copy",
+    faults: anyFault.filter((name) => name !== "disk failure"),
+    actions: [],
+    loss: loseCopy,
+  },
+  { name: "forced", faults: anyFault, actions: [], loss: giveUpPrimary },
+];
+
+const rounds = 6;
+/** Covers the longest restart backoff, and the wait before a third node gets a copy. */
+const convergeMsMax = 420_000;
+
+export interface ReplicationStormOptions extends Omit<FleetOptions, "nodes"> {
+  readonly nodes?: number;
+  readonly profile?: Profile;
+}
+
+export async function replicationStorm(options: ReplicationStormOptions): Promise<StormSummary> {
+  const {
+    seed,
+    nodes = 2 + (seed % 4),
+    profile = defined(profiles[seed % profiles.length], "a profile"),
+  } = options;
+  await using fleet = new Fleet({ ...options, nodes });
+  const { world, rng, checker } = fleet;
+  const user = new User(fleet, profile.actions.includes("scale") && rng.int(2) === 0);
+  const injector = new FaultInjector(fleet, profile.faults);
+  for (const { name, id } of world.nodes) world.trace(`${name} is ${id}`);
+  await world.boot();
+  user.hasCopies = !profile.actions.includes("add or remove copies") || rng.int(2) === 0;
+  if (rng.int(3) === 0) injector.injectInNextPhase();
+  await user.finish();
+  await fleet.run(3_000);
+
+  for (let round = 0; round < rounds && checker.violations.length === 0; round++) {
+    const loss = round === 2 ? profile.loss : undefined;
+    if (loss !== undefined) {
+      await injector.finish();
+      if (!(await converge(fleet))) break;
+      await loss(fleet, user);
+    }
+    if (rng.int(3) > 0) injector.injectInNextPhase();
+    if (profile.actions.length > 0 && rng.int(3) > 0) {
+      const action = fleet.pick(profile.actions);
+      world.trace(`user: ${action}`);
+      await user.actions[action]();
+    } else if (loss === undefined) injector.inject();
+    await fleet.run(rng.int(4_000));
+    if (rng.int(3) > 0 && (await fleet.run(20_000, () => unconverged(fleet) === undefined)))
+      checkEqualCopies(fleet);
+  }
+
+  await injector.finish();
+  const faultsEndedAt = world.clock.now();
+  world.trace("faults have ended");
+  await user.finish();
+  if (await converge(fleet)) checker.checkAbandonedCopies();
+  return {
+    seed,
+    nodes,
+    profile: profile.name,
+    problems: [...checker.violations, ...world.failures],
+    acknowledged: checker.acknowledged,
+    faults: injector.count,
+    convergedMs: world.clock.now() - faultsEndedAt,
+    traceHash: world.traceHash,
+  };
+}
+
+/** Waits until the fleet has stayed converged for some seconds, or else records a violation. */
+async function converge(fleet: Fleet): Promise<boolean> {
+  const { world, checker } = fleet;
+  let last = { cause: "", at: world.clock.now() };
+  const isStable = await fleet.run(convergeMsMax, () => {
+    const cause = unconverged(fleet);
+    if (cause === undefined) checkEqualCopies(fleet);
+    else last = { cause, at: world.clock.now() };
+    return world.clock.now() - last.at > 4_000;
+  });
+  if (!isStable && checker.violations.length === 0) {
+    world.trace(`records: ${JSON.stringify([...(fleet.state?.copies ?? [])])}`);
+    for (const { name, agent } of world.live)
+      world.trace(`reports of ${name}: ${JSON.stringify(agent?.reports())}`);
+    checker.violations.push(`R6: ${last.cause}`);
+  }
+  return isStable;
+}
+
+/** Destroys a machine with a current copy, or deletes the copy, or restores it from an earlier generation. */
+async function loseCopy(fleet: Fleet): Promise<void> {
+  const { world, rng } = fleet;
+  const node = fleet.pick([...fleet.primaries, ...fleet.secondaries]);
+  if (world.nodes.length > 3 && rng.int(8) === 0) return world.destroy(node);
+  const { copies } = node.disks;
+  const snapshots: MemoryCopy[] = [];
+  if (rng.int(2) === 0) {
+    for (const copy of copies.values()) snapshots.push({ ...copy, image: copy.image.snapshot() });
+    for (const primary of fleet.primaries) faults["link reset"](fleet, primary);
+    if (!(await converge(fleet))) return;
+  }
+  const older = snapshots.filter(
+    ({ id, metadata }) => !isSameGeneration(metadata.generation, copies.get(id)?.metadata.generation),
+  );
+  world.trace(`loss: ${older.length === 0 ? "wiped" : "rolled back"} copy on ${node.name}`);
+  powerOff(fleet, node, rng.int(5_000));
+  copies.clear();
+  for (const copy of older) copies.set(copy.id, copy);
+}
+
+/** Loses the primary, often after it has continued alone, and continues without it. The node then returns. */
+async function giveUpPrimary(fleet: Fleet, user: User): Promise<void> {
+  const { world, rng, checker } = fleet;
+  const primary = fleet.pick(fleet.primaries);
+  const others = world.nodes.filter((node) => node !== primary);
+  if (others.length > 1 || rng.int(2) === 0) {
+    powerOff(fleet, fleet.pick(fleet.secondaries), 8_500);
+    await fleet.run(8_000);
+  }
+  world.trace(`loss: the user gives up ${primary.name}`);
+  if (rng.int(2) === 0) isolate(world, primary);
+  else powerOff(fleet, primary, Infinity);
+  await fleet.run(18_000);
+  checker.giveUp(primary);
+  if (others.length === 1) await user.request((agent) => agent.deployments.recover(key, true), others);
+  const runsElsewhere = (): boolean => world.running().some(({ node }) => node !== primary);
+  if (others.length > 1 || !(await fleet.run(20_000, runsElsewhere)))
+    await user.request(
+      (agent, requestId) => agent.deployments.forgetData(key, primary.name, { requestId }),
+      others,
+    );
+  if (rng.int(3) > 0 && !(await fleet.run(90_000, runsElsewhere)))
+    checker.violations.push("R6: the replica does not start after the user gave up its primary");
+  await fleet.run(rng.int(3_000));
+  world.net.healAll();
+  fleet.restarts.delete(primary);
+}

@@ -1,0 +1,128 @@
+/** The user of a replication storm. Any request may fail, or take effect without a response. */
+import type { DeploymentSpec, Mount } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { Agent } from "../../src/node/agent.ts";
+import type { Fleet } from "./fleet.ts";
+import { volumes } from "./transactions.ts";
+
+export const key = { namespace: "default", name: "db" };
+const gibibyte = 1024 ** 3;
+
+export type ActionName = keyof User["actions"];
+
+export class User {
+  hasCopies = true;
+  readonly #fleet: Fleet;
+  readonly #isPerReplica: boolean;
+  readonly #drained = new Set<string>();
+  #replicas = 1;
+  #version = 0;
+  #storageBytes = gibibyte;
+  #requests = 0;
+
+  readonly actions = {
+    update: () => {
+      this.#version += 1;
+      return this.declare();
+    },
+    restart: () => this.request((agent, requestId) => agent.deployments.restart(key, { requestId })),
+    "stop and start": async () => {
+      await this.request((agent, requestId) => agent.deployments.scale(key, 0, { requestId }));
+      return this.#declareLater();
+    },
+    scale: () => {
+      if (this.#isPerReplica) this.#replicas = 1 + this.#fleet.rng.int(3);
+      return this.declare();
+    },
+    grow: () => {
+      this.#storageBytes += gibibyte;
+      return this.declare();
+    },
+    drain: async () => {
+      await this.#endDrains();
+      const { name } = this.#fleet.pick([...this.#fleet.primaries, ...this.#fleet.world.nodes]);
+      this.#drained.add(name);
+      return this.request((agent) => agent.fleet.availabilities.set(name, "draining"));
+    },
+    move: () => {
+      const to = this.#fleet.pick([...this.#fleet.secondaries, ...this.#fleet.world.nodes]).name;
+      const replica = this.#fleet.pick([...(this.#fleet.state?.homes.keys() ?? []), 0]);
+      return this.request((agent) => agent.moves.begin({ ...key, replica, to }, {}));
+    },
+    "delete and create": async () => {
+      await this.request((agent, requestId) => agent.deployments.delete(key, { requestId }));
+      return this.#declareLater();
+    },
+    "add or remove copies": () => {
+      this.hasCopies = !this.hasCopies;
+      return this.declare();
+    },
+  } satisfies Record<string, () => Promise<boolean>>;
+
+  constructor(fleet: Fleet, isPerReplica: boolean) {
+    this.#fleet = fleet;
+    this.#isPerReplica = isPerReplica;
+  }
+
+  declare(): Promise<boolean> {
+    const mounts = volumes.map((volume): Mount => ({
+      kind: "volume",
+      volume,
+      target: `/${volume}`,
+      readOnly: false,
+      ...(this.#isPerReplica ? { perReplica: true } : {}),
+    }));
+    const container = { image: "web", env: { VERSION: String(this.#version) }, mounts };
+    const spec: DeploymentSpec = {
+      ...key,
+      replicas: this.#replicas,
+      guarantee: "exclusive",
+      template: singleContainer(container, {
+        stopTimeoutMs: 1_000,
+        ...(this.hasCopies ? { copies: 2 } : {}),
+      }),
+      ...(this.hasCopies ? { storageBytes: this.#storageBytes } : {}),
+    };
+    return this.request((agent, requestId) =>
+      agent.deployments.declare(spec, { requestId, createOnly: false }),
+    );
+  }
+
+  /** Ends the drains and declares the latest spec again, with retries. */
+  async finish(): Promise<void> {
+    for (let attempt = 0; attempt < 20; attempt++) {
+      await this.#endDrains();
+      if ((await this.declare()) && this.#drained.size === 0) return;
+      await this.#fleet.run(2_000);
+    }
+  }
+
+  /** Sends a request to one of the nodes, and returns whether it succeeded in time. */
+  async request(
+    send: (agent: Agent, requestId: string) => Promise<object>,
+    nodes = this.#fleet.world.nodes,
+  ): Promise<boolean> {
+    const fleet = this.#fleet;
+    const agents = nodes.flatMap(({ agent, life }) => (agent === undefined || life.isStopped ? [] : [agent]));
+    if (agents.length === 0) return false;
+    let response: object | undefined;
+    send(fleet.pick(agents), `r${++this.#requests}`).then(
+      (value) => (response = value),
+      (error: unknown) => (response = { error: String(error) }),
+    );
+    await fleet.run(10_000, () => response !== undefined);
+    fleet.world.trace(`response: ${JSON.stringify(response)}`);
+    return response !== undefined && !("error" in response);
+  }
+
+  async #declareLater(): Promise<boolean> {
+    await this.#fleet.run(this.#fleet.pick([0, 1_000, 8_000]));
+    return this.declare();
+  }
+
+  async #endDrains(): Promise<void> {
+    for (const name of this.#drained)
+      if (await this.request((agent) => agent.fleet.availabilities.set(name, "open")))
+        this.#drained.delete(name);
+  }
+}
