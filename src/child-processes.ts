@@ -28,6 +28,11 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-reclaim", reclaimMain],
   // Stops a command started by `muster lock` when its lock is lost.
   ["internal-lock", lockGuardMain],
+  // Mounts and unmounts NFS and SMB volumes.
+  [
+    "internal-mount",
+    async (args) => (await import("./adapters/remote-volumes/mount-child.ts")).mountMain(args),
+  ],
   // Sends or receives a volume that moves between nodes.
   ["internal-move", moveMain],
   // Talks to image registries.

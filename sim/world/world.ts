@@ -66,6 +66,7 @@ import { VirtualClock } from "./virtual-clock.ts";
 import type { RuntimeLabel } from "../../src/model/runtimes/advertised.ts";
 import type { NodePolicy } from "../../src/model/fleet/node-policy.ts";
 import { omitUndefined } from "../../src/model/omit-undefined.ts";
+import { MemoryRemoteVolumes } from "../../src/adapters/remote-volumes/memory-remote-volumes.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -139,6 +140,7 @@ export interface SimulatedNode {
   readonly disk: MemoryDisk;
   readonly images: MemoryImages;
   readonly volumes: MemoryVolumes;
+  readonly remoteVolumes: MemoryRemoteVolumes;
   /** The copies of replicated volumes. */
   readonly disks: MemoryDiskHost;
   /** The fleet's keys, as stored on this node's disk. */
@@ -333,6 +335,7 @@ export class World {
         },
         connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
         volumes: node.volumes,
+        remoteVolumes: node.remoteVolumes,
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,
         seal: new FileSeal(new Uint8Array(32)),
@@ -400,6 +403,7 @@ export class World {
     this.#endAgentRun(node);
     node.machine.losePower();
     node.disks.losePower();
+    node.remoteVolumes.mounted.clear();
     node.guard.losePower();
     node.network.losePower();
     node.routes.clear();
@@ -565,6 +569,7 @@ export class World {
       disk: new MemoryDisk(),
       images: new Map(),
       volumes: new MemoryVolumes(),
+      remoteVolumes: new MemoryRemoteVolumes(),
       disks: new MemoryDiskHost(this.diskLinks, digest.slice(0, 32)),
       keys: { founding: { rootPem: "root", datagramKey: "0".repeat(64) }, changes: [] },
       machine,

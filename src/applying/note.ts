@@ -20,6 +20,8 @@ export type Note =
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first" }
+  /** A network volume replaces a local volume, or the reverse. */
+  | { readonly kind: "volume-replaced"; readonly volume: string; readonly wasRemote: boolean }
   | { readonly kind: "copies-added"; readonly storageBytes: number }
   | { readonly kind: "copies-removed" | "storage-grows" }
   /** The fleet is too small for a second copy, or for an automatic failover. */

@@ -18,6 +18,7 @@ export const hostAccess: Table = {
   "replica that sees the machine's processes": "a replica in the host's PID namespace",
   "replica with the machine's IPC": "a replica in the host's IPC namespace",
   "container with paths of the machine": "a container that mounts host paths",
+  "container with an NFS or SMB volume": "a container with an NFS or SMB volume",
   "replica with api": "a replica with API access",
 };
 

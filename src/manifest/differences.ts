@@ -103,6 +103,14 @@ function addContainer(
   const { name: _name, mounts: _mounts, files: _files, ...rest } = writtenContainer(container);
   add(fields, path, rest);
   for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
+  for (const mount of container.mounts) {
+    if (mount.kind !== "volume" || mount.remote === undefined) continue;
+    const { options, ...source } = mount.remote;
+    const at = [...path, "mounts", mount.target, "remote"];
+    add(fields, at, source);
+    if (options !== undefined)
+      fields.set(formatPath([...at, "options"]), { text: options, isPrivate: true, isSecret: true });
+  }
   for (const file of container.files) {
     const { content = "", secret } = file;
     add(fields, [...path, "files", file.path], { from: file.from, reload: file.reload });

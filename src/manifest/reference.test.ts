@@ -52,6 +52,7 @@ function manifestWith(field: FieldManual): string {
     for (const { below, text: beside } of companions)
       if (depth === keys.length - 1 && below.test(field.path))
         for (const [name, value] of Object.entries(beside)) members.set(name, value);
+    if (keys[depth] === "remote") members.set("volume", "data");
     if (depth === 0 && keys[0] === "scale")
       members.set("containers", "[{image: nginx, resources: {cpu: 1}}]");
     if (depth === 0 && keys[0] === "oneOff")

@@ -22,6 +22,7 @@ import type { FileSeal } from "./identity/file-seal.ts";
 import type { InviteStore } from "./identity/invite-store.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/network.ts";
+import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 
 export interface AgentPorts {
   readonly transport: Transport;
@@ -39,6 +40,7 @@ export interface AgentPorts {
   readonly machineNetwork: MachineNetwork;
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
+  readonly remoteVolumes: RemoteVolumes;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly disks?: ReplicatedDisks;
   /** Encrypts secret files with the fleet's key. */

@@ -69,6 +69,7 @@ import { defaultWireguardPort } from "../adapters/fabrics/host/wireguard/wiregua
 import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.ts";
 import { startProblem } from "./start-problem.ts";
 import { runtimeDetector } from "../adapters/runtimes/detect-runtimes.ts";
+import { KernelRemoteVolumes } from "../adapters/remote-volumes/kernel-remote-volumes.ts";
 
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 
@@ -255,6 +256,10 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...openVolumes({
         root: join(dataDirectory, "volumes"),
         command: [...options.selfCommand, "internal-move"],
+      }),
+      remoteVolumes: new KernelRemoteVolumes({
+        dataDirectory,
+        command: [...options.selfCommand, "internal-mount"],
       }),
       prober: new NetworkProber(),
       seal: new FileSeal(new Uint8Array(Buffer.from(identity.chain.founding.datagramKey, "hex"))),

@@ -54,6 +54,7 @@ import { Configs } from "./configs/configs.ts";
 import { withFirstCopies } from "./configs/initial-copies.ts";
 import { OwnRuntimes } from "./fleet/node-settings/own-runtimes.ts";
 import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
+import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -134,6 +135,7 @@ export class Modules {
       this.network?.portsOfOthers(deployment, wanted) ?? [];
     const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
     this.promiseTable = this.#createTable({ ...data, portsOfOthers, charterOf });
+    this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
     this.images = new NodeImages({

@@ -22,6 +22,7 @@ import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-spe
 import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
+import { networkVolumeNotes } from "./notes/network-volumes.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -63,6 +64,7 @@ export async function survey(
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...scrapeNotes(spec),
+    ...networkVolumeNotes(spec, there.get(deploymentName(spec))),
     ...copiesNotes(spec, there.get(deploymentName(spec)), nodes),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),

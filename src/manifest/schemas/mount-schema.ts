@@ -25,6 +25,7 @@ import { parseSize } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";
+import { remoteSchema, writtenRemote } from "./remote-schema.ts";
 
 const longMount = v.pipe(
   closedObject({
@@ -51,6 +52,7 @@ const longMount = v.pipe(
         absent: "the whole volume",
       }),
     ),
+    remote: v.optional(remoteSchema),
     bind: v.optional(
       field(parsedText("an absolute path", parsePath), {
         type: "absolute path",
@@ -113,6 +115,11 @@ const longMount = v.pipe(
   v.rawTransform(({ dataset, addIssue, NEVER }): Mount => {
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
+    const { remote } = dataset.value;
+    if (remote !== undefined && volume === undefined) {
+      addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
+      return NEVER;
+    }
     const given = Object.entries({ volume, bind, tmpfs }).filter(([, value]) => value !== undefined);
     if (given.length !== 1) {
       const names = given.map(([name]) => name).join(" and ");
@@ -133,7 +140,7 @@ const longMount = v.pipe(
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
         ...(shared ? { shared } : {}),
-        ...omitUndefined({ subpath }),
+        ...omitUndefined({ remote, subpath }),
       };
     }
     if (subpath !== undefined) addIssue({ message: "has subpath, which applies only to volumes" });
@@ -287,6 +294,7 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
   return {
     ...{ target, volume: mount.volume, readOnly },
     ...omitUndefined({ subpath: mount.subpath }),
+    ...(mount.remote === undefined ? {} : { remote: writtenRemote(mount.remote) }),
     ...(mount.cache === true ? { cache: "true" } : {}),
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),
     ...(mount.shared === true ? { shared: "true" } : {}),

@@ -26,6 +26,7 @@ import { containerRows } from "../tables/spec-fields.ts";
 import { socketDirectoryInside, socketName } from "../../model/permissions/program.ts";
 import { oneOffConflicts } from "../schemas/one-off-schema.ts";
 import { vmConflicts } from "../schemas/vm-schema.ts";
+import { remoteConflicts } from "../schemas/remote-schema.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -216,6 +217,7 @@ function sharedConflicts({ mounts, files, userNamespace }: ContainerTemplate): r
 function containerConflicts(container: ContainerTemplate, stopTimeoutMs: number): readonly Conflict[] {
   const conflicts: Conflict[] = [
     ...sharedConflicts(container),
+    ...remoteConflicts(container),
     ...reservationConflicts(container.resources),
     ...mountConflicts(container.mounts, container.resources.memoryBytes),
     ...fileConflicts(container.files, container.mounts),

@@ -3,6 +3,7 @@
  * A reader of the spec can at most see that the content changed.
  */
 import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import { remoteSourcesOf } from "../storage/remote-volume.ts";
 
 /** The prefix of sealed content. Base64url follows. */
 export const sealedPrefix = "muster-sealed:";
@@ -22,7 +23,10 @@ export function visibleContent({ secret, content }: FileSpec): string | undefine
   return secret === true && content !== undefined && !isSealed(content) ? undefined : content;
 }
 
-export function hasSecrets({ initContainers, containers }: ReplicaTemplate): boolean {
+/** Returns whether the template has values that the fleet seals. */
+export function hasSecrets(template: ReplicaTemplate): boolean {
+  const { initContainers, containers } = template;
+  if (remoteSourcesOf(template).some(({ options }) => options !== undefined)) return true;
   return [...initContainers, ...containers].some(({ files }) => files.some(({ secret }) => secret === true));
 }
 

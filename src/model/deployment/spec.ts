@@ -15,6 +15,7 @@ import type { ApiScope } from "../permissions/program.ts";
 import type { Scale } from "./autoscaling.ts";
 import type { ConfigCopy, FromConfig } from "../storage/config.ts";
 import type { SleepPolicy } from "./sleep.ts";
+import type { RemoteSource } from "../storage/remote-volume.ts";
 
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
@@ -100,6 +101,8 @@ export type Mount =
       readonly shared?: true;
       /** The relative, normalized path within the volume to mount. Defaults to the whole volume. */
       readonly subpath?: string;
+      /** The volume is on a file server, so it does not tie the replica to a node. */
+      readonly remote?: RemoteSource;
     }
   /** A bind mount of a host path. */
   | {
@@ -388,7 +391,7 @@ export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, fro
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
-  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3 },
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, remote: 4 },
   bind: { propagation: 2 },
   tmpfs: {},
 };

@@ -349,8 +349,20 @@ export function canStartFirst(template: ReplicaTemplate, order: string | undefin
   return (
     order !== "stop-first" &&
     !isBlockedByData &&
+    !stopsBeforeMoving(template, order) &&
     !isSolitary(template) &&
     portNeedsOf(template).holdsPorts !== true
+  );
+}
+
+/**
+ * Returns whether a replica that can change nodes must stop before its successor starts. A program on a
+ * network volume may expect to be its only writer, unless the user has chosen `start-first`.
+ */
+export function stopsBeforeMoving(template: ReplicaTemplate, order: string | undefined): boolean {
+  return (
+    order !== "start-first" &&
+    allVolumeMountsOf(template).some(({ remote, readOnly }) => remote !== undefined && !readOnly)
   );
 }
 

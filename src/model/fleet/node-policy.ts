@@ -37,6 +37,7 @@ export const accessRules: Readonly<
   pid: { by: ["privileged", "paths"], what: "replica that sees the machine's processes" },
   ipc: { by: ["privileged", "paths"], what: "replica with the machine's IPC" },
   paths: { by: ["paths"], what: "container with paths of the machine" },
+  "network-volumes": { by: ["paths"], what: "container with an NFS or SMB volume" },
   api: { by: ["api"], what: "replica with api" },
 };
 

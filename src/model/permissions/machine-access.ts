@@ -2,6 +2,7 @@
 import { defaultCapabilities } from "../container/capability.ts";
 import { ofMachine, type ReplicaTemplate } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
+import { remoteSourcesOf } from "../storage/remote-volume.ts";
 
 export const machineAccesses = [
   "program",
@@ -15,6 +16,7 @@ export const machineAccesses = [
   "ipc",
   "paths",
   "api",
+  "network-volumes",
 ] as const;
 export type MachineAccess = (typeof machineAccesses)[number];
 
@@ -38,6 +40,7 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
     pid: pid === ofMachine,
     ipc: ipc === ofMachine,
     paths: all.some(({ mounts }) => mounts.some(({ kind }) => kind === "bind")),
+    "network-volumes": remoteSourcesOf(template).length > 0,
     api: template.api !== undefined,
   };
   return machineAccesses.filter((access) => isRequested[access]);

@@ -4,6 +4,7 @@
 import type { Probe, ProbeAction, Probes, StopHook } from "../container/probe.ts";
 import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import { withRemoteOptions } from "../storage/remote-volume.ts";
 
 /**
  * The placeholder for a redacted value. A spec that contains the placeholder is rejected, so a redacted spec
@@ -54,7 +55,8 @@ export function withheldQuotes(text: string): string {
 
 type Change = (text: string) => string;
 
-function withPrivateTexts(template: ReplicaTemplate, change: Change): ReplicaTemplate {
+function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTemplate {
+  const template = withRemoteOptions(original, change);
   return {
     ...template,
     initContainers: template.initContainers.map((one) => mapContainerTexts(one, change)),

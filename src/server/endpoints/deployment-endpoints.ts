@@ -255,8 +255,8 @@ function assertNotRedacted(spec: DeploymentSpec): void {
   if (!hasWithheld(spec)) return;
   throw new ProblemError({
     code: "invalid-spec",
-    message: `${deploymentName(spec)} has ${withheld} in place of values, because the spec was read with the viewer role; nothing was changed`,
-    next: "fill in the values, or read the spec again as an editor",
+    message: `${deploymentName(spec)} has ${withheld} in place of values, because the spec was read with the viewer role, or printed without its secrets; nothing was changed`,
+    next: "fill in the values, or read the spec again as an editor; muster manifest --seal includes secrets encrypted",
   });
 }
 

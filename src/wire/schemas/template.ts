@@ -25,6 +25,7 @@ import {
 import { apiScopes } from "../../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../../model/storage/config.ts";
+import { remoteTypes } from "../../model/storage/remote-volume.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -176,6 +177,9 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       perReplica: optional(is.mark),
       shared: optional(is.mark),
       subpath: optional(is.subpath),
+      remote: optional(
+        is.object({ type: is.choice(remoteTypes), device: is.text, options: optional(is.text) }),
+      ),
     }),
     is.object({
       kind: v.literal("bind"),

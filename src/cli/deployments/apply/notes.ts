@@ -23,6 +23,8 @@ export function formatNote(key: Key, note: Note): string {
       return stopsFirstWarning;
     case "copies-added":
       return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines`;
+    case "volume-replaced":
+      return `the files of volume ${note.volume} stay on ${note.wasRemote ? "the file server" : "their machine"}, and the replicas will no longer see them: copy them to the new volume first`;
     case "copies-removed":
       return "removing copies stops each replica once, while its data is copied into plain volumes; the data is then on one machine only";
     case "storage-grows":

@@ -14,7 +14,7 @@ import {
   specPreference,
 } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { canOverlap, requestOf } from "../../../model/deployment/template.ts";
+import { canOverlap, stopsBeforeMoving, requestOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import type { Candidate } from "../messages.ts";
 import { heldInZones } from "./misplaced.ts";
@@ -130,6 +130,7 @@ function isSteady(state: CohortState): boolean {
   // because the leader does not know where that deployment runs.
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
+  if (stopsBeforeMoving(spec.template, spec.update?.order)) return false;
   const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);
   return running.length === promises.size && running.length === wantedSlots(state).length;
 }

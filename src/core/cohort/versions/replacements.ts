@@ -4,7 +4,7 @@
  * the old slot is closed.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import { canOverlap } from "../../../model/deployment/template.ts";
+import { stopsBeforeMoving, canOverlap } from "../../../model/deployment/template.ts";
 import type { StewardChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Pace } from "../leader/reconcile.ts";
@@ -53,7 +53,7 @@ export function replacementSteps(
     // A completed replica must not run again on another node.
     const isInactive = !isServing(promise) || promise.phase === "completed";
     if (isInactive || !isGoing(promise) || !canLeave(state, promise)) continue;
-    if (!isAvailable(promise) || state.spec.guarantee === "exclusive") steps.idle.push(promise);
+    if (!isAvailable(promise) || stopsFirst(state, promise)) steps.idle.push(promise);
     else if (isOwnSlot(state, promise.replica) && !state.replacements.has(promise.replica))
       steps.begin.push(promise);
   }
@@ -67,6 +67,13 @@ export function replacementSteps(
     else if (old.templateHash === state.templateHash && !isGoing(old)) steps.kept.push(slot);
   }
   return steps;
+}
+
+function stopsFirst({ templates, spec }: CohortState, { templateHash }: PromiseRecord): boolean {
+  return (
+    spec.guarantee === "exclusive" ||
+    stopsBeforeMoving(templates.get(templateHash) ?? spec.template, spec.update?.order)
+  );
 }
 
 function canLeave({ templates, spec }: CohortState, { templateHash }: PromiseRecord): boolean {

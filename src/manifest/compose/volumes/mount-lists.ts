@@ -14,9 +14,12 @@ import { noteIgnoredLabels } from "../services/ignored-labels.ts";
 import { noteTemplate } from "../services/swarm-templates.ts";
 import type { ServiceContext } from "../services/service-context.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
-import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
+import { memberOf, textOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { hasCopies } from "./replicated-volumes.ts";
+import { remoteSourceOf } from "./remote-volumes.ts";
+import { sourceProblem } from "../../schemas/remote-schema.ts";
+import type { RemoteSource } from "../../../model/storage/remote-volume.ts";
 
 const mountKeys = [
   "type",
@@ -69,7 +72,7 @@ export function mountsOf(
     } else all.set(target, { parts, from });
   };
   for (const item of expectList(memberOf(service, "volumes"), "volumes", report))
-    add(item.kind === "map" ? longMount(item, report) : shortMount(item, report), item);
+    add(item.kind === "map" ? longMount(item, context) : shortMount(item, context), item);
   for (const text of expectTexts(memberOf(service, "tmpfs"), "paths", report, { orText: true }))
     add(memoryMount(text, report), text);
   const mounts: DraftValue[] = [];
@@ -130,8 +133,18 @@ const knownOptions =
 
 const noCopy = "nocopy is not supported: an empty volume is always initialized from the image";
 
+/** A network volume is never initialized from the image, so it accepts `nocopy`. */
+function checkNoCopy(flag: Tree | undefined, remote: RemoteSource | undefined, report: Report): void {
+  if (flag !== undefined && expectFlag(flag, report) === true && remote === undefined)
+    report.refuse(flag.at, noCopy);
+}
+
+function remoteOf({ tree }: ServiceContext["project"], volume = ""): RemoteSource | undefined {
+  return remoteSourceOf(memberOf(memberOf(tree, "volumes"), volume));
+}
+
 /** Parses `[SOURCE:]TARGET[:OPTIONS]`. */
-function shortMount(item: Tree, report: Report): MountParts | undefined {
+function shortMount(item: Tree, { report, project }: ServiceContext): MountParts | undefined {
   const text = expectText(item, "a volume such as data:/var/lib/data", report);
   if (text === undefined) return undefined;
   const [first = "", second, options = "", ...more] = text.value.split(":");
@@ -151,13 +164,14 @@ function shortMount(item: Tree, report: Report): MountParts | undefined {
   if (unknown !== undefined)
     report.note(text.at, `the unknown volume option ${describe(unknown)} is ignored; use ro for read-only`);
   const propagation = propagationOf(options.split(",").find((option) => /^r?(shared|slave)$/.test(option)));
-  if (options.split(",").includes("nocopy")) report.refuse(text.at, noCopy);
+  if (options.split(",").includes("nocopy") && remoteOf(project, first) === undefined)
+    report.refuse(text.at, noCopy);
   const isReadOnly = options.split(",").includes("ro");
   if (second === undefined) return { type: "volume", source: "", target: first, isReadOnly };
   return { type: isPath(first) ? "bind" : "volume", source: first, target: second, isReadOnly, propagation };
 }
 
-function longMount(item: Tree, report: Report): MountParts | undefined {
+function longMount(item: Tree, { report, project }: ServiceContext): MountParts | undefined {
   const map = expectMap(item, mountKeys, report);
   const type = expectText(memberOf(map, "type"), "a type", report);
   const target = expectText(memberOf(map, "target"), "a path", report);
@@ -188,7 +202,7 @@ function longMount(item: Tree, report: Report): MountParts | undefined {
     );
   const subpath = expectText(memberOf(volume, "subpath"), "a path", report)?.value ?? "";
   const nocopy = memberOf(volume, "nocopy");
-  if (nocopy !== undefined && expectFlag(nocopy, report) === true) report.refuse(nocopy.at, noCopy);
+  checkNoCopy(nocopy, remoteOf(project, textOf(memberOf(map, "source"))), report);
   const tmpfs = expectMap(memberOf(map, "tmpfs"), ["size", "mode"], report);
   const mode = memberOf(tmpfs, "mode");
   if (mode !== undefined) report.note(mode.at, tmpfsModeNote);
@@ -280,6 +294,13 @@ function writtenMount(
   }
   // Pass `propagation` through, so that the manifest schema rejects it for a volume.
   const passed = propagation === undefined ? {} : { propagation };
+  const remote = remoteOf(project, source);
+  if (remote !== undefined) {
+    // `checkVolumes` reports an invalid source once, at the volume's definition.
+    if (sourceProblem(remote) !== undefined) return undefined;
+    report.note(from.at, "an empty network volume does not get the image's files, as with nocopy");
+    return { target, volume: volumeNameOf(source), remote: { ...remote }, ...part, readOnly, ...passed };
+  }
   // Mark the volume as shared between deployments even if only one service mounts it, because a later version
   // of the file may mount it in others.
   return { target, volume: volumeNameOf(source), ...part, shared: "true", readOnly, ...passed };

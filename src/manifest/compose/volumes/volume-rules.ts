@@ -10,6 +10,7 @@ import { templateMessage } from "../services/swarm-templates.ts";
 import type { Report } from "../files/report.ts";
 import { sectionKeys } from "../files/section-keys.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
+import { checkRemoteSource, remoteSourceOf } from "./remote-volumes.ts";
 
 /** Checks the volumes that services use. */
 export function checkVolumes(project: Project, namespace: string, report: Report): void {
@@ -47,7 +48,10 @@ function noteIgnoredNames(
   report: Report,
 ): void {
   const declared = memberOf(project.tree, "volumes");
-  const realVolumes = used.filter((key) => boundFolderOf(memberOf(declared, key)) === undefined);
+  const realVolumes = used.filter(
+    (key) =>
+      (boundFolderOf(memberOf(declared, key)) ?? remoteSourceOf(memberOf(declared, key))) === undefined,
+  );
   const nameOf = (key: string): Tree | undefined => memberOf(memberOf(declared, key), "name");
   const dockerNameOf = (key: string): string => textOf(nameOf(key)) || `${project.name}_${key}`;
   const byName = Map.groupBy(realVolumes, dockerNameOf);
@@ -104,11 +108,13 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
   const driver = expectText(memberOf(map, "driver"), "a driver", report);
   const options = memberOf(map, "driver_opts");
   const folder = boundFolderOf(map);
+  const remote = remoteSourceOf(map);
   if (driver !== undefined && driver.value !== "local")
     report.refuse(
       driver.at,
       "volume drivers are not supported: mount the storage on the node, and use its path",
     );
+  else if (remote !== undefined && options !== undefined) checkRemoteSource(remote, options, report);
   else if (folder?.value === "") report.refuse(folder.at, "device must be the path of a directory");
   else if (
     folder === undefined &&
@@ -117,7 +123,7 @@ function checkVolume(volume: Tree | undefined, report: Report): void {
   )
     report.refuse(
       options.at,
-      "volume options are not supported: mount the storage on the node, and use its path",
+      "volume options are supported only with type nfs, nfs4 or cifs, or with o: bind: mount other storage on the node, and use its path",
     );
 }
 

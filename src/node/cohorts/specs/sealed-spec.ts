@@ -1,10 +1,10 @@
 /**
- * Sealing (encryption with the fleet's key) of a declared spec's secret files, before the spec enters the
- * Raft log. Omitted file content is filled in from the current spec.
+ * Sealing (encryption with the fleet's key) of a declared spec's secret files and mount options, before the
+ * spec enters the Raft log. Omitted file content is filled in from the current spec.
  */
 import { programsDigestOf } from "../../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Confinement } from "../../../model/permissions/confinement.ts";
+import { specProblem, type Confinement } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { reachOf } from "../../../model/network/reach.ts";
 import { bytesOfContent, contentOfBytes, type FileContent } from "../../../model/container/file-content.ts";
@@ -14,6 +14,7 @@ import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
+import { withRemoteOptions } from "../../../model/storage/remote-volume.ts";
 
 /** A deployment's current spec, as last read by this node. */
 export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
@@ -32,7 +33,7 @@ export function omitsContent({ template }: DeploymentSpec): boolean {
 }
 
 /**
- * Returns the spec with its secret files sealed. `held` is the current spec, which supplies omitted content.
+ * Returns the spec with its secrets sealed. `held` is the current spec, which supplies omitted content.
  */
 export function sealedSpec(
   spec: DeploymentSpec,
@@ -42,7 +43,20 @@ export function sealedSpec(
 ): Outcome<DeploymentSpec, Problem> {
   const name = deploymentName(spec);
   const problems: Problem[] = [];
-  const template = withFiles(spec.template, (file, container) => {
+  const withOptions = withRemoteOptions(spec.template, (options, volume) => {
+    // A caller who may seal options could compare guesses with the stored ones.
+    const denial = isConfined === true ? specProblem(spec) : undefined;
+    if (denial !== undefined) problems.push(denial);
+    const plain = isSealed(options) ? seal.open(options) : options;
+    if (plain === undefined)
+      problems.push({
+        code: "invalid-spec",
+        message: `the options of volume ${volume} in ${name} cannot be decrypted: they were encrypted with another fleet's key, or are damaged; nothing was changed`,
+        next: "provide the options in plain text",
+      });
+    return seal.seal(plain ?? "", `${name} remote:${volume}`);
+  });
+  const template = withFiles(withOptions, (file, container) => {
     if (file.secret !== true) return file;
     const source = file.content === undefined ? fileIn(held, container.name, file.path) : file;
     const { content } = source ?? {};
