@@ -1,6 +1,7 @@
 import { expect, test } from "bun:test";
 import { seeds } from "../../../test/rounds.ts";
 import { SimulatedNode } from "./testing/simulated-node.ts";
+import { checkAtRest } from "./testing/check-at-rest.ts";
 
 const faultyMs = 30_000;
 /** Long enough for the longest backoff and for the observation after it. */
@@ -11,7 +12,7 @@ function simulate(seed: number): SimulatedNode {
   const node = new SimulatedNode(seed);
   try {
     node.run(faultyMs, peacefulMs);
-    node.checkAtRest();
+    checkAtRest(node);
     const before = node.effects;
     node.idle(quietMs);
     if (node.effects !== before) throw new Error("a node at rest does something");
@@ -28,16 +29,19 @@ function simulate(seed: number): SimulatedNode {
 
 const all = seeds(40, 1_000);
 
-test(`K1 to K11 hold over ${all.length} seeds`, () => {
+test(`K1 to K11, K14 and K15 hold over ${all.length} seeds`, () => {
   let restarts = 0;
   let released = 0;
+  let aborts = 0;
   for (const seed of all) {
     const node = simulate(seed);
     for (const view of node.agent?.entries() ?? []) restarts += view.report.restarts;
+    aborts += node.machine.mounts.heldAborts;
     for (const award of node.awards.values()) if (award.isReleased) released++;
   }
   if (all.length === 1) return;
-  // Check that the simulation actually caused restarts and releases.
+  // Check that the simulation actually caused restarts, releases and aborts.
+  expect(aborts).toBeGreaterThan(0);
   expect(restarts).toBeGreaterThan(0);
   expect(released).toBeGreaterThan(0);
 });

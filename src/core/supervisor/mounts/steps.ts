@@ -146,27 +146,42 @@ function clearMessage(instance: Instance): void {
 export function applyMountInput(
   instance: Instance,
   input: MountInput,
-  { now, options, effects }: Pick<MountPass, "now" | "options" | "effects">,
+  pass: Pick<MountPass, "now" | "options" | "effects">,
 ): string | undefined {
   const { mounts } = instance;
   if (mounts === undefined || mounts.state === "none") return undefined;
   instance.needsVisit = true;
   if (input.kind === "mount-broken") mounts.brokenBy ??= input.cause;
-  const { inFlight, failure } = mounts;
+  const { inFlight } = mounts;
   if (input.kind === "mount-broken" || inFlight === undefined) return undefined;
   const { step } = inFlight;
   mounts.inFlight = undefined;
-  if (input.kind === "mount-step-done") {
-    stepDone(instance, mounts, step, input.isPlain === true);
-    return undefined;
-  }
-  const { promise, message } = input;
-  if (inFlight.isCancelled && mounts.brokenBy === undefined) return undefined;
+  // A mount that broke before its step ended counts as failed, so that it is not repeated without a delay.
+  const brokenBy = step === "mount" ? mounts.brokenBy : undefined;
+  if (brokenBy !== undefined)
+    return stepFailed(instance, mounts, { step, message: brokenBy, isMachineFault: false }, pass);
+  if (input.kind === "mount-step-done") stepDone(instance, mounts, step, input.isPlain === true);
+  else if (!inFlight.isCancelled) return stepFailed(instance, mounts, { ...input, step }, pass);
+  return undefined;
+}
+
+function stepFailed(
+  instance: Instance,
+  mounts: Mounts,
+  {
+    step,
+    message,
+    isMachineFault,
+  }: { readonly step: MountStepName; readonly message: string; readonly isMachineFault: boolean },
+  { now, options, effects }: Pick<MountPass, "now" | "options" | "effects">,
+): string | undefined {
+  const { failure } = mounts;
+  const promise = instance.entry.terms.id;
   const count = failure?.step === step ? failure.count + 1 : 1;
   const delayMs = Math.min(options.mountRetryMaxMs, failureDelayMs(count, false, options));
   mounts.failure = { step, count, message, retryAt: now + delayMs };
   if (message !== failure?.message) effects.event({ name: "mount-failed", promise, step, message });
-  const isLast = step === "mount" && input.isMachineFault && count >= options.ownFailuresMax;
+  const isLast = step === "mount" && isMachineFault && count >= options.ownFailuresMax;
   return isLast && !instance.parts.some(mayRun) ? failurePrefix(step) + message : undefined;
 }
 

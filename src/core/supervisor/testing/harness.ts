@@ -28,6 +28,7 @@ export class Harness {
   readonly terms: PromiseTerms;
   machine = new SupervisorMachine(supervisorDefaults);
   now = 0;
+  commits = 0;
   /** The health check that every image reports, for templates that ask for it. */
   imageProbe: Probe | undefined;
   #open: { step: StepName; container: string | undefined }[] = [];
@@ -44,6 +45,7 @@ export class Harness {
       this.#effects.push(effect);
       if (effect.kind === "step")
         this.#open.push({ step: effect.step, container: effect.container?.template.name });
+      if (effect.kind === "persist") this.commits++;
       if (effect.kind === "persist")
         for (const record of effect.records) if (record.kind === "promise") this.disk.set("it", record);
     }
@@ -118,6 +120,7 @@ export class Harness {
   get requested(): string[] {
     const lines = this.#effects.flatMap((effect) => {
       if (effect.kind === "step") return [`${effect.step} ${effect.container?.template.name ?? ""}`.trim()];
+      if (effect.kind === "mounts") return [effect.action];
       if (effect.kind !== "probe") return [];
       return [
         `probe ${effect.purpose} ${effect.container}${effect.takesSnapshot === true ? ", snapshot" : ""}`,

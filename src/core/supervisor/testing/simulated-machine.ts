@@ -22,6 +22,9 @@ import type {
   SweepTarget,
 } from "../protocol.ts";
 import { canEnd, probeOf } from "./simulated-terms.ts";
+import { hasMounts, SimulatedMounts } from "./simulated-mounts.ts";
+import type { MountInput, MountStepName } from "../mounts/protocol.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 
 /** A step's result as reported to the agent. */
 export type StepOutcome =
@@ -52,6 +55,9 @@ const done: StepOutcome = { kind: "done" };
 export class SimulatedMachine {
   readonly containers = new Map<string, ObservedContainer>();
   readonly endpoints = new Map<string, ObservedEndpoint>();
+  readonly mounts = new SimulatedMounts();
+  /** Containers that a dead agent's step created, which the next agent may not have seen yet. */
+  readonly #lateCreates = new Set<string>();
   faults: Faults = noFaults;
   /** Promises that the leader has released. */
   readonly released = new Set<string>();
@@ -83,6 +89,8 @@ export class SimulatedMachine {
   perform(step: StepEffect, isAgentAlive = true): StepOutcome {
     if (isAgentAlive) this.#checkStop(step);
     if (isAgentAlive && step.step === "create") this.#checkCreate(step);
+    const held = this.#checkMounts(step, isAgentAlive);
+    if (held !== undefined) return held;
     const isFailing = this.#chance(this.faults.fails);
     if (isFailing && this.#chance(0.5)) return failed("failed", this.#chance(0.2));
     if (!isAgentAlive && step.step === "create" && this.#chance(0.5)) return this.#halfCreate(step);
@@ -90,6 +98,32 @@ export class SimulatedMachine {
     // The agent itself removes the replaced container, as the last part of `create`.
     if (isAgentAlive && step.step === "create") this.#replace(step.container?.replaces);
     return isFailing ? failed("unavailable", false) : end;
+  }
+
+  /** Returns the outcome of a step that a held mount keeps from taking effect. */
+  #checkMounts({ step, terms, container }: StepEffect, isAgentAlive: boolean): StepOutcome | undefined {
+    if (container === undefined || !hasMounts(terms)) return undefined;
+    const io = this.mounts.ioOf(terms.id);
+    if (step === "create" && !isAgentAlive) this.#lateCreates.add(container.id);
+    if (isAgentAlive && (step === "create" || step === "start"))
+      assert(io !== undefined, `K14: ${step} for ${container.id} without its mounts`);
+    if (io !== "held" || !this.running().some(({ id }) => id === container.id)) return undefined;
+    if (step === "remove") return failed("failed", false);
+    return step === "stop" || step === "kill" ? done : undefined;
+  }
+
+  /** Applies `mount` or `unmount`, and returns its result. */
+  performMount(step: MountStepName, terms: PromiseTerms): MountInput {
+    const promise = terms.id;
+    const users = [...this.containers.values()].filter(
+      (one) =>
+        one.labels[promiseLabel] === promise &&
+        (isAlive(one) || (one.phase === "created" && !this.#lateCreates.has(one.id))),
+    );
+    const isFailing = this.#chance(this.faults.fails);
+    const isDone = !(isFailing && this.#chance(0.5)) && this.mounts.perform(step, terms, users);
+    if (isDone && !isFailing) return { kind: "mount-step-done", promise, isPlain: !hasMounts(terms) };
+    return { kind: "mount-step-failed", promise, message: "injected", isMachineFault: false };
   }
 
   sweep(target: SweepTarget): StepFailure | undefined {
@@ -164,6 +198,7 @@ export class SimulatedMachine {
 
   losePower(): void {
     this.endpoints.clear();
+    this.mounts.all.clear();
     this.#history.clear();
     for (const { id, labels } of this.running()) this.containers.set(id, { id, labels, phase: "unknown" });
   }
@@ -289,7 +324,7 @@ export class SimulatedMachine {
     if (step !== "stop" && step !== "kill" && step !== "pre-stop") return;
     const { id, template } = defined(container, "the container of a step");
     const isRunning = this.containers.get(id)?.phase === "running";
-    if (!isRunning) return;
+    if (!isRunning || this.mounts.ioOf(terms.id) === "failed") return;
     if (!this.released.has(terms.id)) {
       const isSick = this.#stoppable.has(id) || !this.endpoints.has(endpointId);
       assert(isSick, `K6: ${step} for ${id}, which is running, promised and healthy`);

@@ -6,7 +6,6 @@
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { createRng, type Rng } from "../../rng.ts";
-import { containerLabel, promiseLabel } from "../containers/container-ids.ts";
 import { SupervisorMachine } from "../machine.ts";
 import type {
   PromiseTableRecord,
@@ -18,7 +17,9 @@ import type {
 } from "../protocol.ts";
 import { supervisorDefaults } from "../options.ts";
 import { noFaults, SimulatedMachine } from "./simulated-machine.ts";
-import { canEnd, randomTemplate, simulatedTerms } from "./simulated-terms.ts";
+import { randomTemplate, simulatedTerms } from "./simulated-terms.ts";
+import type { MountEffect } from "../mounts/protocol.ts";
+import { describe } from "./describe-effect.ts";
 
 const options = { ...supervisorDefaults, stepsMax: 3, observeIntervalMs: 5_000, tombstonesMax: 64 };
 
@@ -245,6 +246,8 @@ export class SimulatedNode {
         return;
       case "probe":
         return this.#probe(agent, effect);
+      case "mounts":
+        return this.#mounts(agent, effect);
       case "abort":
       case "ask-lease":
       case "event":
@@ -274,6 +277,35 @@ export class SimulatedNode {
       if (end.kind === "failed") this.#feed(agent, { kind: "step-failed", ...of, error: end.error });
       else this.#feed(agent, { ...end, kind: "step-done", ...of });
     });
+  }
+
+  #mounts(agent: Agent, { action, terms }: MountEffect): void {
+    const promise = terms.id;
+    if (action === "cancel") return;
+    if (action === "abort-io") return this.machine.mounts.abort(promise);
+    const key = `${promise} mounts`;
+    assert(!agent.busy.has(key), "K3: one step at a time for the mounts");
+    assert(
+      this.disk.get(promise)?.kind === "promise",
+      `K2: ${action} for ${promise}, which is not persisted`,
+    );
+    agent.busy.add(key);
+    const result = this.machine.performMount(action, terms);
+    this.#after(this.#rng.int(this.#isFaulty && this.#chance(0.1) ? 5_000 : 60), () => {
+      agent.busy.delete(key);
+      this.#feed(agent, result);
+      // A mounter notices that the mount which it has adopted is unusable.
+      if (this.machine.mounts.ioOf(promise) === "failed")
+        this.#feed(agent, { kind: "mount-broken", promise, cause: "injected" });
+    });
+  }
+
+  #disturbMount(io: "held" | "failed"): void {
+    const { all } = this.machine.mounts;
+    const [promise, mount] = [...all][this.#rng.int(all.size + 1)] ?? [];
+    if (promise === undefined || mount?.io !== "flowing") return;
+    mount.io = io;
+    if (io === "failed") this.#feed(this.#agent, { kind: "mount-broken", promise, cause: "injected" });
   }
 
   #probe(agent: Agent, effect: ProbeEffect): void {
@@ -353,6 +385,7 @@ export class SimulatedNode {
     else if (roll < 0.65) this.#feed(this.#agent, { kind: "inquired", group: "g", isAnew: roll < 0.64 });
     else if (roll < 0.75) this.#restart();
     else if (roll < 0.78) this.#loseMonitor();
+    else if (roll < 0.84) this.#disturbMount(roll < 0.81 ? "held" : "failed");
   }
 
   #loseMonitor(): void {
@@ -411,58 +444,6 @@ export class SimulatedNode {
     this.#feed(this.#agent, { kind: "release", promises: [id], reason: "test", cohort });
     this.#after(1_000, () => this.#keepReleasing(award));
   }
-
-  /** Checks the invariants that must hold after the faults have ended and the node has converged. */
-  checkAtRest(): void {
-    for (const { terms, isAdmitted, isReleased, report } of this.awards.values()) {
-      const running = this.machine.running().filter((one) => one.labels[promiseLabel] === terms.id);
-      if (isReleased) {
-        assert(report?.phase === "stopped", `K8: ${terms.id} was released and is ${report?.phase}`);
-        assert(running.length === 0, `K8: ${terms.id} was released but is still running`);
-        continue;
-      }
-      const view = this.#agent?.machine.get(terms.id);
-      if (!isAdmitted && view === undefined) continue;
-      assert(view !== undefined, `K1: ${terms.id} was acknowledged but is lost`);
-      const { phase, ready, seq } = view.report;
-      assert(report === undefined || report.seq === seq, `K7: the leader has a stale report of ${terms.id}`);
-      if (phase === "completed") {
-        assert(canEnd(terms.template), `K9: ${terms.id} completed although it must always restart`);
-        continue;
-      }
-      assert(phase === "running", `K9: ${terms.id} is promised and ${phase}: ${view.report.message}`);
-      const { containers, message } = view.report;
-      const hasFailed = containers.some((one) => one.phase === "completed" && one.exitCode !== 0);
-      assert(ready !== hasFailed, `K9: ${terms.id} runs and is ${ready ? "" : "not "}ready: ${message}`);
-      assert(ready || message !== undefined, `K9: ${terms.id} does not say why it is not ready`);
-      for (const { name, isInit, phase: its } of containers) {
-        const count = running.filter(({ labels }) => labels[containerLabel] === name).length;
-        const wanted = isInit || its === "completed" ? 0 : 1;
-        assert(count === wanted, `K9: ${terms.id} has ${count} ${name} running, and it is ${its}`);
-      }
-    }
-    for (const { id, labels } of this.machine.containers.values()) {
-      const promise = defined(labels[promiseLabel], "a label");
-      assert(this.#agent?.machine.get(promise) !== undefined, `K8: ${id} exists without a promise`);
-    }
-    const held = this.#agent?.machine.entries().length ?? 0;
-    assert(this.machine.endpoints.size <= held, "K8: an endpoint exists without a promise");
-  }
 }
 
 const cohort: CohortRef = { group: "g", deployment: "d", epoch: 1, term: 1, voters: ["n1"] };
-
-function describe(effect: SupervisorEffect): string {
-  switch (effect.kind) {
-    case "step":
-      return `step ${effect.step} ${effect.container?.template.name ?? ""} ${effect.container?.id ?? effect.endpointId}`;
-    case "probe":
-      return `probe ${effect.purpose} ${effect.containerId}`;
-    case "persist":
-      return `persist ${effect.records.map((one) => (one.kind === "promise" ? `${one.terms.id} ${one.phase} ${one.seq}` : one.promise)).join(", ")}`;
-    case "report":
-      return `report ${effect.report.promise} ${effect.report.seq} ${effect.report.phase} ${effect.report.message ?? ""}`;
-    default:
-      return JSON.stringify(effect);
-  }
-}

@@ -63,7 +63,7 @@ function pick<Item>(rng: Rng, items: readonly Item[]): Item {
 }
 
 /**
- * Returns a template with one to three containers, up to two init containers, and random probes and hooks.
+ * Returns a template with one to three containers, up to two init containers, and random probes, hooks and volumes.
  */
 export function randomTemplate(rng: Rng): ReplicaTemplate {
   const many = (names: readonly string[]): readonly string[] => names.slice(0, pick(rng, [0, 0, 1, 2]));
@@ -78,6 +78,8 @@ export function randomTemplate(rng: Rng): ReplicaTemplate {
     },
   );
 }
+
+const volume = { kind: "volume", volume: "data", target: "/data", readOnly: false } as const;
 
 function randomContainer(rng: Rng, name: string): ContainerTemplate {
   const action: ProbeAction = pick(rng, [
@@ -96,6 +98,12 @@ function randomContainer(rng: Rng, name: string): ContainerTemplate {
       : undefined;
   const [startup, readiness, liveness] = [maybe(), maybe(), maybe()];
   return containerOf(name, {
+    mounts: pick<ContainerTemplate["mounts"]>(rng, [
+      [],
+      [],
+      [volume],
+      [{ ...volume, remote: { type: "nfs", device: "nas:/" } }],
+    ]),
     pull: pick(rng, ["missing", "always"]),
     probes: {
       ...omitUndefined({ startup }),
