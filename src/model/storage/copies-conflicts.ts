@@ -33,7 +33,6 @@ export function copiesConflict(spec: CopiesFields): string | undefined {
     return conflict("place.everywhere", "such a replica never moves to another node");
   if (spec.sleep !== undefined)
     return conflict("scale to zero (min: 0)", "an exclusive replica cannot sleep");
-  if (template.warm !== undefined) return conflict("warm", "a clone would keep an old fencing token");
   const shared = allVolumeMountsOf(template).find((mount) => mount.shared === true);
   if (shared !== undefined)
     return conflict(

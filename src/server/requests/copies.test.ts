@@ -1,0 +1,62 @@
+/** Tests that manifests and request bodies agree on `copies` and `storage`. */
+import { expect, test } from "bun:test";
+import * as v from "valibot";
+import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
+import { deploymentSchema } from "../../manifest/schemas/deployment-schema.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { specSchema } from "./request-schemas.ts";
+
+const parse = (fields: object): DeploymentSpec =>
+  v.parse(deploymentSchema("default"), { name: "db", image: "db", mounts: ["data:/data"], ...fields });
+const mount = (flag: string) => ({ mounts: [{ volume: "data", target: "/data", [flag]: "true" }] });
+
+test("default and implied values give the same spec", () => {
+  expect(parse({ copies: "1" })).toStrictEqual(parse({}));
+  expect(parse({ copies: "2", guarantee: "exclusive", storage: "10Gi" })).toStrictEqual(
+    parse({ copies: "2" }),
+  );
+});
+
+test("a spec with copies survives the API and an export, with its size rounded up", () => {
+  const spec = parse({ copies: "2", storage: "1G", replicas: "3", ...mount("perReplica") });
+  const { guarantee, ...body } = spec;
+  expect(guarantee).toBe("exclusive");
+  expect(v.parse(specSchema, body)).toEqual(spec);
+  expect(parse(shortManifest(spec))).toEqual(spec);
+  expect(manifestText(shortManifest(spec))).toEndWith("storage: 954Mi\ncopies: 2\n");
+});
+
+test.each<[string, object]>([
+  ["guarantee: available", { guarantee: "available" }],
+  ["job", { job: {} }],
+  ["a one-off run", { oneOff: {}, restart: "never" }],
+  ["place.everywhere", { place: { everywhere: "true" } }],
+  ["scale to zero", { scale: { min: "0" } }],
+  ["the shared volume data", mount("shared")],
+  ["requires a volume with data", mount("cache")],
+  ["several replicas", { replicas: "2" }],
+  ["perReplica", { scale: { min: "1", max: "2", cpu: "50%" }, resources: { cpu: "1" } }],
+  ["shim runtime does not support", { runtime: "io.containerd.kata.v2" }],
+])("a manifest and the API refuse copies, and name the conflict: %s", (reason, fields) => {
+  expect(() => parse({ ...fields, copies: "2" })).toThrow(reason);
+  const plain = parse(fields);
+  const body = {
+    ...plain,
+    ...("guarantee" in fields ? fields : {}),
+    template: { ...plain.template, copies: 2 },
+  };
+  expect(() => v.parse(specSchema, body)).toThrow(reason);
+});
+
+test("values outside the limits are refused", () => {
+  expect(() => parse({ copies: "3" })).toThrow("at most two copies");
+  for (const storage of ["0", "63Mi"])
+    expect(() => parse({ copies: "2", storage })).toThrow("less than 64Mi");
+  expect(() => parse({ copies: "2", storage: "5Ti" })).toThrow("more than 4Ti");
+  expect(v.is(specSchema, { ...parse({ copies: "2" }), storageBytes: 1 })).toBe(false);
+});
+
+test("storage is refused without copies", () => {
+  expect(() => parse({ storage: "10Gi" })).toThrow("requires copies: 2");
+  expect(() => v.parse(specSchema, { ...parse({}), storageBytes: 2 ** 30 })).toThrow("requires copies: 2");
+});
