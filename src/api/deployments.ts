@@ -88,7 +88,11 @@ export interface DeploymentsApi {
    * Abandons the deployment's volume data on a node that will not return, so that the replicas start
    * elsewhere. Also works for a deleted deployment. `node` is a name or an id prefix.
    */
-  forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>>;
+  forgetData(
+    key: DeploymentKey,
+    node: string,
+    options: WriteOptions,
+  ): Promise<Outcome<AbandonedView, Problem>>;
   /**
    * Returns the runs in a job's history, each with the tail of its output. Fails with `invalid-request` for a
    * service.
@@ -112,4 +116,9 @@ export interface DeploymentsApi {
   cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>>;
   /** Streams the history, oldest first. With `follow`, the stream stays open until the signal aborts. */
   events(key: DeploymentKey, query: HistoryQuery): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>>;
+}
+
+export interface AbandonedView {
+  /** For replicated volumes: the copy from which each affected replica continues, and what it loses. */
+  readonly notes?: readonly string[];
 }

@@ -42,6 +42,8 @@ export interface ForgottenView {
   readonly untold: readonly string[];
   /** Deployments that may still wait for data on the node, because their leader did not respond. */
   readonly waiting: readonly string[];
+  /** The consequences for replicated volumes that had a copy on the node. */
+  readonly notes?: readonly string[];
 }
 
 /** Operations on this node and on the fleet's membership. */

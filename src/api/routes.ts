@@ -48,7 +48,7 @@ import type {
 } from "../model/views.ts";
 import type { WatchRequest, WatchLine } from "../model/watch/stream.ts";
 import type { LogQuery, ReplicaLogLine, ContainerChoice } from "./containers.ts";
-import type { RolloutChange } from "./deployments.ts";
+import type { RolloutChange, AbandonedView } from "./deployments.ts";
 import type { NodeAvailability, MarkedNode, ForgottenView, FleetApi } from "./fleet.ts";
 import type { ImageEvent } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
@@ -204,7 +204,7 @@ interface DeploymentRoutes {
   "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteResponse>;
   "DELETE /v1/deployments/:namespace/:name": Bare<WriteResponse>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
-  "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, Empty>;
+  "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, AbandonedView>;
   "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteResponse | Empty>;
   "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteResponse>;
   "POST /v1/deployments/:namespace/:name/recovery": WithBody<{ mayRunTwice: boolean }, WriteResponse>;

@@ -405,8 +405,8 @@ export class MusterClient {
   }
 
   /** Abandons a deployment's data on a node that will not return. */
-  async forgetData(key: DeploymentKey, node: string): Promise<void> {
-    await this.#text("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
+  forgetData(key: DeploymentKey, node: string) {
+    return this.#json("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
   }
 
   /**

@@ -198,6 +198,7 @@ export class Agent implements NodeApi {
       membership,
       network,
       peers,
+      deployments: this.#modules.requests.deployments,
     };
     await prepareShutdown(all, this.#options.name, how);
     if (how.halt === true || !how.keep) await this.#modules.replication?.stopServing();

@@ -184,6 +184,7 @@ export class Modules {
         ...bootstrapPorts,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
+        standbyImages: this.images.standby,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
         following: this.following,
         network: this.network,

@@ -11,7 +11,7 @@ export function registerRecover(program: Program, context: CliContext): void {
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .option(
       "--may-run-twice",
-      "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy",
+      "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy, and a replicated volume continues from its surviving copy without that machine's later writes",
     )
     .option("--wait", "wait until all replicas are running and ready")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)

@@ -29,6 +29,7 @@ import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "../images/image-format.ts";
 import type { VolumeCommand } from "./volume.ts";
+import { usesCopies } from "../../model/storage/replication.ts";
 
 export interface MoveOptions extends DiscardOption {
   readonly to?: string;
@@ -53,10 +54,14 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("move")
     .description(
-      "move volume data to another machine; replicas keep running during the copy, and stop only while the last changes are copied",
+      "move volume data to another machine; replicas keep running during the copy, and stop only while the last changes are copied; a replicated volume moves by making the target its secondary, and swapping the roles",
     )
     .argument("<name>", "a deployment, DEPLOYMENT/REPLICA, or a shared volume of the namespace")
-    .option("--to <node>", "target machine (default: any machine that fits)", flag(parseMachine))
+    .option(
+      "--to <node>",
+      "target machine (default: the secondary, or any machine that fits)",
+      flag(parseMachine),
+    )
     .option("--from <node>", "move only the data on this machine", flag(parseMachine))
     .option("--shared", "treat the name as a shared volume, even if a deployment has the same name")
     .option("--within <duration>", withinHelp, flag(parseWithin))
@@ -176,6 +181,8 @@ export class Mover {
     for (const view of listed.filter(isKnown)) {
       const homes = view.homes?.filter((home) => home.node === node) ?? [];
       if (view.status !== "active" || isEverywhere(view.spec.place) || homes.length === 0) continue;
+      // The drain itself moves a running replica with replicated volumes.
+      if (usesCopies(view) && view.desired > 0) continue;
       const shared = sharedVolumesOf(view.spec);
       if (!shared.some((volume) => tried.has(volume))) await attempt(this.moveReplicas(view, homes, node));
       for (const volume of shared) tried.add(volume);

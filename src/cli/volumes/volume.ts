@@ -56,7 +56,7 @@ export function registerVolume(program: Program, context: CliContext): void {
   volume
     .command("forget")
     .description(
-      "abandon the data on a permanently lost machine, so that the replicas waiting for it start elsewhere with an empty volume",
+      "abandon the data on a permanently lost machine, so that the replicas waiting for it start elsewhere, from another copy or with an empty volume",
     )
     .argument("<deployment>", "NAME or NAMESPACE/NAME")
     .argument("<node>", "the lost machine")
@@ -68,14 +68,15 @@ export function registerVolume(program: Program, context: CliContext): void {
       if (options.yes !== true)
         await confirm(
           context.console,
-          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
+          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nA replicated volume continues from its latest other copy, even if that copy is outdated.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
         );
-      await connect(flags, context).forgetData(key, node);
+      const abandoned = await connect(flags, context).forgetData(key, node);
+      const outcome = abandoned.notes?.map((note) => `\n  ${note}`).join("") ?? ` ${emptyStart}.`;
       await show(
         context,
         flags,
-        { ...key, node, forgotten: true },
-        () => `${deployment}: the data on ${node} is abandoned. ${emptyStart}.\n`,
+        { ...key, node, forgotten: true, ...abandoned },
+        () => `${deployment}: the data on ${node} is abandoned.${outcome}\n`,
       );
     });
   volume

@@ -5,6 +5,7 @@ import { canOverlap, keepsData } from "../../model/deployment/template.ts";
 import type { DeploymentView, PromiseView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
+import type { CopiesView } from "../../model/storage/replication.ts";
 
 export interface Held {
   /** The replica, such as `shop/web/2`. */
@@ -41,7 +42,16 @@ export function heldOn(
           going.push({ replica: `${name}/${one.replica}`, reason: `no leader of ${name} responds` });
       continue;
     }
+    for (const slot of view.copies ?? []) {
+      const found = heldCopy(node, view, slot);
+      if (found !== undefined)
+        (found.stays ? staying : going).push({
+          replica: `${deploymentName(view)}/${slot.replica}`,
+          reason: found.reason,
+        });
+    }
     for (const { node: at, phase, replica } of view.replicas) {
+      if (view.copies?.some((slot) => slot.replica === replica) === true) continue;
       if (at !== node || phase === "broken" || phase === "stopped") continue;
       const hasMoved = view.homes?.some((home) => home.replica === replica && home.node !== node) === true;
       const why = hasMoved && phase === "completed" ? "has ended there" : reasonToStay(view);
@@ -52,6 +62,32 @@ export function heldOn(
     }
   }
   return { going, staying };
+}
+
+/** Returns why a replica with replicated volumes still needs the node, if it does. */
+function heldCopy(
+  node: string,
+  view: DeploymentView,
+  slot: CopiesView,
+): { readonly stays: boolean; readonly reason: string } | undefined {
+  const own = slot.copies.find((copy) => copy.node === node);
+  if (own === undefined) return undefined;
+  const holder = view.replicas.find(({ replica, phase }) => replica === slot.replica && phase !== "broken");
+  const role = own.isPrimary ? "has its primary copy there" : "has its second copy there";
+  if (slot.replica >= view.desired || holder?.phase === "completed")
+    return own.state === "current" ? { stays: true, reason: `does not run, and ${role}` } : undefined;
+  if (own.isPrimary && view.spec.template.restart === "never") return { stays: true, reason: "runs once" };
+  // The node's former copy is listed until its replacement is current, and the drain waits for that.
+  if (
+    own.state === "outdated" &&
+    holder?.node !== node &&
+    !slot.copies.some(({ state }) => state === "syncing")
+  )
+    return undefined;
+  return {
+    stays: slot.lacksNode === true,
+    reason: slot.problem === undefined ? role : `${role}; ${slot.problem}`,
+  };
 }
 
 function reasonToStay({ spec }: DeploymentView): string | undefined {

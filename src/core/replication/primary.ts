@@ -177,6 +177,9 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     if (this.#stage === "begin") return { kind: "begin", basis, stored: basis };
     if (this.#stage === "propose" && this.#peer !== undefined)
       return { kind: "synced", basis, node: this.#peer };
+    // The leader replaces a secondary whose problem lasts, which must not interrupt a long resync.
+    if (this.#isBetween("prepare", "link") && this.#now >= this.#stageSince + timing.longResyncMs)
+      this.#problem = this.#growthProblem = undefined;
     return { kind: "status", ...omitUndefined({ problem: this.#problem?.text ?? this.#growthProblem }) };
   }
 

@@ -16,6 +16,8 @@ export const timing = {
   upkeepMs: 30_000,
   retryMinMs: 500,
   retryMaxMs: 60_000,
+  /** A resync that has run this long without a failure ends the reported problem. */
+  longResyncMs: 30_000,
   /** A link that lasts this long resets the backoff. */
   stableMs: 10_000,
   /** A start waits this long for the leader to choose a secondary, and this long in all. */

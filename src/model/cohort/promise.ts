@@ -31,6 +31,8 @@ export interface PromiseTerms {
   readonly pins?: readonly Pin[];
   /** The images of the deployment's other versions. The node does not garbage-collect them. */
   readonly keptImages?: readonly string[];
+  /** The template has no `copies`, but the slot's data is still in a copy, which the node must export first. */
+  readonly mustExport?: true;
   /** The replica may run only while it has a lease. */
   readonly guarantee?: "exclusive";
   /**

@@ -81,6 +81,8 @@ export type CopiesRequest =
   | { readonly kind: "unusable"; readonly basis: Generation; readonly cause: string }
   /** For a slot without a record: releases the promise, and binds the slot to `node`, which has later data. */
   | { readonly kind: "redirect"; readonly node: NodeId }
+  /** Deletes the record, because the caller's copy has a later generation. The voters have lost entries. */
+  | { readonly kind: "stale"; readonly basis: Generation }
   /** Deletes the record, after the caller has durably turned its copy into plain volumes. */
   | { readonly kind: "exported"; readonly basis: Generation };
 
@@ -142,6 +144,8 @@ export interface CopiesView {
   readonly moveTo?: NodeId;
   /** The second copy needs a new node, and none fits. */
   readonly lacksNode?: true;
+  /** The only current copy is missing or has failed. */
+  readonly isUnusable?: true;
   readonly problem?: string;
 }
 
@@ -159,4 +163,12 @@ export function storageNeedOf(
 ): { readonly storage?: StorageNeed } {
   if (spec.template.copies === undefined) return {};
   return { storage: { bytes: spec.storageBytes ?? storageBytesDefault, ...omitUndefined({ replica }) } };
+}
+
+/** Returns whether a deployment's volumes are replicated, or are being converted in either direction. */
+export function usesCopies(view: {
+  readonly spec: { readonly template: { readonly copies?: number } };
+  readonly copies?: readonly CopiesView[];
+}): boolean {
+  return view.spec.template.copies !== undefined || view.copies !== undefined;
 }

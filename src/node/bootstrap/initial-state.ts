@@ -17,7 +17,7 @@ import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { pinsField, type Pin } from "../../model/images/pin.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import { isNearOthers } from "../../model/scheduling/constraints.ts";
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { type DeploymentSpec, replicasMax } from "../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { encode } from "../../wire/encoding/codec.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -130,9 +130,17 @@ async function ownHomes(
   { namespace, template, replicas }: DeploymentSpec,
 ): Promise<Homes> {
   const { from, replica = 0 } = template.oneOff ?? {};
-  if (from === undefined) return homesAmong(await dataPlaces.of(deployment), replicas);
+  // Replicated volumes of higher slots count too, so that a later start or scale-up finds them.
+  const slots = template.copies === undefined ? replicas : replicasMax;
+  if (from === undefined) return homesAmong(await dataPlaces.of(deployment), slots);
   const node = await sourceDataNode(dataPlaces, { namespace, from, replica });
   return node === undefined ? noHomes : new Map([[0, node]]);
+}
+
+/** Adds the directory's data locations to a recovered state that lacks them. */
+function withHomes(state: CohortState, homes: Homes): CohortState {
+  const isComplete = state.homes.size > 0 && state.spec.template.copies === undefined;
+  return isComplete ? state : { ...state, homes: new Map([...homes, ...state.homes]) };
 }
 
 export interface InitialState {
@@ -168,7 +176,7 @@ export function initialState(
           ...{ places, homes, lead, atMs, ...pinsField(pins), ...byField(by) },
           ...omitUndefined({ hasBegun, lastRun, store, afterVersions }),
         })
-      : recoveredState(left.state.homes.size > 0 ? left.state : { ...left.state, homes }, {
+      : recoveredState(withHomes(left.state, homes), {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
         });
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));

@@ -18,13 +18,15 @@ import { lacksDeclared } from "../../model/cohort/ancestry.ts";
 import { defined } from "../../model/assert.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Outcome } from "../../model/outcome.ts";
+import { type Outcome, ok } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { stateIn } from "../cohorts/raft/log-encoding.ts";
 import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
 import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";
+import { recoverVolumes } from "./recover-volumes.ts";
+import { usesLeases } from "../../core/cohort/leader/leases.ts";
 
 export interface RecoverCohortPorts extends BootstrapPorts, Pick<NamingPorts, "view"> {}
 
@@ -74,8 +76,8 @@ export function readNewest({
   newest,
 }: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
   const state = stateIn(newest.state);
-  const { spec } = withDeclared(state, charter, newest.node);
-  return { kind: "read", known: charterWithDeclaration(state), isExclusive: spec.guarantee === "exclusive" };
+  const isExclusive = usesLeases(withDeclared(state, charter, newest.node));
+  return { kind: "read", known: charterWithDeclaration(state), isExclusive };
 }
 
 export async function recoverCohort(
@@ -87,7 +89,9 @@ export async function recoverCohort(
     newest === undefined
       ? defined(declaredState(charter), "the spec in the directory record")
       : withRuns(stateIn(newest.state), charter, newest.node);
-  const state = withAdoptedReplicas(known, remains);
+  const volumes = await recoverVolumes(ports, withAdoptedReplicas(known, remains), left);
+  if (!volumes.ok) return volumes;
+  const { state, notes } = volumes.value;
   const { spec, templateHash, epoch, deployment } = state;
   const cause = recoveryCause(ports, left);
   const outcome = await bootstrapCohort(ports, {
@@ -100,7 +104,7 @@ export async function recoverCohort(
       deployment: deploymentName(charter),
       cause: formatCause({ kind: "founded", cause }),
     });
-  return outcome;
+  return outcome.ok ? ok({ ...outcome.value, notes: [...notes, ...outcome.value.notes] }) : outcome;
 }
 
 /** Returns the state, updated with any newer spec from the directory record. */

@@ -12,8 +12,10 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
 import type { Logger } from "../../ports/logger.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { nodeNameOf, type FleetView, mayRespond } from "../cohorts/views/deployment-views.ts";
 import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
+import { formatCopyTime } from "../cohorts/copy-survey.ts";
+import type { NodeId } from "../../model/ids.ts";
 
 export interface NamingPorts {
   readonly view: FleetView;
@@ -46,7 +48,7 @@ export function refusalProblem(
         };
       return {
         code: "conflict",
-        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
+        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}${copiesWarning(ports, charter)}`,
         ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
       };
     case "failed":
@@ -80,6 +82,20 @@ export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voter
       ? "its guardians knew what was declared"
       : `${nodeNameOf(ports.view, newest.node)} knew it up to entry ${newest.index}`;
   return `founded anew: ${losses.join(" and ")}, ${lost.length} of its ${voters.length} voters; ${source}`;
+}
+
+export function formatLastContact({ fleet, view }: NamingPorts, node: NodeId): string {
+  const heardMs = fleet().dead.find(({ id }) => id === node)?.heardMs;
+  const when = heardMs === undefined ? "an unknown time" : formatCopyTime(heardMs);
+  return `${nodeNameOf(view, node)} was last heard at ${when}`;
+}
+
+function copiesWarning(ports: NamingPorts, { declaration, voters }: Charter): string {
+  if (declaration?.spec.template.copies === undefined) return "";
+  const contacts = voters
+    .filter((node) => !mayRespond(ports.view, node))
+    .map((node) => `; ${formatLastContact(ports, node)}`);
+  return `${contacts.join("")}. A recovery continues from the surviving copy of its volumes, and loses any later writes`;
 }
 
 function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly string[] {

@@ -30,6 +30,7 @@ import {
   type ImageStore,
   type ImageUse,
 } from "../../ports/image-store.ts";
+import { StandbyImages } from "../promises/admission/standby-images.ts";
 
 export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;
@@ -55,6 +56,7 @@ const addedMax = 256;
 const exposedPortsTimeoutMs = 10_000;
 
 export class NodeImages implements ImagesApi {
+  readonly standby: StandbyImages;
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
   readonly #promiseTable: NodeImagesPorts["promiseTable"];
@@ -63,6 +65,7 @@ export class NodeImages implements ImagesApi {
   readonly #addedAtMs = new Map<string, number>();
 
   constructor(ports: NodeImagesPorts) {
+    this.standby = new StandbyImages(ports.clock);
     this.#images = ports.images;
     this.#clock = ports.clock;
     this.#promiseTable = ports.promiseTable;
@@ -71,7 +74,9 @@ export class NodeImages implements ImagesApi {
 
   /** Starts protecting the images that the promise table needs from removal. */
   start(): void {
-    this.#images.protect(() => imagesInUse(this.#promiseTable.entries(), this.#cohorts()));
+    this.#images.protect(() =>
+      imagesInUse(this.#promiseTable.entries(), this.#cohorts(), this.standby.references()),
+    );
   }
 
   list(): Promise<readonly StoredImage[]> {
@@ -164,9 +169,10 @@ export class NodeImages implements ImagesApi {
 function imagesInUse(
   entries: Iterable<HeldImages>,
   cohorts: ReturnType<NodeImagesPorts["cohorts"]>,
+  standby: readonly string[],
 ): ImageUse {
   const kept = new Set(cohorts.flatMap(({ state }) => (state?.status === "active" ? keptImages(state) : [])));
-  const references: string[] = [];
+  const references = [...standby];
   const digests: string[] = [];
   for (const { terms, containers } of entries) {
     references.push(...imagesOf(terms.template), ...(terms.pins ?? []).map(pinnedReference));

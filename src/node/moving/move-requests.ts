@@ -31,10 +31,12 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import { queryMembers } from "../peers/query-members.ts";
 import type { Departures } from "./departures.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
-import { planMove, type Plan, type PlanningPorts } from "./planning.ts";
+import { planMove, type Plan } from "./planning.ts";
 import { offerTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
+import { usesCopies } from "../../model/storage/replication.ts";
+import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
 
-export interface MoveRequestsPorts extends PlanningPorts, TargetPorts {
+export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly ledger: LedgerLane;
   readonly departures: Departures;
   readonly viewOf: (departure: Departure) => MoveView;
@@ -50,14 +52,19 @@ const candidatesMax = 32;
 
 export class MoveRequests implements MovesApi {
   readonly #ports: MoveRequestsPorts;
+  readonly #primaries: PrimaryMoves;
 
   constructor(ports: MoveRequestsPorts) {
     this.#ports = ports;
+    this.#primaries = new PrimaryMoves(ports);
     const { peers, ledger, viewOf } = ports;
     peers.handle(methods.beginMove, (_from, request) => outcomeOf(this.#begin(request)));
     peers.handle(methods.cancelMove, (_from, { id, by }) => outcomeOf(this.#cancel(id, by)));
     peers.handle(methods.moves, async () => ({
-      moves: await ledger.seen(({ departures }) => [...departures.values()].map(viewOf)),
+      moves: [
+        ...(await ledger.seen(({ departures }) => [...departures.values()].map(viewOf))),
+        ...(await this.#primaries.list()),
+      ],
     }));
   }
 
@@ -144,6 +151,10 @@ export class MoveRequests implements MovesApi {
   async #begin({ by, ...request }: MoveRequest & MoveRequester): Promise<MoveView> {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
     const wanted = request.to === undefined ? undefined : this.#findTarget(request.to);
+    const { namespace, name } = request;
+    const found = name === undefined ? undefined : await this.#ports.deployments.inspect({ namespace, name });
+    if (found?.ok === true && usesCopies(found.value))
+      return this.#primaries.begin(found.value, { ...request, ...byField(by) }, wanted?.id);
     const plan = await planMove(this.#ports, request, peers.self);
     const { cargo: moveSet } = plan;
     const running = this.#existingMove(moveSet, wanted);
@@ -259,6 +270,8 @@ export class MoveRequests implements MovesApi {
 
   async #cancel(id: string, by: string | undefined): Promise<MoveView> {
     const { ledger, viewOf } = this.#ports;
+    const replicated = await this.#primaries.cancel(id, by);
+    if (replicated !== undefined) return replicated;
     await ledger.take({ kind: "cancel", id, reason: `cancelled by ${by ?? "a user"}` });
     const departure = ledger.machine.departures.get(id);
     if (departure === undefined) throw new ProblemError(noMove(id));

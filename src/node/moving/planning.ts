@@ -22,6 +22,7 @@ import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
+import { usesCopies } from "../../model/storage/replication.ts";
 
 export interface PlanningPorts {
   readonly deployments: Pick<DeploymentsApi, "inspect"> & {
@@ -93,6 +94,13 @@ async function affectedDeployments(
     const found = await deployments.inspect({ namespace, name });
     if (!found.ok) throw new ProblemError(found.error);
     assertMovable(found.value, {});
+    // `copies` may have been added while this move was copying the plain volumes.
+    if (usesCopies(found.value))
+      throw new ProblemError({
+        code: "conflict",
+        message: `the volumes of ${namespace}/${name} are now replicated`,
+        next: "run the command again",
+      });
     if (sharedVolumesOf(found.value.spec).length === 0) return [found.value];
   }
   const listed = await deployments.listAwaitingLeaders(namespace);
@@ -117,7 +125,7 @@ async function affectedDeployments(
   return views;
 }
 
-async function refuseUnnamedData(
+export async function refuseUnnamedData(
   { promiseTable, runtime }: PlanningPorts,
   parties: MoveSet["parties"],
 ): Promise<void> {
@@ -135,7 +143,7 @@ async function refuseUnnamedData(
   if (problem !== undefined) throw new ProblemError(problem);
 }
 
-function assertMovable(view: DeploymentView, { isConfined }: Confinement): void {
+export function assertMovable(view: DeploymentView, { isConfined }: Confinement): void {
   const deployment = deploymentName(view);
   if (view.freshness.source !== "steward")
     throw new ProblemError(unknownProblem(view, "its data cannot move"));

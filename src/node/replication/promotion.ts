@@ -112,7 +112,10 @@ export class Promotion {
   async #verify(record: SlotCopies): Promise<CopyMetadata> {
     const found = (await this.#copies.find(this.#id))?.metadata;
     const fault = copyFault(record, found);
-    if (fault?.isUnusable === false) throw new Error(fault.cause);
+    if (fault?.isUnusable === false) {
+      await this.#request({ kind: "stale", basis: record.generation });
+      throw new Error(fault.cause);
+    }
     try {
       if (fault !== undefined || found === undefined) throw new Error(fault?.cause);
       await this.#checkMachine();

@@ -54,8 +54,8 @@ export class Replication implements VolumeMounter {
   async mount(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
     const id = copyIdOf(terms);
     const isReplicated = terms.template.copies !== undefined;
-    if (!isReplicated && (volumeNamesOf(terms).length === 0 || (await this.#copies.find(id)) === undefined))
-      return;
+    if (!isReplicated && volumeNamesOf(terms).length === 0) return;
+    if (!isReplicated && terms.mustExport !== true && (await this.#copies.find(id)) === undefined) return;
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
     if (running?.terms.id === terms.id) return running.ready(signal);
     if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");

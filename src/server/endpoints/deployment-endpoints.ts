@@ -114,11 +114,9 @@ export const deploymentEndpoints = [
     summary: "Abandon a deployment's data on a permanently lost node, so that its replicas start elsewhere",
     takes: query(nodeQuery),
     headers: [idempotent],
-    response: json("empty"),
-    async handle({ api, caller, key, given: { node }, headers, isGivenUp }) {
-      valueOf(await api.deployments.forgetData(key, node, writeOptions({ caller, headers, isGivenUp })));
-      return {};
-    },
+    response: json("dataAbandoned"),
+    handle: async ({ api, caller, key, given: { node }, headers, isGivenUp }) =>
+      valueOf(await api.deployments.forgetData(key, node, writeOptions({ caller, headers, isGivenUp }))),
   }),
   endpoint({
     method: "POST",

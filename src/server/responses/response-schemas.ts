@@ -54,6 +54,7 @@ import { volumeResponsesOf } from "./volumes.ts";
 import { storeResponses } from "./stores.ts";
 import { watchResponsesOf } from "./watch.ts";
 import { nodeViewOf } from "./node.ts";
+import type { AbandonedView } from "../../api/deployments.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -255,10 +256,20 @@ export const responses = {
   markedNode: of<MarkedNode>(
     strictObject({ node: string(), name: string(), labels: record(string(), string()), taints: texts }),
   ),
+  dataAbandoned: of<AbandonedView>(
+    strictObject({
+      notes: exactOptional(
+        described(texts, "For replicated volumes: what happens to each affected replica."),
+      ),
+    }),
+  ),
   nodeForgotten: of<ForgottenView>(
     strictObject({
       node: string(),
       name: string(),
+      notes: exactOptional(
+        described(texts, "The consequences for replicated volumes that had a copy on the node."),
+      ),
       untold: described(texts, "Nodes that have not yet received the fleet's new keys."),
       waiting: described(
         texts,

@@ -46,6 +46,7 @@ export const storageRequestSchema = v.variant("kind", [
   v.object({ kind: v.literal("synced"), basis: generationSchema, node: idSchema }),
   v.object({ kind: v.literal("unusable"), basis: generationSchema, cause: textSchema }),
   v.object({ kind: v.literal("redirect"), node: idSchema }),
+  v.object({ kind: v.literal("stale"), basis: generationSchema }),
   v.object({ kind: v.literal("exported"), basis: generationSchema }),
 ]);
 
@@ -63,4 +64,19 @@ export const storageMethod = {
     v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
     v.object({ kind: v.literal("unknown-group") }),
   ]),
+} as const;
+
+/** Asks a node for its copies of one deployment's volumes, without old copies. */
+export const foundCopiesMethod = {
+  name: "node.found-copies",
+  request: v.object({ deployment: idSchema }),
+  response: v.array(
+    v.object({
+      replica: countSchema,
+      generation: generationSchema,
+      state: v.picklist(["inconsistent", "consistent", "closed"]),
+      peer: v.exactOptional(idSchema),
+      writtenMs: millisSchema,
+    }),
+  ),
 } as const;

@@ -52,7 +52,7 @@ import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
-import { storageMethod } from "../cohort/slot-storage.ts";
+import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -296,6 +296,7 @@ export const methods = {
   report: { name: "cohort.report", request: reportRequestSchema, response: reportResponseSchema },
   lease: { name: "cohort.lease", request: leaseRequestSchema, response: leaseResponseSchema },
   storage: storageMethod,
+  foundCopies: foundCopiesMethod,
   ...lockMethods,
   cohortOf: { name: "fleet.cohort-of", request: cohortOfRequestSchema, response: cohortOfResponseSchema },
   acknowledge: { name: "promise.acknowledge", request: acknowledgeRequestSchema, response: emptySchema },

@@ -87,6 +87,7 @@ export const termsSchema = v.object({
   templateHash: v.pipe(v.string(), v.maxLength(128)),
   template: templateSchema,
   pins: v.exactOptional(pinsSchema),
+  mustExport: v.exactOptional(v.literal(true)),
   keptImages: v.exactOptional(v.pipe(v.array(referenceSchema), v.maxLength(16_384))),
   guarantee: v.exactOptional(v.literal("exclusive")),
   portWaitMs: v.exactOptional(countSchema),

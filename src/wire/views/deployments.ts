@@ -278,6 +278,7 @@ function copiesViewOf(is: ViewRules): Checked<CopiesView> {
     problem: optional(described(text, "Why the second copy is not current.")),
     moveTo: optional(described(text, "ID of the node that the replica is moving to.")),
     lacksNode: optional(described(v.literal(true), "The second copy needs a new node, and none fits.")),
+    isUnusable: optional(described(v.literal(true), "The only current copy is missing or has failed.")),
   } satisfies FieldsOf<CopiesView>);
 }
 

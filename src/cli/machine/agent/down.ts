@@ -19,7 +19,10 @@ export function registerDown(program: Program, context: CliContext): void {
       "prepare for shutdown: stop the containers and the agent, but remain a member of the fleet",
     )
     .option("--at-shutdown", "with --halt: do nothing unless systemd is shutting the machine down")
-    .option("--force", "leave even if deployments lose their quorum and can no longer be changed")
+    .option(
+      "--force",
+      "leave even if deployments lose their quorum and can no longer be changed, or lose their only current copy",
+    )
     .option("--forget", "leave permanently, and remove the fleet's keys from this machine")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();

@@ -41,15 +41,19 @@ function confirmationError(name: string, { found, nodes, stores }: Situation): E
   const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${formatStores(stores)}`;
   const staying = nodes.filter((node) => node !== found && node.status !== "left");
   return usageFailure(
-    `this would remove ${name} permanently: the fleet's keys would change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} would be abandoned, so its replicas would start elsewhere with empty volumes${lost}`,
+    `this would remove ${name} permanently: the fleet's keys would change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} would be abandoned, so its replicas would start elsewhere with empty volumes, or from an outdated copy of a replicated volume${lost}`,
     found?.status === "alive"
       ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on ${name} instead`
       : "add --yes to confirm; if you do not recognize one of the machines that get the new keys, forget that machine too",
   );
 }
 
-function notesOn({ name, untold, waiting }: ForgottenView, stores: readonly string[]): readonly string[] {
+function notesOn(
+  { name, untold, waiting, notes = [] }: ForgottenView,
+  stores: readonly string[],
+): readonly string[] {
   return [
+    ...notes,
     ...(stores.length === 0
       ? []
       : [

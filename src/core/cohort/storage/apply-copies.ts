@@ -34,13 +34,19 @@ export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request:
     case "unusable":
       return unusable(draft, holder, record, request.cause);
     case "exported":
-      deleteCopies(draft, holder.replica);
-      draft.homes = new Map(draft.homes).set(holder.replica, holder.node);
-      note(draft, { kind: "copies", cause: "its volumes are no longer replicated" }, holder);
-      return true;
+      return drop(draft, holder, "its volumes are no longer replicated");
+    case "stale":
+      return drop(draft, holder, "its copy is newer than the record, so the copies are compared again");
     default:
       return unreachable(request);
   }
+}
+
+function drop(draft: Draft, holder: PromiseRecord, cause: string): boolean {
+  deleteCopies(draft, holder.replica);
+  draft.homes = new Map(draft.homes).set(holder.replica, holder.node);
+  note(draft, { kind: "copies", cause }, holder);
+  return true;
 }
 
 function redirect(draft: Draft, holder: PromiseRecord, node: NodeId): boolean {

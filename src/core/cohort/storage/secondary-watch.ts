@@ -27,6 +27,7 @@ export class SecondaryWatch {
   readonly #ports: SearchPorts;
   search: SecondarySearch | undefined;
   #troubledSince: Instant | undefined;
+  #wasLost = false;
   /** Identifies the latest `prepare` request. A swap needs a response from after it became possible. */
   #question = "";
   #askedAt: Instant = -Infinity;
@@ -100,6 +101,9 @@ export class SecondaryWatch {
 
   #isReplacementDue(step: StewardStep, slot: WatchedSlot, secondary: NodeId): boolean {
     const graceMs = this.#graceMs(step, slot, secondary);
+    // A node that returns gets the whole time for its resync.
+    if (this.#wasLost && !step.isLost(secondary)) this.#troubledSince = undefined;
+    this.#wasLost = step.isLost(secondary);
     if (graceMs === undefined) {
       this.#troubledSince = undefined;
       return false;

@@ -5,6 +5,8 @@ import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CopiesView, SlotCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
+import { commandOf } from "../../../model/problems/advice-text.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 
 interface Nodes {
   readonly nameOf: (node: NodeId) => string;
@@ -40,8 +42,9 @@ function copiesView(state: CohortState, replica: number, record: SlotCopies, nod
       ...omitUndefined({ outdatedSinceMs: outdated.find((copy) => copy.node === node)?.sinceMs }),
     })),
     stopsWithout: indispensable(state.voters, record, isUp).map(nameOf).toSorted(),
-    ...omitUndefined({ problem: problemOf(record, nodes), moveTo }),
+    ...omitUndefined({ problem: problemOf(state, record, nodes), moveTo }),
     ...(record.placementProblem === undefined ? {} : { lacksNode: true }),
+    ...(record.failure === undefined ? {} : { isUnusable: true }),
   };
 }
 
@@ -57,10 +60,13 @@ function indispensable(
   return [...new Set([...(able.length === 1 ? able : []), ...(hasSpareVoter ? [] : liveVoters)])];
 }
 
-function problemOf(record: SlotCopies, { nameOf }: Nodes): string | undefined {
+function problemOf({ spec }: CohortState, record: SlotCopies, { nameOf }: Nodes): string | undefined {
   const { current, secondary, failure, problem, refusal, placementProblem } = record;
-  if (failure !== undefined)
-    return `the only current copy, on ${current.map(nameOf).join()}, is unusable: ${failure}`;
+  if (failure !== undefined) {
+    const nodeName = current.map(nameOf).join();
+    const forget = commandOf({ kind: "forget-data", deployment: deploymentName(spec), nodeName });
+    return `the only current copy, on ${nodeName}, is unusable: ${failure}; repair it, or abandon it with ${forget}`;
+  }
   const parts =
     secondary === undefined
       ? [placementProblem]

@@ -31,7 +31,10 @@ export interface ForgottenNodesPorts {
    * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of
    * the deployments that could not be notified.
    */
-  readonly giveUp: (node: NodeId, options: ForgetOptions) => Promise<readonly string[]>;
+  readonly giveUp: (
+    node: NodeId,
+    options: ForgetOptions,
+  ) => Promise<Pick<ForgottenView, "waiting" | "notes">>;
 }
 
 /**
@@ -89,8 +92,7 @@ export class ForgottenNodes {
     const forgotten = { id, name, atMs: clock.wallMs() };
     const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, options.force);
     if (!changed.ok) return changed;
-    const waiting = await giveUp(id, options);
-    return ok({ node: id, name, untold: changed.value, waiting });
+    return ok({ node: id, name, untold: changed.value, ...(await giveUp(id, options)) });
   }
 
   /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */

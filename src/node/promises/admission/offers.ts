@@ -22,6 +22,7 @@ import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
 import { withStorage } from "./storage-offer.ts";
 import type { StorageNeed } from "../../../model/storage/replication.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
+import type { StandbyImages } from "./standby-images.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -29,6 +30,7 @@ export interface OffersPorts extends PreparationsPorts {
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
+  readonly standbyImages: StandbyImages;
   readonly disks?: ReplicatedDisks;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
@@ -88,6 +90,7 @@ export class Offers {
   }): Promise<PreparationResponse> {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
+    if (storage !== undefined) this.#ports.standbyImages.keep(deployment, template, pins);
     const needs = needsOf(template);
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.

@@ -9,6 +9,7 @@ import type {
   HistoryQuery,
   RolloutChange,
   VersionOptions,
+  AbandonedView,
 } from "../../../api/deployments.ts";
 import type { WriteResponse, WriteOptions } from "../../../api/writes.ts";
 import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
@@ -62,6 +63,7 @@ import {
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { prepareSpec } from "./prepare-spec.ts";
 import { withSource } from "./one-offs.ts";
+import type { Keyring } from "../../identity/keyring.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   /** Embeds the current content of the configs and secrets that the spec refers to. */
@@ -72,6 +74,7 @@ interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly recover: Recovery["recoverManually"];
   readonly view: FleetView;
   readonly seal: FileSeal;
+  readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
 export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
@@ -106,6 +109,10 @@ export class DeploymentRequests implements DeploymentsApi {
       specOf: async (charter) => {
         const held = await this.#declaredIn(charter);
         return held.ok ? held.value.spec : undefined;
+      },
+      viewOf: async (charter) => {
+        const found = await this.inspect(charter);
+        return found.ok ? found.value : undefined;
       },
       change: (...input) => this.#change(...input),
     });
@@ -349,7 +356,11 @@ export class DeploymentRequests implements DeploymentsApi {
       : refused(absenceProblem(this.#ports, key, lookedUp));
   }
 
-  forgetData(key: DeploymentKey, node: string, options: WriteOptions): Promise<Outcome<undefined, Problem>> {
+  forgetData(
+    key: DeploymentKey,
+    node: string,
+    options: WriteOptions,
+  ): Promise<Outcome<AbandonedView, Problem>> {
     return this.givingUp.forgetData(key, node, options);
   }
 
@@ -359,7 +370,7 @@ export class DeploymentRequests implements DeploymentsApi {
     return living.ok ? this.#change(living.value, options, change) : living;
   }
 
-  giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
+  giveUpNode(node: NodeId, options: WriteOptions): ReturnType<DataAbandonment["giveUpNode"]> {
     return this.givingUp.giveUpNode(node, options);
   }
 

@@ -33,6 +33,7 @@ import type { Reporter } from "../../promises/reporter.ts";
 import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
+import { localCopies } from "../../cohorts/copy-survey.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -125,6 +126,9 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
     return value === undefined ? notSteward(member) : ({ kind: "done", value } as const);
   });
+  peers.handle(methods.foundCopies, async (_from, { deployment }) =>
+    (await localCopies(ports.disks)).filter((copy) => copy.deployment === deployment),
+  );
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;

@@ -13,8 +13,9 @@ import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts"
 import { waitForDrain } from "./wait-for-drain.ts";
 import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
+import { handOverCopies, type CopyHandoverPorts } from "./hand-over-copies.ts";
 
-export interface LeavingPorts extends Omit<HandoverPorts, "fleet"> {
+export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
   readonly membership: Membership;
   readonly condition: OwnCondition;
   readonly promiseTable: PromiseTableDriver;
@@ -52,7 +53,7 @@ async function leaveFleet(
 
 /**
  * Moves replicas and Raft voter roles to other nodes, if there are any. Rejects with ProblemError if this
- * node is needed for a quorum, in which case it stays in the fleet.
+ * node is needed for a quorum or has the only current copy of a volume, in which case it stays in the fleet.
  */
 async function handWorkOver(
   ports: LeavingPorts,
@@ -63,6 +64,11 @@ async function handWorkOver(
   const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
   if (!isOther) return;
   if (!isForced) await waitForDrain(ports);
+  const problem = isForced ? undefined : await handOverCopies(ports, name);
+  if (problem !== undefined) {
+    condition.leaving(false);
+    throw new ProblemError(problem);
+  }
   const stuck = await handOver({ ...ports, fleet: membership });
   if (stuck.length > 0 && !isForced) {
     condition.leaving(false);

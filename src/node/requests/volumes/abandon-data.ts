@@ -3,7 +3,7 @@
  * requests in this file tell the cohort to stop waiting, so that the replica can start elsewhere with empty
  * volumes.
  */
-import type { DeploymentKey } from "../../../api/deployments.ts";
+import type { DeploymentKey, AbandonedView } from "../../../api/deployments.ts";
 import type { WriteOptions } from "../../../api/writes.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
@@ -19,15 +19,20 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { requestIdLengthMax } from "../../../wire/cohort/log-entries.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
-import { hasDataAmong, hasOnly, lostData, type LostDataPorts, type NamedVolume } from "./lost-data.ts";
+import { hasDataAmong, hasOnly, lostData, type NamedVolume } from "./lost-data.ts";
+import { copyNodeNamed, lostCopies, type LostCopiesPorts } from "./lost-copies.ts";
+import { usesCopies } from "../../../model/storage/replication.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { ForgottenView } from "../../../api/fleet.ts";
 
-export interface DataAbandonmentPorts extends LostDataPorts {
+export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
   readonly livingCharterOf: (key: DeploymentKey) => Promise<Charter | undefined>;
   /** Resolves to undefined if no member of the cohort responds. */
   readonly specOf: (charter: Charter) => Promise<DeploymentSpec | undefined>;
+  readonly viewOf: (charter: Charter) => Promise<DeploymentView | undefined>;
   readonly change: (
     charter: Charter,
     options: WriteOptions,
@@ -46,11 +51,24 @@ export class DataAbandonment {
     key: DeploymentKey,
     node: string,
     options: WriteOptions,
-  ): Promise<Outcome<undefined, Problem>> {
+  ): Promise<Outcome<AbandonedView, Problem>> {
     const charter = await this.#ports.livingCharterOf(key);
     const spec = charter === undefined ? undefined : await this.#ports.specOf(charter);
     if (charter !== undefined && spec === undefined)
       return refused(unknownProblem(key, "no data was abandoned"));
+    const replicated = charter && (await this.#replicatedView(charter));
+    if (charter !== undefined && replicated !== undefined) {
+      const id = await copyNodeNamed(this.#ports, replicated, node);
+      const notes =
+        id === undefined ? ok([]) : await this.#forgetCopies(charter, replicated, { node: id, options });
+      if (!notes.ok) return notes;
+      if (notes.value.length > 0) return ok({ notes: notes.value });
+      return refused({
+        code: "conflict",
+        message: `${deploymentName(key)} has no lost copy on ${node}: a copy can be abandoned only if its machine is down, or if the copy is unusable`,
+        ...advise`${{ kind: "inspect", deployment: deploymentName(key) }} shows its copies`,
+      });
+    }
     const lost = await lostData(this.#ports, key, node, spec);
     if (!lost.ok) return lost;
     const change = { kind: "forget-data", node: lost.value.node } as const;
@@ -70,7 +88,7 @@ export class DataAbandonment {
       }),
     );
     const [deployment] = missed.flat();
-    if (deployment === undefined) return ok(undefined);
+    if (deployment === undefined) return ok({});
     return refused({
       code: "no-steward",
       message: `the data of ${deploymentName(key)} was abandoned, but these deployments share the data, could not be notified, and still wait for node ${node}: ${missed.flat().join(", ")}`,
@@ -93,11 +111,14 @@ export class DataAbandonment {
       const spec = await this.#ports.specOf(charter);
       if (spec === undefined || !hasDataAmong(spec, [removed]) || hasDataAmong(spec, left)) continue;
       const requestId = `removed/${shortId(peers.self)}/${clock.wallMs()}`;
-      const outcome = await this.#ports.change(
-        charter,
-        { requestId },
-        { kind: "forget-data", node: peers.self },
-      );
+      const replicated = await this.#replicatedView(charter);
+      const outcome = await (replicated === undefined
+        ? this.#ports.change(charter, { requestId }, { kind: "forget-data", node: peers.self })
+        : this.#forgetCopies(charter, replicated, {
+            node: peers.self,
+            options: { requestId },
+            mayUseOutdated: false,
+          }));
       if (!outcome.ok)
         logger.warn(
           `failed to notify a deployment that its data was removed: run ${commandName("forget-data")}`,
@@ -113,9 +134,19 @@ export class DataAbandonment {
    * Makes all deployments stop waiting for data on a machine that is permanently gone. Resolves with the
    * names of the deployments that could not be notified.
    */
-  async giveUpNode(node: NodeId, options: WriteOptions): Promise<readonly string[]> {
+  async giveUpNode(node: NodeId, options: WriteOptions): Promise<Pick<ForgottenView, "waiting" | "notes">> {
+    const notes: string[] = [];
     const results = (await this.#ports.charters(undefined)).map(async (charter) => {
       const spec = await this.#ports.specOf(charter);
+      const replicated = spec && (await this.#replicatedView(charter));
+      if (replicated !== undefined) {
+        const done = await this.#forgetCopies(charter, replicated, {
+          node,
+          options: partOf(options, charter),
+        });
+        if (done.ok) notes.push(...done.value.map((note) => `${deploymentName(charter)}: ${note}`));
+        return done.ok ? [] : [deploymentName(charter)];
+      }
       if (spec !== undefined && !keepsData(spec.template)) return [];
       const outcome = await this.#ports.change(charter, partOf(options, charter), {
         kind: "forget-data",
@@ -123,7 +154,41 @@ export class DataAbandonment {
       });
       return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(charter)];
     });
-    return (await Promise.all(results)).flat().toSorted();
+    const waiting = (await Promise.all(results)).flat().toSorted();
+    return notes.length === 0 ? { waiting } : { waiting, notes: notes.toSorted() };
+  }
+
+  async #replicatedView(charter: Charter): Promise<DeploymentView | undefined> {
+    const view = await this.#ports.viewOf(charter);
+    return view !== undefined && usesCopies(view) ? view : undefined;
+  }
+
+  /**
+   * Forgets the node's copies, and returns a note for each affected replica. Removing a volume is no consent
+   * to continue from an outdated copy, so that caller clears `mayUseOutdated`.
+   */
+  async #forgetCopies(
+    charter: Charter,
+    view: DeploymentView,
+    {
+      node,
+      options,
+      mayUseOutdated = true,
+    }: { readonly node: NodeId; readonly options: WriteOptions; readonly mayUseOutdated?: boolean },
+  ): Promise<Outcome<readonly string[], Problem>> {
+    const found = await lostCopies(this.#ports, view, node);
+    if (!found.ok) return found;
+    const losses = found.value.filter(({ fallback }) => mayUseOutdated || fallback?.node === undefined);
+    if (losses.length === 0) return ok([]);
+    const outcome = await this.#ports.change(charter, options, {
+      kind: "forget-data",
+      node,
+      fallbacks: losses.flatMap(({ fallback }) => fallback ?? []),
+    });
+    if (!outcome.ok) return outcome;
+    const obsolete = losses.flatMap((loss) => loss.obsolete);
+    await Promise.all(obsolete.map((place) => this.#ports.dataPlaces.unregister(view.id, place)));
+    return ok(losses.map(({ note }) => note));
   }
 }
 

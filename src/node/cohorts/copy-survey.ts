@@ -1,0 +1,50 @@
+/** Asks nodes which copies of a deployment's replicated volumes they have. */
+import { slotStorageSince } from "../../model/fleet/protocol.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { FoundCopy } from "../../model/storage/found-copies.ts";
+import type { CopyMetadata } from "../../model/storage/replication.ts";
+import type { CopyFiles } from "../../ports/replicated-disks.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import type { Peers } from "../peers/peers.ts";
+import { nodeNameOf, type FleetView } from "./views/deployment-views.ts";
+
+const surveyTimeoutMs = 3_000;
+
+/** Returns this node's copies, without old copies. */
+export async function localCopies(
+  disks: Pick<CopyFiles, "list"> | undefined,
+): Promise<readonly CopyMetadata[]> {
+  const copies = (await disks?.list()) ?? [];
+  return copies.filter(({ setAsideMs }) => setAsideMs === undefined).map(({ metadata }) => metadata);
+}
+
+/** Fails unless every node responds, because a silent node may have the latest copy. */
+export async function surveyCopies(
+  { peers, view }: { readonly peers: Peers; readonly view: FleetView },
+  deployment: DeploymentId,
+  nodes: readonly NodeId[],
+): Promise<Outcome<readonly FoundCopy[], Problem>> {
+  const silent: string[] = [];
+  const responses = nodes.map(async (node): Promise<readonly FoundCopy[]> => {
+    if ((view.member(node)?.meta.protocolVersions[1] ?? slotStorageSince) < slotStorageSince) return [];
+    const copies = await peers
+      .call(node, methods.foundCopies, { deployment }, surveyTimeoutMs)
+      .catch(() => undefined);
+    if (copies === undefined) silent.push(nodeNameOf(view, node));
+    return (copies ?? []).map((copy) => ({ ...copy, node }));
+  });
+  const found = (await Promise.all(responses)).flat();
+  if (silent.length === 0) return ok(found);
+  return refused({
+    code: "unreachable",
+    message: `nothing was changed: no response from ${silent.toSorted().join(", ")}, which may have a copy of the data`,
+    next: "run the command again in a moment",
+  });
+}
+
+/** Formats a wall-clock time for a note, such as `2026-03-01 12:00:05 UTC`. */
+export function formatCopyTime(wallMs: number): string {
+  return `${new Date(wallMs).toISOString().slice(0, 19).replace("T", " ")} UTC`;
+}

@@ -1,0 +1,148 @@
+/** Works out what forgetting a machine means for each replica with replicated volumes. */
+import type { CopyFallback } from "../../../core/cohort/storage/forget-copies.ts";
+import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
+import { nodesNamed } from "../../../model/fleet/member.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { latestCopy, type FoundCopy } from "../../../model/storage/found-copies.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import { formatCopyTime, surveyCopies } from "../../cohorts/copy-survey.ts";
+import { mayRespond, nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { volumesOn } from "../../containers/volumes-on.ts";
+import type { DataLocation } from "../../fleet/directory/data-locations.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import { hasDataAmong, type LostDataPorts } from "./lost-data.ts";
+
+export interface LostCopiesPorts extends LostDataPorts {
+  readonly view: FleetView;
+  readonly keyring: Pick<Keyring, "isForgotten">;
+}
+
+export interface SlotLoss {
+  /** Undefined if no write is lost. */
+  readonly fallback?: CopyFallback;
+  readonly note: string;
+  /** The directory entries that no longer lead to usable data. */
+  readonly obsolete: readonly DataLocation[];
+}
+
+interface Situation {
+  readonly deployment: DeploymentView;
+  readonly lost: NodeId;
+  readonly found: readonly FoundCopy[];
+  readonly locations: readonly DataLocation[];
+}
+
+function dataNodes(
+  { copies = [], homes = [] }: DeploymentView,
+  locations: readonly DataLocation[],
+): readonly NodeId[] {
+  return [
+    ...new Set([...copies.flatMap((slot) => slot.copies), ...homes, ...locations].map(({ node }) => node)),
+  ];
+}
+
+/** Resolves a machine's name or ID prefix, also for a machine that the member list has dropped. */
+export async function copyNodeNamed(
+  ports: LostCopiesPorts,
+  deployment: DeploymentView,
+  wanted: string,
+): Promise<NodeId | undefined> {
+  const isNamed = (node: NodeId): boolean =>
+    nodeNameOf(ports.view, node) === wanted || (wanted.length >= 8 && node.startsWith(wanted));
+  const members = ports.membership.allKnownMembers();
+  const known = dataNodes(deployment, await ports.dataPlaces.of(deployment.id));
+  const found = await surveyCopies(
+    ports,
+    deployment.id,
+    known.filter((node) => mayRespond(ports.view, node)),
+  );
+  const peers = found.ok ? found.value.flatMap(({ peer }) => peer ?? []) : [];
+  return [...known, ...peers].find(isNamed) ?? nodesNamed(members, wanted)[0]?.id;
+}
+
+/** Returns the consequences for each affected replica. A usable copy on a running machine is never lost. */
+export async function lostCopies(
+  ports: LostCopiesPorts,
+  deployment: DeploymentView,
+  lost: NodeId,
+): Promise<Outcome<readonly SlotLoss[], Problem>> {
+  if (deployment.freshness.source !== "steward")
+    return refused(unknownProblem(deployment, "no data was abandoned"));
+  const locations = await ports.dataPlaces.of(deployment.id);
+  const live = dataNodes(deployment, locations).filter((node) => mayRespond(ports.view, node));
+  const survey = await surveyCopies(ports, deployment.id, live);
+  if (!survey.ok) return survey;
+  const situation = { deployment, lost, locations, found: survey.value };
+  const { copies = [], homes = [] } = deployment;
+  const losses: SlotLoss[] = [];
+  for (const replica of new Set([...copies, ...homes, ...survey.value].map((one) => one.replica))) {
+    if (mayRespond(ports.view, lost) && (await isIntact(ports, situation, replica))) continue;
+    const loss = lossOf(ports, situation, replica);
+    if (loss !== undefined) losses.push(loss);
+  }
+  return ok(losses);
+}
+
+async function isIntact(
+  { peers }: LostCopiesPorts,
+  { deployment, lost, found }: Situation,
+  replica: number,
+): Promise<boolean> {
+  const slot = deployment.copies?.find((one) => one.replica === replica);
+  const own = found.find((copy) => copy.node === lost && copy.replica === replica);
+  if (own !== undefined) return own.state !== "inconsistent" && slot?.isUnusable !== true;
+  // Without a record, the data may still be in plain volumes.
+  return slot === undefined && hasDataAmong(deployment.spec, await volumesOn(peers, lost));
+}
+
+function lossOf(
+  ports: LostCopiesPorts,
+  { deployment, lost, found, locations }: Situation,
+  replica: number,
+): SlotLoss | undefined {
+  const nameOf = (node: NodeId): string => nodeNameOf(ports.view, node);
+  const { copies = [] } = deployment.copies?.find((one) => one.replica === replica) ?? {};
+  const places = locations.filter((place) => (place.replica ?? replica) === replica);
+  const obsolete = places.filter(({ node }) => node === lost);
+  const other = copies.find(({ node, state }) => node !== lost && state === "current");
+  if (other !== undefined) {
+    const hadCopy = obsolete.length > 0 || copies.some(({ node }) => node === lost);
+    return hadCopy
+      ? { obsolete, note: `replica ${replica} loses no data: the copy on ${other.nodeName} is current` }
+      : undefined;
+  }
+  const latest = latestCopy(found, replica);
+  const home = deployment.homes?.find((one) => one.replica === replica)?.node;
+  const awaitsPeer = latest?.peer === lost && latest.node === (home ?? latest.node);
+  if (home !== lost && !awaitsPeer)
+    return obsolete.length === 0
+      ? undefined
+      : { obsolete, note: `replica ${replica} no longer waits for ${nameOf(lost)}` };
+  const sinceOf = (node: NodeId | undefined): number | undefined =>
+    copies.find((copy) => copy.node === node)?.outdatedSinceMs;
+  const [away] = [...copies, ...places]
+    .map(({ node }) => node)
+    .filter((node) => node !== lost && !mayRespond(ports.view, node) && !ports.keyring.isForgotten(node))
+    .filter(
+      (node) =>
+        latest === undefined ||
+        node === latest.peer ||
+        (sinceOf(node) ?? 0) > (sinceOf(latest.node) ?? latest.writtenMs),
+    )
+    .toSorted((a, b) => (sinceOf(b) ?? 0) - (sinceOf(a) ?? 0));
+  if (away !== undefined) {
+    const note = `replica ${replica} waits for ${nameOf(away)}, which is down, and will continue from its copy; that copy may lack writes`;
+    return { fallback: { replica, node: away }, obsolete, note };
+  }
+  if (latest === undefined)
+    return {
+      fallback: { replica },
+      obsolete: places,
+      note: `replica ${replica} has no usable copy, and starts with empty volumes`,
+    };
+  const since = formatCopyTime((latest.node === lost ? undefined : sinceOf(latest.node)) ?? latest.writtenMs);
+  const note = `replica ${replica} continues from the copy on ${nameOf(latest.node)}; writes after ${since} may be lost`;
+  return { fallback: { replica, node: latest.node }, obsolete, note };
+}
