@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
-import { pidExists } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { pidExists } from "../../src/linux/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { makeProcessRig, processPrograms } from "../integration/process-rig.ts";

@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
-import { processesWithArgument } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { processesWithArgument } from "../../src/linux/processes.ts";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
 import type { ContainerMount, ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";

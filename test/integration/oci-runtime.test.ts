@@ -4,7 +4,7 @@ import { dirname, join } from "node:path";
 import { openStartGate } from "../../src/adapters/runtimes/oci/start-gate.ts";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import { defined } from "../../src/model/assert.ts";
-import { hasThreads } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { hasThreads } from "../../src/linux/processes.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";
 import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src/ports/container-runtime.ts";
 import { rejection } from "../contract/runtime-rejection.ts";

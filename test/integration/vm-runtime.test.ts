@@ -6,7 +6,7 @@ import { constants } from "node:os";
 import { basename, join } from "node:path";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
 import { cgroupProcesses, readCgroupTree } from "../../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
-import { argumentsOf, sendSignal } from "../../src/adapters/runtimes/monitored/processes.ts";
+import { argumentsOf, sendSignal } from "../../src/linux/processes.ts";
 import { ControlChannel } from "../../src/adapters/runtimes/vm/guest/control-channel.ts";
 import { hostTool } from "../../src/adapters/runtimes/vm/host/host-tool.ts";
 import { copyFromGuest } from "../../src/adapters/runtimes/vm/sessions/guest-copy.ts";

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { bundlePaths, runtimeDirectories } from "../../src/adapters/runtimes/monitored/bundle/layout.ts";
 import { vmPaths } from "../../src/adapters/runtimes/vm/host/vm-paths.ts";
 import { saveState } from "../../src/adapters/runtimes/vm/snapshots/device-state.ts";
-import { withQmp } from "../../src/adapters/runtimes/vm/snapshots/qmp.ts";
+import { withQmp } from "../../src/linux/qmp.ts";
 import { readRecord, writeRecord } from "../../src/adapters/runtimes/vm/snapshots/warm-record.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";

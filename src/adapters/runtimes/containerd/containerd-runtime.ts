@@ -17,7 +17,7 @@ import {
 import { readMeta } from "../monitored/bundle/layout.ts";
 import type { MonitoredContainer, NewContainer } from "../monitored/container-kind.ts";
 import { MonitoredContainers } from "../monitored/monitored-containers.ts";
-import { SIGKILL } from "../monitored/processes.ts";
+import { SIGKILL } from "../../../linux/processes.ts";
 import type { RuntimeFeatures } from "../oci/make-bundle.ts";
 import { ContainerdClient, ignoreNotFound, ociMessage, streamFields } from "./client.ts";
 import { execInTask } from "./task-exec.ts";

@@ -9,7 +9,7 @@ import { openFifo, type StreamName } from "../daemon/relay.ts";
 import { SessionOutput } from "../daemon/session-output.ts";
 import { endedSession } from "../failed-exec-session.ts";
 import type { MonitoredContainer } from "../monitored/container-kind.ts";
-import { SIGKILL } from "../monitored/processes.ts";
+import { SIGKILL } from "../../../linux/processes.ts";
 import { mergeStreams } from "../monitored/sessions/exec-process.ts";
 import { InputGuard, killGroupCommand } from "../monitored/sessions/input-guard.ts";
 import { pipeWriter } from "../monitored/sessions/input-pipe.ts";

@@ -17,7 +17,7 @@ import type {
   NewContainer,
 } from "../monitored/container-kind.ts";
 import { containerStatus } from "../monitored/container-status.ts";
-import { livesInCgroup, sendSignal, SIGKILL } from "../monitored/processes.ts";
+import { livesInCgroup, sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { Bundles } from "../oci/bundles.ts";
 import { fillBundle, openBundle } from "../oci/make-bundle.ts";
 import type { Daemon, DaemonOptions, DaemonPorts } from "./daemon.ts";

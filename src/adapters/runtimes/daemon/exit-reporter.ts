@@ -5,7 +5,7 @@ import { readPid } from "../monitored/bundle/layout.ts";
 import { killCgroup, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
 import { thawCgroup } from "../monitored/cgroups/freezer.ts";
 import type { MonitoredContainer } from "../monitored/container-kind.ts";
-import { pidExists } from "../monitored/processes.ts";
+import { pidExists } from "../../../linux/processes.ts";
 import type { Daemon, DaemonOptions, DaemonPorts } from "./daemon.ts";
 import { endRelay } from "./relay.ts";
 

@@ -6,7 +6,7 @@
 import { statSync } from "node:fs";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
-import { hasThreads } from "../monitored/processes.ts";
+import { hasThreads } from "../../../linux/processes.ts";
 import { unavailable } from "../monitored/runtime-failure.ts";
 import type { BundleConfig, DockerSettings } from "./container-config.ts";
 

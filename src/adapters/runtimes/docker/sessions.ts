@@ -7,7 +7,7 @@ import type { AttachOptions } from "../../../ports/container-runtime.ts";
 import { SessionOutput } from "../daemon/session-output.ts";
 import { endedSession } from "../failed-exec-session.ts";
 import type { MonitoredContainer } from "../monitored/container-kind.ts";
-import { livesInCgroup, sendSignal, SIGKILL } from "../monitored/processes.ts";
+import { livesInCgroup, sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { InputGuard, killGroupCommand } from "../monitored/sessions/input-guard.ts";
 import { execProcess } from "../oci/exec.ts";
 import type { DockerClient } from "./client.ts";

@@ -5,7 +5,7 @@ import { readIfExists } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle/layout.ts";
 import { oomKills, type CgroupTree } from "./cgroups/cgroups.ts";
-import { pidExists, livesInCgroup, livesWithArgument } from "./processes.ts";
+import { pidExists, livesInCgroup, livesWithArgument } from "../../../linux/processes.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 const killedBySignal9 = 137;

@@ -52,7 +52,7 @@ import { inheritLog } from "./logs/inherited-log.ts";
 import { LogChanges } from "./logs/log-changes.ts";
 import { LogRotation } from "./logs/log-rotation.ts";
 import type { MonitoredContainersOptions, MonitoredContainersPorts } from "./options.ts";
-import { isProcessOf, SIGKILL } from "./processes.ts";
+import { isProcessOf, SIGKILL } from "../../../linux/processes.ts";
 import {
   asRuntimeError,
   attempting,

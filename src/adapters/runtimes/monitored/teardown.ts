@@ -14,7 +14,7 @@ import {
   processesWithArgument,
   sendSignal,
   SIGKILL,
-} from "./processes.ts";
+} from "../../../linux/processes.ts";
 import type { BundleMetas } from "./bundle/metadata-cache.ts";
 
 /**

@@ -5,7 +5,7 @@
  */
 import { mkdirSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { pidExists } from "../monitored/processes.ts";
+import { pidExists } from "../../../linux/processes.ts";
 
 const sessionsDirectory = "/run/muster-exec";
 

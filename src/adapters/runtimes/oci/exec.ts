@@ -12,7 +12,7 @@ import { killGroupCommand } from "../monitored/sessions/input-guard.ts";
 import { resolveImageUser, type ImageUser } from "../monitored/process-config/image-user.ts";
 import { effectiveCapabilities } from "../monitored/process-config/capabilities.ts";
 import { execEnvironment } from "../monitored/process-config/environment.ts";
-import { SIGKILL, pidExists, sendSignal } from "../monitored/processes.ts";
+import { SIGKILL, pidExists, sendSignal } from "../../../linux/processes.ts";
 import { describeFailure } from "../monitored/runtime-failure.ts";
 import { watchDirectory } from "../monitored/watchers/watch-directory.ts";
 import { configText } from "./config/serialize.ts";

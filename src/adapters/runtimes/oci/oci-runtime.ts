@@ -13,7 +13,7 @@ import type {
 } from "../monitored/container-kind.ts";
 import { MonitoredContainers } from "../monitored/monitored-containers.ts";
 import { monitoredContainersDefaults, type MonitoredContainersOptions } from "../monitored/options.ts";
-import { isProcessOf, sendSignal, SIGKILL } from "../monitored/processes.ts";
+import { isProcessOf, sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { describeFailure } from "../monitored/runtime-failure.ts";
 import { Bundles } from "./bundles.ts";
 import { execInContainer } from "./exec.ts";

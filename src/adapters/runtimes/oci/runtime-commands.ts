@@ -6,7 +6,7 @@ import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
 import type { BundlePaths } from "../monitored/bundle/layout.ts";
-import { SIGKILL, livesWithArgument, processesWithArgument, sendSignal } from "../monitored/processes.ts";
+import { SIGKILL, livesWithArgument, processesWithArgument, sendSignal } from "../../../linux/processes.ts";
 import type { Machine } from "./machine.ts";
 import type { RuntimeProgram } from "./runtime-program.ts";
 import { GateReader, openStartGate } from "./start-gate.ts";

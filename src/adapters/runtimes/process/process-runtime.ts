@@ -19,7 +19,7 @@ import type { ConmonResult } from "../monitored/conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "../monitored/container-kind.ts";
 import { MonitoredContainers } from "../monitored/monitored-containers.ts";
 import { monitoredContainersDefaults, type MonitoredContainersOptions } from "../monitored/options.ts";
-import { hasThreads, livesInCgroup, livesWithArgument, sendSignal } from "../monitored/processes.ts";
+import { hasThreads, livesInCgroup, livesWithArgument, sendSignal } from "../../../linux/processes.ts";
 import { badCommand, failed } from "../monitored/runtime-failure.ts";
 import { openGate } from "./start-gate.ts";
 import { execRequestOf, launchRequestOf } from "./launch-plan.ts";

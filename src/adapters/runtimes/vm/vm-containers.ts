@@ -18,7 +18,7 @@ import type {
   NewContainer,
 } from "../monitored/container-kind.ts";
 import type { MonitoredContainersOptions } from "../monitored/options.ts";
-import { sendSignal, SIGKILL } from "../monitored/processes.ts";
+import { sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { badCommand, badSpec, failed, unavailable } from "../monitored/runtime-failure.ts";
 import { Bundles } from "../oci/bundles.ts";
 import { copyLocation } from "../oci/copy-location.ts";

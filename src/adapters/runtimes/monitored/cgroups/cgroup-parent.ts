@@ -10,7 +10,7 @@ import { existsSync, mkdirSync, writeFileSync } from "node:fs";
 import { runProgram } from "../../../../linux/run-program.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import { sendSignal, SIGKILL } from "../processes.ts";
+import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 import { cgroupProcesses, readCgroupTree, removeNodeCgroup, type CgroupTree } from "./cgroups.ts";
 
 export interface CgroupParentOptions {

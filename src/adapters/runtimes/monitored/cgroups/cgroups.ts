@@ -11,7 +11,7 @@ import {
 } from "node:fs";
 import { dirname } from "node:path";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
-import { sendSignal, SIGKILL } from "../processes.ts";
+import { sendSignal, SIGKILL } from "../../../../linux/processes.ts";
 
 /** The mounted cgroup hierarchies: one per controller in v1, and a single one in v2. */
 export interface CgroupTree {

@@ -7,7 +7,7 @@ import { musterCommand } from "../../../../../test/integration/muster-command.ts
 import { waitFor } from "../../../../../test/wait-for.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import type { Clock } from "../../../../ports/clock.ts";
-import { processesWithArgument } from "../processes.ts";
+import { processesWithArgument } from "../../../../linux/processes.ts";
 import { readCgroupTree, type CgroupTree } from "./cgroups.ts";
 import { freezeCgroup, isFrozen } from "./freezer.ts";
 import { MemoryReclaimer } from "./reclaim.ts";

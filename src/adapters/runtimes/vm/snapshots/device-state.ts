@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { chmodSync, createWriteStream, rmSync } from "node:fs";
 import { createServer, type Socket } from "node:net";
 import { pipeline } from "node:stream/promises";
-import { type Qmp, settledStatus } from "./qmp.ts";
+import { type Qmp, settledStatus } from "../../../../linux/qmp.ts";
 
 const withoutMemory = { capabilities: [{ capability: "x-ignore-shared", state: true }] };
 const migrating = ["setup", "active", "device", "cancelling"];

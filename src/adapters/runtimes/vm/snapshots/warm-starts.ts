@@ -25,7 +25,7 @@ import { qemuUid, sandboxFile } from "../host/sandbox-config.ts";
 import { vmPaths } from "../host/vm-paths.ts";
 import { cloneLines, cloneScript, freezeScript, thawScript } from "./clone-lines.ts";
 import { loadState, resumeAfterSave, saveState } from "./device-state.ts";
-import { qmpArguments, withQmp } from "./qmp.ts";
+import { qmpArguments, withQmp } from "../../../../linux/qmp.ts";
 import { copySparsely, SnapshotStore } from "./snapshot-store.ts";
 import {
   currentKey,

@@ -3,24 +3,26 @@ import { closeSync, openSync } from "node:fs";
 import { connect } from "node:net";
 import { createInterface } from "node:readline";
 import * as v from "valibot";
-import { printable } from "../guest/control-channel.ts";
+import { withoutControlChars } from "../model/sanitize.ts";
 
 export const qmpArguments: readonly string[] = ["-qmp", "unix:qmp,server=on,wait=off"];
 
 const timeoutMs = 120_000;
 const outputBytesMax = 4 * 2 ** 20;
 const pollMs = 5;
+const textLengthMax = 1_000;
+const statusSchema = v.object({ status: v.optional(v.string(), "") });
 const messageSchema = v.object({
   id: v.optional(v.string()),
-  return: v.optional(v.object({ status: v.optional(v.string()) })),
+  return: v.optional(v.unknown()),
   error: v.optional(v.object({ desc: v.string() })),
 });
 
 export interface Qmp {
   /** A path of QEMU's working directory that is short enough for socket addresses. */
   readonly directory: string;
-  /** Runs a command, and returns the `status` of its result. */
-  execute(command: string, args?: object): Promise<string | undefined>;
+  /** Runs a command, and returns its result. */
+  execute(command: string, args?: object): Promise<unknown>;
 }
 
 /** Connects to the QEMU that runs in `run`, and disconnects after `converse`. */
@@ -44,7 +46,7 @@ export async function withQmp<T>(run: string, converse: (qmp: Qmp) => Promise<T>
       if (message.id !== id) continue;
       if (message.error !== undefined)
         throw new Error(`QEMU refused ${command}: ${printable(message.error.desc)}`);
-      return message.return?.status;
+      return message.return;
     }
   };
   try {
@@ -60,8 +62,12 @@ export async function withQmp<T>(run: string, converse: (qmp: Qmp) => Promise<T>
 /** Repeats a query until its status is none of `transient`, and returns that status. */
 export async function settledStatus(qmp: Qmp, query: string, transient: readonly string[]): Promise<string> {
   for (;;) {
-    const status = (await qmp.execute(query)) ?? "";
+    const { status } = v.parse(statusSchema, await qmp.execute(query));
     if (!transient.includes(status)) return printable(status);
     await Bun.sleep(pollMs);
   }
+}
+
+function printable(text: string): string {
+  return withoutControlChars(text.slice(-textLengthMax));
 }

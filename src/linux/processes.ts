@@ -4,7 +4,7 @@
  */
 import { readdirSync } from "node:fs";
 import { constants } from "node:os";
-import { isErrno, readIfExists } from "../../../linux/files.ts";
+import { isErrno, readIfExists } from "./files.ts";
 
 export const SIGKILL = constants.signals.SIGKILL;
 
