@@ -7,9 +7,14 @@ const attemptsMax = 5;
 
 /** Attaches `file` to a free loop device, and returns the device's path. `flags` are passed to losetup. */
 export async function attachLoopDevice(file: string, flags: readonly string[] = []): Promise<string> {
+  return (await runWithFreeDevice(["losetup", "--find", "--show", ...flags, "--", file])).trim();
+}
+
+/** Runs a program that takes a free loop device, such as `mount -o loop`, and returns its stdout. */
+export async function runWithFreeDevice(argv: readonly string[]): Promise<string> {
   for (let attempt = 1; ; attempt++) {
     try {
-      return (await programOutput(["losetup", "--find", "--show", ...flags, "--", file])).trim();
+      return await programOutput(argv);
     } catch (error) {
       if (attempt === attemptsMax) throw error;
       await createFreeNode();

@@ -19,6 +19,7 @@ import {
 import { ProcessGuard } from "../adapters/runtimes/guard/process-guard.ts";
 import type { PreparedMachine, PrepareOptions } from "../adapters/runtimes/vm/prepare/prepare-machine.ts";
 import { openRuntimes } from "../adapters/runtimes/open-runtimes.ts";
+import { openDisks } from "../adapters/replicated-disks/open-disks.ts";
 import { NetworkProber } from "../adapters/probers/network-prober.ts";
 import { openVolumes } from "../adapters/volumes/local-copier.ts";
 import { SqliteStore } from "../adapters/stores/sqlite-store.ts";
@@ -261,6 +262,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
         dataDirectory,
         command: [...options.selfCommand, "internal-mount"],
       }),
+      disks: openDisks(join(dataDirectory, "copies")),
       prober: new NetworkProber(),
       seal: new FileSeal(new Uint8Array(Buffer.from(identity.chain.founding.datagramKey, "hex"))),
       keyring,

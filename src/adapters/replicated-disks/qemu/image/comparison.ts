@@ -1,0 +1,138 @@
+/**
+ * The comparison of two images, in blocks of 64 KiB. Both formats go between nodes, and all numbers are
+ * big-endian 32-bit block indexes.
+ *
+ * - Digests: the start and the end of a range, then the index and SHA-256 of each block that is not all zeros.
+ *   The last range is unbounded, so the two files may differ in length.
+ * - Patch: the index and content of each block.
+ */
+import { ptr } from "bun:ffi";
+import type { FileHandle } from "node:fs/promises";
+import { constants } from "node:os";
+import { openLibc } from "../../../../linux/libc.ts";
+import { comparisonBytesMax, type SecondaryDisks } from "../../../../ports/replicated-disks.ts";
+
+export const blockBytes = 65_536;
+
+const indexBytes = 4;
+const headerBytes = 2 * indexBytes;
+const digestEntryBytes = indexBytes + 32;
+const patchEntryBytes = indexBytes + blockBytes;
+const patchEntriesMax = Math.floor(comparisonBytesMax / patchEntryBytes);
+const unbounded = 0xff_ff_ff_ff;
+/** The event loop runs between two reads. */
+const blocksPerRead = 16;
+/** Keeps a call on a slow disk shorter than an RPC's timeout. */
+const blocksPerCall = 512;
+const zeros = Buffer.alloc(blockBytes);
+const SEEK_DATA = 3;
+
+const libc = openLibc({ lseek: { args: ["i32", "i64", "i32"], returns: "i64" } });
+
+type Block = readonly [index: number, content: Buffer];
+
+export async function readDigests(file: FileHandle, offset: number): ReturnType<SecondaryDisks["digests"]> {
+  const start = offset / blockBytes;
+  if (!Number.isInteger(start) || start < 0 || start >= unbounded)
+    throw new Error(`${offset} is not the offset of a block`);
+  const entries: Uint8Array[] = [];
+  let end = unbounded;
+  let count = 0;
+  for await (const [index, content] of dataBlocks(file, start, unbounded)) {
+    if (count++ === blocksPerCall) {
+      end = index;
+      break;
+    }
+    if (!content.equals(zeros)) entries.push(encodeIndex(index), digestOf(content));
+  }
+  const digests = Buffer.concat([encodeIndex(start), encodeIndex(end), ...entries]);
+  return end === unbounded ? { digests } : { digests, next: end * blockBytes };
+}
+
+export async function* readPatches(file: FileHandle, digests: Uint8Array): AsyncIterable<Uint8Array> {
+  const entries: Uint8Array[] = [];
+  for await (const [index, content] of differingBlocks(file, Buffer.from(digests)))
+    if (entries.push(Buffer.concat([encodeIndex(index), content])) === patchEntriesMax)
+      yield Buffer.concat(entries.splice(0));
+  if (entries.length > 0) yield Buffer.concat(entries);
+}
+
+/** Writes nothing unless the whole patch is valid. */
+export async function applyPatch(file: FileHandle, patch: Uint8Array): Promise<void> {
+  const end = Math.floor((await file.stat()).size / blockBytes);
+  const buffer = alignedBuffer(blockBytes);
+  for (const [index, content] of parseEntries("patch", Buffer.from(patch), patchEntryBytes, 0, end)) {
+    content.copy(buffer);
+    const { bytesWritten } = await file.write(buffer, 0, blockBytes, index * blockBytes);
+    if (bytesWritten !== blockBytes) throw new Error(`block ${index} was written only in part`);
+  }
+}
+
+async function* differingBlocks(file: FileHandle, digests: Buffer): AsyncIterable<Block> {
+  if (digests.length < headerBytes) throw new Error("the peer's list of digests has no range");
+  const [start, end] = [digests.readUInt32BE(0), digests.readUInt32BE(indexBytes)];
+  if (start >= end) throw new Error("the peer's list of digests has an empty range");
+  const theirs = parseEntries("list of digests", digests.subarray(headerBytes), digestEntryBytes, start, end);
+  for await (const [index, content] of dataBlocks(file, start, end)) {
+    const isEqual = theirs.get(index)?.equals(digestOf(content)) ?? content.equals(zeros);
+    theirs.delete(index);
+    if (!isEqual) yield [index, content];
+  }
+  // The remaining blocks are holes here.
+  for (const index of theirs.keys()) yield [index, zeros];
+}
+
+function parseEntries(
+  what: string,
+  bytes: Buffer,
+  entryBytes: number,
+  start: number,
+  end: number,
+): Map<number, Buffer> {
+  if (bytes.length > comparisonBytesMax || bytes.length % entryBytes !== 0)
+    throw new Error(`the peer's ${what} has an invalid length`);
+  const entries = new Map<number, Buffer>();
+  for (let at = 0; at < bytes.length; at += entryBytes) {
+    const index = bytes.readUInt32BE(at);
+    if (index < start || index >= end)
+      throw new Error(`block ${index} in the peer's ${what} is out of range`);
+    entries.set(index, bytes.subarray(at + indexBytes, at + entryBytes));
+  }
+  return entries;
+}
+
+/** Yields at least the blocks that are not holes. A content is valid until the next block is requested. */
+async function* dataBlocks(file: FileHandle, start: number, end: number): AsyncIterable<Block> {
+  const last = Math.min(end, Math.ceil((await file.stat()).size / blockBytes));
+  const buffer = alignedBuffer(blocksPerRead * blockBytes);
+  for (let index = nextData(file, start); index < last; index = nextData(file, index)) {
+    const length = Math.min(blocksPerRead, last - index) * blockBytes;
+    const { bytesRead } = await file.read(buffer, 0, length, index * blockBytes);
+    if (bytesRead !== length) throw new Error(`the blocks from ${index} on were read only in part`);
+    for (let at = 0; at < length; at += blockBytes) yield [index++, buffer.subarray(at, at + blockBytes)];
+  }
+}
+
+/** Only ENXIO means that the rest is a hole. After any other error, the block is read. */
+function nextData(file: FileHandle, index: number): number {
+  const offset = Number(libc.symbols.lseek(file.fd, BigInt(index * blockBytes), SEEK_DATA));
+  if (offset >= 0) return Math.floor(offset / blockBytes);
+  return libc.errno() === constants.errno.ENXIO ? unbounded : index;
+}
+
+/** Returns memory that is aligned for O_DIRECT. */
+function alignedBuffer(length: number): Buffer {
+  const alignment = 4_096;
+  const memory = new ArrayBuffer(length + alignment);
+  return Buffer.from(memory, alignment - (ptr(memory) % alignment), length);
+}
+
+function digestOf(content: Buffer): Buffer {
+  return Bun.CryptoHasher.hash("sha256", content);
+}
+
+function encodeIndex(index: number): Buffer {
+  const bytes = Buffer.alloc(indexBytes);
+  bytes.writeUInt32BE(index);
+  return bytes;
+}

@@ -1,0 +1,88 @@
+/** Copies plain volumes into and out of an image that no daemon has open. */
+import { lstat, mkdir, realpath } from "node:fs/promises";
+import { join } from "node:path";
+import { isErrno } from "../../../../linux/files.ts";
+import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
+import { errorMessage } from "../../../../model/error-message.ts";
+import type { VolumeDirectories } from "../../../../ports/replicated-disks.ts";
+import { detachMount, runTool, toolCommand } from "../tools.ts";
+import { imageName, mebibytes } from "./image-file.ts";
+
+/** The mount point in a copy's directory. A killed agent can leave it mounted. */
+export const contentMountName = "content";
+
+/** Returns the path of a copy or a volume. */
+export function childPath(parent: string, name: string): string {
+  if (!/^\w[\w.@=-]{0,239}$/.test(name)) throw new Error(`${JSON.stringify(name)} is not a valid name`);
+  return join(parent, name);
+}
+
+export async function importVolumes(copy: string, sizeBytes: number, from: VolumeDirectories): Promise<void> {
+  if (from.size === 0) return;
+  await withContent(copy, "rw", async (root) => {
+    for (const [volume, source] of from)
+      await copyTree(
+        source,
+        childPath(root, volume),
+        `volume ${volume} does not fit into ${mebibytes(sizeBytes)}; increase the deployment's storage`,
+      );
+  });
+}
+
+/** The journal must have been replayed. */
+export async function exportVolumes(copy: string, into: VolumeDirectories): Promise<void> {
+  await withContent(copy, "ro", async (root) => {
+    for (const [volume, directory] of into) {
+      const source = childPath(root, volume);
+      const found = await lstat(source).catch((error: unknown) => {
+        if (!isErrno(error, "ENOENT")) throw error;
+      });
+      if (found && !found.isDirectory()) throw new Error(`volume ${volume} is not a directory in the image`);
+      await mkdir(directory, { recursive: true });
+      const target = await realpath(directory);
+      await runTool("find", target, "-xdev", "-mindepth", "1", "-delete");
+      if (found)
+        await copyTree(
+          source,
+          target,
+          `volume ${volume} does not fit on the disk of ${target}; free some space`,
+        );
+      else await runTool("sync", target);
+    }
+  });
+}
+
+async function withContent(
+  copy: string,
+  mode: "ro" | "rw",
+  use: (root: string) => Promise<void>,
+): Promise<void> {
+  const root = join(copy, contentMountName);
+  const options = `loop,${mode},noatime,nosuid,nodev,noexec`;
+  await runWithFreeDevice(toolCommand("mount", "-t", "ext4", "-o", options, join(copy, imageName), root));
+  try {
+    await use(root);
+    // Another mount namespace may have inherited the mount, and must not write to the image later.
+    if (mode === "rw") await runTool("mount", "-o", "remount,ro", root);
+  } finally {
+    await detachMount(root);
+  }
+}
+
+async function copyTree(source: string, target: string, noSpaceMessage: string): Promise<void> {
+  try {
+    // With --archive alone, cp ignores a failure to copy extended attributes.
+    await runTool(
+      "cp",
+      "--archive",
+      "--preserve=xattr",
+      "--no-target-directory",
+      "--",
+      `${source}/.`,
+      target,
+    );
+    await runTool("sync", "--file-system", target);
+  } catch (error) {
+    throw errorMessage(error).includes("No space left") ? new Error(noSpaceMessage, { cause: error }) : error;
+  }
+}

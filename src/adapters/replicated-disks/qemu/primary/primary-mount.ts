@@ -1,0 +1,208 @@
+/** A mounted copy: ext4 on the block device of a storage daemon. Only child processes touch the file system. */
+import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
+import { canGrowMounted, checkFileSystem, growFileSystem, isSmallerThan } from "../image/ext4.ts";
+import { spanOf } from "../image/image-file.ts";
+import { childPath } from "../image/volume-content.ts";
+import { RunDirectory } from "../run-directory.ts";
+import { detachMount, isMountPoint, runTool } from "../tools.ts";
+import { BlockDevice } from "./block-device.ts";
+import { Link } from "./link.ts";
+import { StorageDaemon } from "./storage-daemon.ts";
+
+const usageTimeoutMs = 5_000;
+/** A starting container has all mounts of the host in its namespace for a moment. */
+const releaseWaitMs = 3_000;
+const releasePollMs = 20;
+
+export interface MountRequest {
+  /** The options of the image's block node. */
+  readonly disk: string;
+  readonly sizeBytes: number;
+  readonly checkpoint: string;
+}
+
+export class PrimaryMount {
+  readonly run: RunDirectory;
+  readonly daemon: StorageDaemon;
+  readonly link: Link;
+  readonly #device: BlockDevice;
+  readonly #root: string;
+  readonly #locks = new KeyedLock();
+  #usage: ReturnType<PrimaryDisks["usage"]> | undefined;
+
+  constructor(path: string) {
+    this.run = new RunDirectory(path);
+    this.daemon = new StorageDaemon(this.run);
+    this.link = new Link(this.run, this.daemon);
+    this.#device = new BlockDevice(this.run);
+    this.#root = this.run.at("volumes");
+  }
+
+  get status(): MountStatus | undefined {
+    if (!this.run.exists) return undefined;
+    const failure = this.#ioFailure() ?? (this.#locks.isHeld("mount") ? undefined : this.#mountFailure());
+    const { state } = this.link;
+    return {
+      path: this.#root,
+      link: failure !== undefined && state === "connected" ? "broken" : state,
+      ...this.#device.requests,
+      checkpoints: this.daemon.checkpoints,
+      ...(failure === undefined ? {} : { failure }),
+    };
+  }
+
+  checkUsable(): void {
+    if (!this.run.exists) throw new Error("the copy is not mounted");
+    const failure = this.#ioFailure() ?? this.#mountFailure();
+    if (failure !== undefined) throw new Error(failure.detail);
+  }
+
+  /** A failed mount stays until `unmount` if the disk is at fault, so that `status` reports the source. */
+  mount(request: MountRequest): Promise<void> {
+    return this.#locks.run("mount", async () => {
+      try {
+        await this.#start(request);
+        this.checkUsable();
+      } catch (error) {
+        await (this.daemon.diskError() === undefined ? this.#tearDown() : this.abort());
+        throw error;
+      }
+    });
+  }
+
+  async directory(volume: string): Promise<string> {
+    const path = childPath(this.#root, volume);
+    this.checkUsable();
+    if (!(await isMountPoint(this.#root))) throw new Error("the file system was unmounted");
+    await runTool("mkdir", "--parents", "--mode=777", path);
+    if ((await runTool("stat", "--format=%F", path)).trim() !== "directory")
+      throw new Error(`volume ${volume} is not a directory in the image`);
+    this.checkUsable();
+    return path;
+  }
+
+  async usage(): ReturnType<PrimaryDisks["usage"]> {
+    if (!this.run.has("mounted")) return undefined;
+    this.#usage ??= runTool("stat", "--file-system", "--format=%S %b %a", this.#root)
+      .then((text) => {
+        const [unit = 0, total = 0, available = 0] = text.split(" ").map(Number);
+        // The file system's own metadata counts as used, so that the size is the one in the spec.
+        const sizeBytes = Math.max(unit * total, Number(this.run.read("size") ?? 0));
+        return this.run.has("mounted") ? { sizeBytes, usedBytes: sizeBytes - unit * available } : undefined;
+      })
+      .catch(() => undefined)
+      .finally(() => (this.#usage = undefined));
+    const late = Promise.withResolvers<undefined>();
+    const timer = setTimeout(() => late.resolve(undefined), usageTimeoutMs);
+    return Promise.race([this.#usage, late.promise]).finally(() => clearTimeout(timer));
+  }
+
+  grow(sizeBytes: number): Promise<boolean> {
+    return this.#locks.run("device", async () => {
+      this.checkUsable();
+      if (sizeBytes <= Number(this.run.read("size"))) return true;
+      if (sizeBytes > this.daemon.spanBytes || !canGrowMounted()) return false;
+      const device = `/dev/${this.#device.name}`;
+      if (await isSmallerThan(device, sizeBytes)) await growFileSystem(device, sizeBytes);
+      this.run.write("size", String(sizeBytes));
+      return true;
+    });
+  }
+
+  async abort(): Promise<void> {
+    if (!this.run.exists) return;
+    this.run.write("aborted");
+    await this.#killProcesses();
+  }
+
+  unmount(): Promise<boolean> {
+    return this.#locks.run("mount", () =>
+      this.#locks.run("device", async () => {
+        const isClean = await this.#unmountCleanly().catch(() => false);
+        await this.#tearDown();
+        return isClean;
+      }),
+    );
+  }
+
+  async #start({ disk, sizeBytes, checkpoint }: MountRequest): Promise<void> {
+    const { run } = this;
+    await run.create();
+    await this.daemon.start(disk, spanOf(sizeBytes));
+    await this.daemon.addCheckpoint(checkpoint);
+    const device = await this.#device.attach();
+    await checkFileSystem(device);
+    // Growth while mounted is preferred, because the journal protects it.
+    const growsMounted = canGrowMounted();
+    if (!growsMounted && (await isSmallerThan(device, sizeBytes))) {
+      await checkFileSystem(device, "-f");
+      await growFileSystem(device, sizeBytes);
+    }
+    run.makeDirectory("volumes");
+    await runTool("mount", "-t", "ext4", "-o", "noatime,errors=remount-ro", device, this.#root);
+    await this.#device.detachWhenUnused();
+    run.write("size", String(growsMounted ? 0 : sizeBytes));
+    run.write("mounted", this.#device.errorCount);
+    // The smaller file system is usable, and the caller's next `grow` reports the error.
+    await this.grow(sizeBytes).catch(() => undefined);
+  }
+
+  async #unmountCleanly(): Promise<boolean> {
+    this.checkUsable();
+    // If another namespace keeps the file system alive, unmounting writes nothing.
+    await runTool("sync", "--file-system", this.#root);
+    this.checkUsable();
+    this.run.delete("mounted");
+    await detachMount(this.#root);
+    for (let waitedMs = 0; this.#device.name !== undefined; waitedMs += releasePollMs) {
+      if (waitedMs >= releaseWaitMs) return false;
+      await Bun.sleep(releasePollMs);
+    }
+    await this.#device.flush();
+    return this.#ioFailure() === undefined && this.link.state === "connected";
+  }
+
+  /** Processes die first, so that nothing waits for the link and a remaining user cannot write to the image. */
+  async #tearDown(): Promise<void> {
+    this.run.delete("mounted");
+    await this.#killProcesses();
+    await this.#device.detachWhenUnused();
+    await this.run.destroy();
+  }
+
+  async #killProcesses(): Promise<void> {
+    this.link.interrupt();
+    await this.run.kill("nbdfuse", "daemon");
+    await this.link.kill();
+  }
+
+  #ioFailure(): MountStatus["failure"] {
+    // QEMU reports the side before the request fails, so the side is read last.
+    const { requestError } = this.#device;
+    const diskError = this.daemon.diskError();
+    if (diskError !== undefined) return { source: "disk", detail: `the disk has failed: ${diskError}` };
+    if (this.run.has("aborted")) return otherFailure("the mount was aborted");
+    if (this.run.has("mounted")) {
+      if (!this.run.isRunning("daemon")) return otherFailure("qemu-storage-daemon has exited");
+      if (!this.run.isRunning("nbdfuse")) return otherFailure("nbdfuse has exited");
+    }
+    return requestError === undefined
+      ? undefined
+      : otherFailure(`a request failed on the link or the secondary: ${requestError}`);
+  }
+
+  #mountFailure(): MountStatus["failure"] {
+    const errorsAtMount = this.run.read("mounted");
+    if (errorsAtMount === undefined) return otherFailure("a mount or unmount has not finished");
+    const { errorCount } = this.#device;
+    if (errorCount === undefined) return otherFailure("the file system was unmounted");
+    return errorCount === errorsAtMount
+      ? undefined
+      : otherFailure("ext4 has found an error; see the kernel log");
+  }
+}
+
+function otherFailure(detail: string): MountStatus["failure"] {
+  return { source: "other", detail };
+}

@@ -1,0 +1,159 @@
+/**
+ * The volatile state of a mount or a server: its processes, sockets, keys and markers. The directory is a
+ * tmpfs, so it is writable on a full disk, keeps keys off the disk, and is empty after a reboot. Processes run
+ * in it and use relative paths, because socket paths are short and QEMU splits its options at commas.
+ */
+import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { readIfExists } from "../../../linux/files.ts";
+import { openLibc } from "../../../linux/libc.ts";
+import { hasThreads, sendSignal, SIGKILL } from "../../../linux/processes.ts";
+import { withoutControlChars } from "../../../model/sanitize.ts";
+import { detachMount, runTool } from "./tools.ts";
+
+const pollMs = 5;
+const waitMsMax = 60_000;
+const PR_SET_IO_FLUSHER = 57;
+
+/**
+ * Records the process before its program runs, even if the agent dies. The priorities need capabilities that
+ * an agent in a container may lack.
+ */
+const launcher = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || exit
+{ echo -1000 >/proc/self/oom_score_adj; renice -n -10 -p $$; } >/dev/null 2>&1
+exec "$@"`;
+
+export class RunDirectory {
+  readonly path: string;
+
+  constructor(path: string) {
+    this.path = path;
+  }
+
+  get exists(): boolean {
+    return this.has("created");
+  }
+
+  async create(): Promise<void> {
+    await this.destroy();
+    await runTool("mount", "-t", "tmpfs", "-o", "mode=700,nosuid,nodev,noexec", "tmpfs", this.path);
+    this.write("created");
+  }
+
+  destroy(): Promise<void> {
+    return detachMount(this.path);
+  }
+
+  at(name: string): string {
+    return join(this.path, name);
+  }
+
+  has(name: string): boolean {
+    return existsSync(this.at(name));
+  }
+
+  read(name: string): string | undefined {
+    return readIfExists(this.at(name));
+  }
+
+  /** Replaces a file atomically. */
+  write(name: string, text = ""): void {
+    writeFileSync(this.at("part"), text, { mode: 0o600 });
+    renameSync(this.at("part"), this.at(name));
+  }
+
+  makeDirectory(name: string): void {
+    mkdirSync(this.at(name), { recursive: true });
+  }
+
+  delete(...names: readonly string[]): void {
+    for (const name of names) rmSync(this.at(name), { force: true });
+  }
+
+  /** Returns the last line that a process wrote to stderr, or the empty string. */
+  lastError(name: string): string {
+    return withoutControlChars(this.read(`${name}.log`)?.slice(-500).trim().split("\n").at(-1) ?? "");
+  }
+
+  /**
+   * Starts a process that outlives the agent, and resolves once `isReady`, by default when the file
+   * `NAME.ready` exists. The caller can close the descriptors as soon as this method returns its promise.
+   */
+  async start(
+    name: string,
+    argv: readonly string[],
+    options: {
+      readonly stdin?: number;
+      readonly stdout?: number;
+      readonly socket?: number;
+      readonly isReady?: () => boolean;
+    } = {},
+  ): Promise<void> {
+    const {
+      stdin = "ignore",
+      stdout = "ignore",
+      socket = "ignore",
+      isReady = () => this.has(`${name}.ready`),
+    } = options;
+    this.delete(`${name}.ready`, `${name}.log`);
+    const log = openSync(this.at(`${name}.log`), "a");
+    // Children inherit this flag. Without it, reclaiming memory for them can wait for their own device.
+    const libc = openLibc({ prctl: { args: ["i32", "u64", "u64", "u64", "u64"], returns: "i32" } });
+    let child: Bun.Subprocess;
+    try {
+      libc.symbols.prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
+      child = Bun.spawn(["sh", "-c", launcher, name, ...argv], {
+        cwd: this.path,
+        env: { PATH: process.env["PATH"] },
+        stdio: [stdin, stdout, log, socket],
+        detached: true,
+      });
+    } finally {
+      libc.symbols.prctl(PR_SET_IO_FLUSHER, 0, 0, 0, 0);
+      libc.close();
+      closeSync(log);
+    }
+    child.unref();
+    await poll(() => isReady() || child.exitCode !== null || child.signalCode !== null);
+    if (isReady()) return;
+    child.kill("SIGKILL");
+    throw new Error(`${argv[0]} did not start: ${this.lastError(name) || "no message"}`);
+  }
+
+  /** Returns the pid of a process that still runs. The start time tells it from a later process. */
+  pidOf(name: string): number | undefined {
+    const recorded = this.read(`${name}.stat`);
+    if (!recorded) return undefined;
+    const pid = Number.parseInt(recorded);
+    const current = readIfExists(`/proc/${pid}/stat`);
+    return current && startTime(current) === startTime(recorded) && hasThreads(pid) ? pid : undefined;
+  }
+
+  isRunning(name: string): boolean {
+    return this.pidOf(name) !== undefined;
+  }
+
+  /** Kills processes, and waits for all their threads. The kernel finishes their asynchronous I/O first. */
+  async kill(...names: readonly string[]): Promise<void> {
+    for (const name of names) {
+      const pid = this.pidOf(name);
+      if (pid !== undefined) sendSignal(pid, SIGKILL);
+    }
+    for (const name of names)
+      if (!(await poll(() => !this.isRunning(name))))
+        throw new Error(`process ${this.pidOf(name)} does not exit after SIGKILL; check this machine's disk`);
+  }
+}
+
+function startTime(stat: string): string | undefined {
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ")[19];
+}
+
+/** Returns whether the condition became true in time. */
+async function poll(condition: () => boolean): Promise<boolean> {
+  for (let waitedMs = 0; waitedMs < waitMsMax; waitedMs += pollMs) {
+    if (condition()) return true;
+    await Bun.sleep(pollMs);
+  }
+  return false;
+}

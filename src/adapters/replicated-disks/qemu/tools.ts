@@ -1,0 +1,27 @@
+/** Short-lived system programs. They make all calls that can wait for a link, so the agent never blocks. */
+import { readFile } from "node:fs/promises";
+import { programOutput } from "../../../linux/run-program.ts";
+
+/** Returns a command that dies with the agent, so that it cannot interfere with the next agent's retry. */
+export function toolCommand(...argv: readonly string[]): readonly string[] {
+  return ["setpriv", "--pdeathsig", "KILL", "env", "LC_ALL=C", ...argv];
+}
+
+export function runTool(...argv: readonly string[]): Promise<string> {
+  return programOutput(toolCommand(...argv));
+}
+
+/** Does not touch `path`, which must have no symbolic links. */
+export async function isMountPoint(path: string): Promise<boolean> {
+  const escaped = path.replaceAll(
+    /[ \t\n\\]/g,
+    (one) => `\\${one.charCodeAt(0).toString(8).padStart(3, "0")}`,
+  );
+  const lines = (await readFile("/proc/self/mountinfo", "utf8")).split("\n");
+  return lines.some((line) => line.split(" ")[4] === escaped);
+}
+
+/** Unmounts `path` and the mounts below it. A file system that is in use elsewhere stays alive there. */
+export async function detachMount(path: string): Promise<void> {
+  if (await isMountPoint(path)) await runTool("umount", "--lazy", "--no-canonicalize", path);
+}
