@@ -124,6 +124,12 @@ need nsenter util-linux
 need umoci umoci
 need skopeo skopeo
 need curl curl
+# Replicated volumes. The daemon's package depends on the Debian release.
+has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
+need nbdfuse libnbd-bin
+need fusermount3 fuse3
+need socat socat
+need mkfs.ext4 e2fsprogs
 has_static_busybox || missing+=(busybox-static)
 # Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
 if [ "${with_tests:-no}" = yes ]; then
@@ -131,7 +137,6 @@ if [ "${with_tests:-no}" = yes ]; then
   # MicroVMs.
   if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
   need mkfs.erofs erofs-utils
-  need mkfs.ext4 e2fsprogs
   need lz4 lz4
   need as binutils
   need xz xz-utils
