@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import type { SimulatedNode } from "../world/world.ts";
 import { ask, rolesOf, settlesOn } from "./copy-commands.ts";
 import { key, OneVolume, replicatedSpec } from "./one-volume.ts";
+import { isLong } from "../../test/rounds.ts";
 
 const recover = async (fleet: OneVolume, mayRunTwice = true): Promise<string> =>
   JSON.stringify(await ask(fleet, (agent) => agent.deployments.recover(key, mayRunTwice)));
@@ -28,7 +29,7 @@ async function outdate(fleet: OneVolume, secondary: SimulatedNode): Promise<void
   await fleet.world.run(2_000);
 }
 
-test.each([1, 2, 3])(
+test.each(isLong ? [1, 2, 3, 4, 5, 6] : [1])(
   "seed %d: recover continues on the survivor of two, and the old primary never runs again",
   async (seed) => {
     await using fleet = await started(2, seed);
@@ -155,4 +156,42 @@ test("the only current copy can be forgotten when it is missing from a running m
   expect(await forgetVolume(fleet, primary)).toContain(`continues from the copy on ${secondary.name}`);
   await fleet.replaced(undefined);
   expect(fleet.files()).toEqual(["first"]);
+});
+
+test.each(["return", "are forgotten"])(
+  "a restored deployment waits until the machines of its copies %s",
+  async (end) => {
+    await using fleet = await started(2);
+    const { world } = fleet;
+    const old = [fleet.primary, fleet.secondary];
+    for (const node of old) world.powerOff(node);
+    await world.startAgent(world.addNode());
+    await world.run(30_000);
+    const saved = {
+      epoch: 1,
+      spec: replicatedSpec(),
+      copies: old.map(({ id }) => ({ replica: 0, node: id })),
+    };
+    await fleet.request(async (agent) => (await agent.deployments.restore(saved)) ?? { ok: false });
+    await staysDown(fleet);
+    for (const node of old)
+      if (end === "return") await world.startAgent(node);
+      else expect(await forgetVolume(fleet, { ...node, name: node.id.slice(0, 8) })).toContain('"ok":true');
+    await world.run(60_000);
+    expect([(await fleet.view())?.epoch, fleet.files()]).toEqual([2, end === "return" ? ["first"] : []]);
+  },
+);
+
+test("a voter whose log was set back finds the latest copy", async () => {
+  await using fleet = await started(2);
+  const { world } = fleet;
+  const [primary, secondary] = rolesOf(fleet);
+  const image = primary.disk.image();
+  world.powerOff(secondary);
+  await fleet.write("second");
+  world.powerOff(primary);
+  primary.disk.restore(image);
+  for (const node of [primary, secondary]) await world.startAgent(node);
+  await settlesOn(fleet, [primary, secondary]);
+  expect(fleet.files()).toEqual(["first", "second"]);
 });

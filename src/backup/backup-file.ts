@@ -9,7 +9,12 @@ import type { AccessView } from "../model/permissions/access.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import type { NamedQuota } from "../model/quota/quota.ts";
 import type { IdentityFiles } from "../node/identity/identity.ts";
-import { usersSchema, quotasSchema, type SavedDeployment } from "../node/identity/pending-restore.ts";
+import {
+  usersSchema,
+  quotasSchema,
+  type SavedDeployment,
+  savedCopiesSchema,
+} from "../node/identity/pending-restore.ts";
 import { sha256Hex } from "../wire/encoding/digest.ts";
 import { keyChainSchema } from "../wire/membership/key-chain.ts";
 import { pinsSchema } from "../wire/schemas/domain.ts";
@@ -81,6 +86,7 @@ const contentSchema = closedObject({
       epoch: v.pipe(v.number(), v.safeInteger(), v.minValue(1)),
       spec: storedSpecSchema,
       pins: v.exactOptional(pinsSchema),
+      copies: v.exactOptional(savedCopiesSchema),
       lastRun: v.exactOptional(v.object(runFields)),
       isClosed: v.exactOptional(v.literal(true)),
     }),

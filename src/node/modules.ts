@@ -184,7 +184,6 @@ export class Modules {
         ...bootstrapPorts,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
-        standbyImages: this.images.standby,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
         following: this.following,
         network: this.network,

@@ -15,10 +15,11 @@ import { accountSchema, grantFieldsSchema } from "../../wire/schemas/access.ts";
 import { runFields } from "../../wire/schemas/job.ts";
 import { pinsSchema, specSchema } from "../../wire/schemas/domain.ts";
 import { quotaFieldsOf } from "../../wire/schemas/quota.ts";
-import { countSchema, nameSchema } from "../../wire/schemas/scalars.ts";
+import { countSchema, nameSchema, idSchema } from "../../wire/schemas/scalars.ts";
 import { identityDirectory } from "./identity.ts";
 import type { SavedStore } from "../../model/storage/store.ts";
 import { savedStoreSchema } from "./saved-store.ts";
+import type { NodeId } from "../../model/ids.ts";
 
 /** A deployment as its leader reported it for a backup. */
 export interface SavedDeployment {
@@ -27,6 +28,8 @@ export interface SavedDeployment {
   readonly pins?: readonly Pin[];
   /** The latest run, if the deployment is a job. */
   readonly lastRun?: Run;
+  /** The nodes with current copies of replicated volumes. The restored replicas wait for these copies. */
+  readonly copies?: readonly { readonly replica: number; readonly node: NodeId }[];
   /** Set if the deployment's namespace was closed to other namespaces. */
   readonly isClosed?: true;
 }
@@ -57,12 +60,15 @@ export const quotasSchema = v.array(
   v.strictObject({ name: nameSchema, quota: v.strictObject(quotaFieldsOf(countSchema)) }),
 );
 
+export const savedCopiesSchema = v.array(v.object({ replica: countSchema, node: idSchema }));
+
 const restoredSchema = v.object({
   deployments: v.array(
     v.object({
       epoch: countSchema,
       spec: specSchema,
       pins: v.exactOptional(pinsSchema),
+      copies: v.exactOptional(savedCopiesSchema),
       lastRun: v.exactOptional(v.object(runFields)),
       isClosed: v.exactOptional(v.literal(true)),
     }),

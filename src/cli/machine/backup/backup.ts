@@ -28,6 +28,7 @@ import { readPassphrase } from "./passphrase.ts";
 import type { SavedStore } from "../../../model/storage/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { savedStores } from "../../../backup/saved-stores.ts";
+import type { CopiesView } from "../../../model/storage/replication.ts";
 
 /**
  * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
@@ -206,17 +207,22 @@ async function collectSpecs(client: MusterClient, isPartial: boolean): Promise<B
   const closed = new Set(namespaces.filter(({ isOpen }) => !isOpen).map(({ name }) => name));
   const quotas = namespaces.flatMap(({ name, quota }) => (quota === undefined ? [] : [{ name, quota }]));
   return {
-    deployments: living.filter(isKnown).map(({ epoch, spec, pins, job }) => ({
+    deployments: living.filter(isKnown).map(({ epoch, spec, pins, job, copies }) => ({
       epoch,
       spec,
       ...pinsField(pins),
       ...lastRunOf(job),
+      ...(copies === undefined ? {} : { copies: copies.flatMap(currentCopiesOf) }),
       ...(closed.has(spec.namespace) ? { isClosed: true } : {}),
     })),
     stale: stale.map(nameOf),
     missing: missing.map(nameOf),
     ...(quotas.length === 0 ? {} : { quotas }),
   };
+}
+
+function currentCopiesOf({ replica, copies }: CopiesView): NonNullable<SavedDeployment["copies"]> {
+  return copies.filter(({ state }) => state === "current").map(({ node }) => ({ replica, node }));
 }
 
 /** Returns a job's newest run for the backup, so that the restored job does not repeat that run. */

@@ -30,7 +30,7 @@ export interface OffersPorts extends PreparationsPorts {
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
-  readonly standbyImages: StandbyImages;
+  readonly nodeImages: { readonly standby: StandbyImages };
   readonly disks?: ReplicatedDisks;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
@@ -90,7 +90,7 @@ export class Offers {
   }): Promise<PreparationResponse> {
     const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
-    if (storage !== undefined) this.#ports.standbyImages.keep(deployment, template, pins);
+    if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     const needs = needsOf(template);
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.

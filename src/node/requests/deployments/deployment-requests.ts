@@ -39,7 +39,7 @@ import { Admission, type AdmissionPorts } from "../admission/admission.ts";
 import { specAcceptanceProblem } from "./spec-acceptance.ts";
 import { livingCharters } from "./list-charters.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
-import { restoreRequestOf } from "./restore-request.ts";
+import { restoreRequestOf, registerSavedCopies } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
 import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
@@ -64,6 +64,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { prepareSpec } from "./prepare-spec.ts";
 import { withSource } from "./one-offs.ts";
 import type { Keyring } from "../../identity/keyring.ts";
+import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   /** Embeds the current content of the configs and secrets that the spec refers to. */
@@ -74,6 +75,7 @@ interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly recover: Recovery["recoverManually"];
   readonly view: FleetView;
   readonly seal: FileSeal;
+  readonly dataPlaces: DataLocations;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
@@ -288,6 +290,8 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#bootstraps.run(deployment, async () => {
       const { charter: known } = await lookUp(this.#ports, deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
+      const problem = await registerSavedCopies(this.#ports.dataPlaces, saved);
+      if (problem !== undefined) return refused(problem);
       return bootstrapCohort(this.#ports, restoreRequestOf(saved));
     });
   }

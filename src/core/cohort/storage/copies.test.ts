@@ -1,0 +1,199 @@
+import { describe, expect, test } from "bun:test";
+import { defined } from "../../../model/assert.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
+import type { CopiesRequest } from "../../../model/storage/replication.ts";
+import { applyCommand } from "../log/apply.ts";
+import type { StewardChange, UserChange } from "../log/commands.ts";
+import { decodeState, encodeState } from "../state-codec.ts";
+import { Harness, specOf } from "../testing/harness.ts";
+import { needsEntry } from "./slot-storage.ts";
+
+const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
+const plain: DeploymentSpec = { ...specOf(1), template: singleContainer({ image: "web:1", mounts }) };
+const replicated: DeploymentSpec = {
+  ...plain,
+  guarantee: "exclusive",
+  storageBytes: 2 ** 35,
+  template: { ...plain.template, copies: 2 },
+};
+const generation = (number: number) => ({ lineage: "x", number });
+const basis = generation(1);
+
+/** Runs g/1 on b. With copies, c has the second current copy. */
+class Cohort extends Harness {
+  #requests = 0;
+
+  constructor(spec = replicated) {
+    super(["a", "b", "c"], spec, ["a", "b", "c"]);
+    this.lead().offers({ a: 0, b: 1, c: 0 }).promiseAll().report("b", "g/1", 1, "running");
+    if (spec.template.copies === undefined) return;
+    this.feed({ kind: "lease-asked", request: 1, node: "b", promises: ["g/1"] });
+    this.send({ kind: "begin", stored: generation(0) }).offers({ a: 0, c: 1 });
+    this.send({ kind: "synced", basis, node: "c" });
+  }
+
+  get state() {
+    return defined(this.machine.state, "a state");
+  }
+
+  get record() {
+    return this.state.copies.get(0);
+  }
+
+  change(change: UserChange) {
+    const requestId = `r${++this.#requests}`;
+    return this.feed({ kind: "request", requestId, change }).state.requests.get(requestId);
+  }
+
+  declare(spec: DeploymentSpec, templateHash: string) {
+    return this.change({ kind: "declare", spec, templateHash, createOnly: false });
+  }
+
+  send(request: CopiesRequest, node = "b", promise = "g/1"): this {
+    this.change({ kind: "storage", node, promise, request });
+    return this;
+  }
+
+  ready(node: string): this {
+    return this.feed({ kind: "prepare-answer", node, replaces: "g/1", response: { kind: "ready" } });
+  }
+
+  refuse(node: string, promise: string): this {
+    const refusal = { node, reason: "memory", detail: "not enough memory" } as const;
+    return this.feed({ kind: "award-answer", node, results: [{ promise, refusal }] });
+  }
+
+  /** Returns the state after an entry that the leader would not propose now. */
+  after(change: StewardChange) {
+    return applyCommand(this.state, { ...change, atMs: 0, actor: "a", proposal: 0 }, 1_000).state;
+  }
+}
+
+describe("the record", () => {
+  test("survives a snapshot, and only a new problem makes a poll write", () => {
+    const { state, record } = new Cohort();
+    expect(record).toMatchObject({ generation: basis, stored: basis, current: ["b", "c"] });
+    expect(decodeState(encodeState(state))).toEqual(state);
+    const writes = (request: CopiesRequest) =>
+      needsEntry(state, { kind: "storage", node: "b", promise: "g/1", request });
+    expect([writes({ kind: "status" }), writes({ kind: "status", problem: "slow" })]).toEqual([false, true]);
+  });
+
+  test("ignores late, repeated and foreign requests", () => {
+    const cohort = new Cohort().send({ kind: "begin", basis, stored: basis });
+    const { record } = cohort;
+    const next = generation(2);
+    expect(record).toMatchObject({ generation: next, current: ["b"], outdated: [{ node: "c" }] });
+    cohort
+      .send({ kind: "synced", basis, node: "c" })
+      .send({ kind: "synced", basis: next, node: "a" })
+      .send({ kind: "begin", basis, stored: basis })
+      .send({ kind: "begin", stored: basis })
+      .send({ kind: "begin", basis: next, stored: generation(0) })
+      .send({ kind: "begin", basis: next, stored: basis }, "c")
+      .send({ kind: "exported", basis })
+      .send({ kind: "redirect", node: "c" });
+    cohort
+      .members({ dead: ["b"] })
+      .pass(15_000)
+      .send({ kind: "synced", basis: next, node: "c" });
+    expect(cohort.record).toBe(record);
+  });
+
+  test("keeps its last current copy unless a user names a fallback", () => {
+    const cohort = new Cohort().send({ kind: "begin", basis, stored: basis });
+    cohort.send({ kind: "unusable", basis: generation(2), cause: "I/O error" });
+    const alive = ["a", "c"].map((id) => ({ id, name: id, free: { cpuMillis: 1, memoryBytes: 1 } }));
+    cohort.feed({ kind: "members", alive, suspect: [], dead: [{ id: "b", name: "b", isForgotten: true }] });
+    cohort.pass(60_000).change({ kind: "forget-data", node: "b" });
+    expect([cohort.record?.current, cohort.places()]).toEqual([["b"], ["g/1 0@b broken"]]);
+    cohort.change({ kind: "forget-data", node: "b", fallbacks: [{ replica: 0, node: "c" }] });
+    cohort.send({ kind: "begin", basis: generation(2), stored: basis }, "c", "g/2");
+    expect(cohort.record?.generation.lineage).not.toBe("x");
+    expect(cohort.record).not.toHaveProperty("isForced");
+  });
+});
+
+describe("a slot", () => {
+  test("is never awarded to an outdated copy", () => {
+    const cohort = new Cohort()
+      .send({ kind: "begin", basis, stored: basis })
+      .members({ dead: ["b"] })
+      .pass(15_000);
+    const awards = [{ replica: 0, node: "c" }];
+    expect(cohort.after({ kind: "award", templateHash: "web:1", awards, reason: "" }).promises.size).toBe(1);
+  });
+
+  test("goes to the primary, then to the secondary, and waits with both refusals", () => {
+    const cohort = new Cohort().report("b", "g/1", 2, "stopped");
+    expect(cohort.places()).toEqual(["g/2 0@b awarded"]);
+    expect(cohort.refuse("b", "g/2").places()).toEqual(["g/3 0@c awarded"]);
+    expect(cohort.state.unplaced.reasons).toEqual([]);
+    expect(cohort.refuse("c", "g/3").state.unplaced.reasons.join()).toMatch(/node-b.*node-c/);
+  });
+
+  test("goes to the secondary when the primary's copy is unusable", () => {
+    const cohort = new Cohort().send({ kind: "unusable", basis, cause: "I/O error" });
+    expect(cohort.report("b", "g/1", 2, "stopped").places()).toEqual(["g/2 0@c awarded"]);
+  });
+
+  test("is released for a swap only while both copies are current", () => {
+    const cohort = new Cohort()
+      .send({ kind: "begin", basis, stored: basis })
+      .members({ leaving: ["b"] })
+      .ready("c");
+    const late = cohort.after({
+      kind: "secondary",
+      replica: 0,
+      basis: "c",
+      step: { kind: "swap", reason: "" },
+    });
+    expect(late.promises.get("g/1")?.stage).toBe("promised");
+    cohort.send({ kind: "synced", basis: generation(2), node: "c" }).ready("c");
+    expect(cohort.places()).toEqual(["g/1 0@b releasing"]);
+    cohort.report("b", "g/1", 2, "stopped").refuse("c", "g/2").promiseAll();
+    cohort.feed({ kind: "prepare-answer", node: "c", replaces: "g/3", response: { kind: "ready" } });
+    expect(cohort.pass(60_000).places()).toEqual(["g/3 0@b promised"]);
+  });
+});
+
+describe("a spec change", () => {
+  test("adds copies to a running deployment, and a rollback restores the guarantee", () => {
+    const cohort = new Cohort(plain);
+    expect(cohort.declare(replicated, "v2")?.ok).toBe(true);
+    expect(cohort.declare({ ...plain, guarantee: "exclusive" }, "web:1")?.ok).toBe(false);
+    cohort.ready("b").report("b", "g/1", 2, "stopped");
+    expect(cohort.takeEffects("award")).toMatchObject([{ to: "b", promises: [{ guarantee: "exclusive" }] }]);
+    expect(cohort.after({ kind: "failed", templateHash: "v2", cause: "" }).spec).toEqual(plain);
+    cohort.change({ kind: "undo" });
+    expect(cohort.state.spec).toEqual(plain);
+    cohort.change({ kind: "undo", to: 2 });
+    expect(cohort.state.spec).toEqual(replicated);
+  });
+
+  test("that removes copies still waits for the lease, and goes to a current copy", () => {
+    const cohort = new Cohort();
+    expect(cohort.declare(plain, "v2")?.ok).toBe(true);
+    expect(
+      cohort
+        .members({ dead: ["b"] })
+        .pass(10_000)
+        .takeEffects("award"),
+    ).toEqual([]);
+    expect(cohort.pass(3_000).takeEffects("award")[0]).toMatchObject({
+      to: "c",
+      promises: [{ mustExport: true }],
+    });
+  });
+
+  test("cannot shrink the storage, or give one volume two writers", () => {
+    const cohort = new Cohort();
+    expect(cohort.declare({ ...replicated, storageBytes: 2 ** 30 }, "web:1")).toMatchObject({
+      error: { message: expect.stringContaining("cannot shrink") },
+    });
+    expect(cohort.change({ kind: "scale", replicas: 2 })?.ok).toBe(false);
+    expect(cohort.declare({ ...replicated, storageBytes: 2 ** 36 }, "web:1")?.ok).toBe(true);
+    expect(cohort.places()).toEqual(["g/1 0@b promised"]);
+  });
+});
