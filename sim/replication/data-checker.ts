@@ -5,6 +5,8 @@
  * - R3: no commit that starts after another node has begun a later generation is acknowledged.
  * - R4: `recover` and `volume forget` lose only transactions from after the chosen copy was last current, and
  *   the abandoned copy keeps those.
+ * - R7: a transaction is acknowledged only when it is durable on every current copy.
+ * - R8: the durable part of a copy is corrupt only while its metadata says `inconsistent`.
  */
 import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import type { NodeId } from "../../src/model/ids.ts";
@@ -73,6 +75,14 @@ export class DataChecker {
     return this.#slot(replica).history.acknowledgedAt;
   }
 
+  checkConsistentCopies(node: SimulatedNode): void {
+    for (const copy of node.disks.copies.values()) {
+      const { state, replica } = copy.metadata;
+      if (state !== "inconsistent" && this.#headOf(copy) === undefined)
+        this.#fail("R8", { node, replica }, `has a corrupt copy in the state ${state}`);
+    }
+  }
+
   checkAbandonedCopies(): void {
     const heads = this.#world.nodes.flatMap(({ disks }) =>
       [...disks.copies.values()].flatMap((copy) => this.#headOf(copy) ?? []),
@@ -124,11 +134,25 @@ export class DataChecker {
         this.#fail("R2", writer, `acknowledges transaction ${id}, without ${history.acknowledged.id}`);
       history.acknowledged = transaction;
       history.acknowledgedAt = this.#world.clock.now();
-      if (history !== slot.history) return;
-      for (const { generation, current } of this.#records(writer))
-        if (isSameGeneration(generation, generationOf(writer)))
-          for (const node of current) slot.lastCurrent.set(node, transaction);
+      if (history === slot.history) this.#checkDurable(writer, transaction);
     };
+  }
+
+  #checkDurable(writer: Writer, transaction: Transaction): void {
+    const own = generationOf(writer);
+    const records = this.#records(writer).filter(({ generation }) => isSameGeneration(generation, own));
+    for (const node of this.#world.nodes) {
+      if (!records.some(({ current }) => current.includes(node.id))) continue;
+      this.#slot(writer.replica).lastCurrent.set(node.id, transaction);
+      const copy = node.disks.copies.get(writer.copy ?? "");
+      if (copy === undefined || copy.metadata.generation.number > (own?.number ?? 0)) continue;
+      if (!includes(this.#headOf(copy) ?? emptyDatabase, transaction))
+        this.#fail(
+          "R7",
+          writer,
+          `acknowledges ${transaction.id}, which the current copy on ${node.name} lacks`,
+        );
+    }
   }
 
   /** Returns the slot's record from every running member of the cohort. */
@@ -139,7 +163,7 @@ export class DataChecker {
 
   #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {
     return this.transactions.recover((volume, file) =>
-      image.read(`${metadata.volumes.find((name) => name.startsWith(volume))}/${file}`),
+      image.readDurable(`${metadata.volumes.find((name) => name.startsWith(volume))}/${file}`),
     );
   }
 
@@ -153,7 +177,7 @@ export class DataChecker {
     return slot;
   }
 
-  #fail(check: string, { node, replica }: Writer, text: string): void {
+  #fail(check: string, { node, replica }: Omit<Writer, "copy">, text: string): void {
     const violation = `${check}: db/${replica} on ${node.name} ${text}`;
     this.#world.trace(violation);
     this.violations.push(violation);

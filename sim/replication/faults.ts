@@ -1,6 +1,6 @@
 /** The temporary faults of a replication storm. Each fault ends by itself. */
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import { lanLink, type SimulatedNode } from "../world/world.ts";
 import type { Fleet } from "./fleet.ts";
 
 type Fault = (fleet: Fleet, node: SimulatedNode, forMs: number) => void;
@@ -104,6 +104,10 @@ export const faults = {
     disks.failDisk();
     fleet.after(forMs, () => (disks.isDiskFailing = false));
   },
+  "packet loss": (fleet, _node, forMs) => {
+    fleet.world.net.link = { ...lanLink, jitterMs: 60, loss: 0.2 };
+    fleet.after(forMs, () => (fleet.world.net.link = lanLink));
+  },
   "slow log": (fleet, node, forMs) => {
     node.syncMs = [50, 600];
     fleet.after(forMs, () => (node.syncMs = [0.3, 1.3]));
@@ -180,6 +184,7 @@ export class FaultInjector {
   /** Injects nothing more, and waits until all faults have ended. */
   async finish(): Promise<void> {
     const fleet = this.#fleet;
+    fleet.lateCalls = 0;
     await fleet.run(Infinity, () => {
       fleet.onDiskCall = () => {};
       return fleet.world.clock.now() > this.endsAt + 500;

@@ -6,7 +6,9 @@ import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
-import { lanLink, World, type Doubles, type SimulatedNode } from "../world/world.ts";
+import type { Transport } from "../../src/ports/transport.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { DataChecker } from "./data-checker.ts";
 import { runWriter } from "./writer.ts";
 
@@ -14,7 +16,6 @@ export interface FleetOptions {
   readonly seed: number;
   readonly nodes: number;
   readonly trace?: (line: string) => void;
-  readonly disks?: Doubles["disks"];
 }
 
 /** The methods that agents poll, which the trace leaves out. */
@@ -27,10 +28,12 @@ export class Fleet implements AsyncDisposable {
   readonly checker: DataChecker;
   /** Called when an agent calls a method of its disks. */
   onDiskCall: (method: string, node: SimulatedNode) => void = () => {};
+  /** The share of the replication protocol's calls that arrive again seconds later. */
+  lateCalls = 0;
   /** The time at which each node without an agent starts one. */
   readonly restarts = new Map<SimulatedNode, number>();
 
-  constructor({ seed, nodes, trace, disks }: FleetOptions) {
+  constructor({ seed, nodes, trace }: FleetOptions) {
     this.rng = createRng(seed * 7_919);
     this.world = new World({
       seed,
@@ -42,11 +45,15 @@ export class Fleet implements AsyncDisposable {
       recoverAfterMs: 5_000,
       ...(trace === undefined ? {} : { trace }),
       doubles: {
+        transport: (real, node) => this.#withLateCalls(real, node),
         runtime: (real, node) => this.#withWriters(real, node),
-        disks: (real, node) => this.#observed(disks?.(real, node) ?? real, node),
+        disks: (real, node) => this.#observed(real, node),
       },
     });
-    for (const node of this.world.nodes) node.disks.canGrowMounted = this.rng.int(4) > 0;
+    for (const node of this.world.nodes) {
+      node.disks.canGrowMounted = this.rng.int(4) > 0;
+      node.skewMs = this.pick([0, 0, -600_000, 600_000]);
+    }
     this.checker = new DataChecker(this.world);
   }
 
@@ -105,6 +112,21 @@ export class Fleet implements AsyncDisposable {
     return { ...runtime, start };
   }
 
+  #withLateCalls(transport: Transport, { life }: SimulatedNode): Transport {
+    const call: Transport["call"] = async (to, method, ...rest) => {
+      const send = (): Promise<Uint8Array> => transport.call(to, method, ...rest);
+      const isReplication = method.startsWith("copy.") || method === methods.storage.name;
+      if (isReplication && this.rng.next() < this.lateCalls) {
+        this.after(this.rng.int(this.pick([300, 10_000])), () =>
+          life.deliver(() => void send().catch(() => {})),
+        );
+        if (this.rng.int(20) === 0) throw new Error("the call timed out");
+      }
+      return send();
+    };
+    return { ...transport, call };
+  }
+
   #observed(disks: ReplicatedDisks, node: SimulatedNode): ReplicatedDisks {
     return new Proxy(disks, {
       get:
@@ -113,6 +135,7 @@ export class Fleet implements AsyncDisposable {
           if (!polled.has(method)) {
             const shown = args.filter((arg) => !(arg instanceof Uint8Array));
             this.world.trace(`${node.name} disks.${method} ${JSON.stringify(shown)}`);
+            this.checker.checkConsistentCopies(node);
             this.onDiskCall(method, node);
           }
           return Reflect.apply(target[method], target, args);

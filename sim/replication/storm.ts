@@ -13,6 +13,8 @@ export interface Profile {
   readonly name: string;
   readonly faults: readonly FaultName[];
   readonly actions: readonly ActionName[];
+  /** Overrides the random `Fleet.lateCalls`. */
+  readonly lateCalls?: number;
   /** A permanent loss, which occurs once, in a fleet that has converged. */
   readonly loss?: (fleet: Fleet, user: User) => Promise<void>;
 }
@@ -38,6 +40,24 @@ const profiles: readonly Profile[] = [
     loss: loseCopy,
   },
   { name: "forced", faults: anyFault, actions: [], loss: giveUpPrimary },
+  {
+    name: "failovers",
+    faults: ["power cut", "power cut of both copies", "isolation", "unenforced lease", "agent kill"],
+    actions: [],
+  },
+  {
+    name: "everything",
+    faults: anyFault,
+    actions: [
+      "add or remove copies",
+      "add or remove copies",
+      "delete and create",
+      "delete and create",
+      "move",
+      "drain",
+      "scale",
+    ],
+  },
 ];
 
 const rounds = 6;
@@ -73,6 +93,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
       if (!(await converge(fleet))) break;
       await loss(fleet, user);
     }
+    fleet.lateCalls = profile.lateCalls ?? fleet.pick([0, 0, 0.5]);
     if (rng.int(3) > 0) injector.injectInNextPhase();
     if (profile.actions.length > 0 && rng.int(3) > 0) {
       const action = fleet.pick(profile.actions);

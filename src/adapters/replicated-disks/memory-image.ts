@@ -24,6 +24,10 @@ export class MemoryImage {
     return this.#visible.get(block) ?? "";
   }
 
+  readDurable(block: string): string {
+    return this.#durable.get(block) ?? "";
+  }
+
   write(block: string, content: string): void {
     this.#unflushed.push([block, content]);
     store(this.#visible, block, content);

@@ -110,8 +110,9 @@ export class MemoryLink {
     const { host, image, state } = this.#server;
     const [from, to] = request.response === undefined ? [this.#host, host] : [host, this.#host];
     if (!this.#network.passes(from, to)) return this.#transmitAfter(retransmitMsMax);
+    if (state === "vanished") return this.reset();
     if (request.response !== undefined) this.#requests.shift()?.resolve(request.response);
-    else if (state === "exited" || state === "vanished") return this.reset();
+    else if (state === "exited") return this.reset();
     else if (state === "failing") request.response = "error";
     else {
       request.apply(image);

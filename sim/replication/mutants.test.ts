@@ -1,0 +1,21 @@
+/** Each replication invariant is necessary, and the checker notices its absence. */
+import { expect, test } from "bun:test";
+import { seeds } from "../../test/rounds.ts";
+import { mutants } from "./mutants.ts";
+import { replicationStorm } from "./storm.ts";
+
+const script = new URL("./run-mutant.ts", import.meta.url).pathname;
+const timeoutMs = 600_000;
+
+test.each(Object.entries(mutants))(
+  "storms fail only with the mutant %s",
+  async (name, { faults, lateCalls = 0 }) => {
+    await using child = Bun.spawn([process.execPath, script, name], { stderr: "inherit" });
+    const output = await child.stdout.text();
+    expect(output).toMatch(/^seed \d+ R\d:/);
+    const profile = { name, faults, lateCalls, actions: [] };
+    for (const seed of [Number(output.split(" ")[1]), ...seeds(0, 5)])
+      expect(await replicationStorm({ seed, nodes: 3, profile })).toMatchObject({ problems: [] });
+  },
+  timeoutMs,
+);

@@ -1,0 +1,58 @@
+/** Changes to the source that each break one invariant of docs/internals/protocols/replication.md. */
+import type { FaultName } from "./faults.ts";
+
+export interface Mutant {
+  /** A path below `src/`, and a text that must occur in that file. */
+  readonly file: string;
+  readonly original: string;
+  readonly replacement: string;
+  /** The faults that expose the mutant in most storms. */
+  readonly faults: readonly FaultName[];
+  readonly lateCalls?: number;
+}
+
+export const mutants: Readonly<Record<string, Mutant>> = {
+  "V1: the primary unlinks before the log has the next generation": {
+    file: "core/replication/primary.ts",
+    original: `"synced")) this.#enter("begin");`,
+    replacement: `"synced")) this.#unlink();`,
+    faults: ["isolation"],
+  },
+  "V2: the log applies a request from an earlier generation": {
+    file: "core/cohort/storage/apply-copies.ts",
+    original: "!isSameGeneration(request.basis, record.generation)",
+    replacement: "false",
+    faults: ["link reset", "daemon kill", "silent link"],
+    lateCalls: 1,
+  },
+  "V3: a new primary keeps the old primary's server": {
+    file: "node/replication/local-copies.ts",
+    original: "this.#ports.disks.stopServing(id)",
+    replacement: "Promise.resolve()",
+    faults: ["unenforced lease"],
+  },
+  "V4: a link connects again after the secondary's restart": {
+    file: "adapters/replicated-disks/memory-link.ts",
+    original: `state === "vanished"`,
+    replacement: "false",
+    faults: ["power cut"],
+  },
+  "V5: a resync does not mark the copy as inconsistent": {
+    file: "node/replication/secondary.ts",
+    original: `state: "inconsistent"`,
+    replacement: `state: "consistent"`,
+    faults: ["power cut", "silent link"],
+  },
+  "V5: a copy becomes consistent before its file is synced": {
+    file: "adapters/replicated-disks/memory-disks.ts",
+    original: "this.#copy(id).image.flush();",
+    replacement: "",
+    faults: ["power cut"],
+  },
+  "V6: a resync starts from a checkpoint that the copy has not reached": {
+    file: "core/replication/secondary.ts",
+    original: "checkpointOf(copy);",
+    replacement: "checkpoints[0];",
+    faults: ["power cut"],
+  },
+};
