@@ -47,7 +47,7 @@ test.each(["primary", "secondary"] as const)("a new agent on the %s adopts the l
   expect(await fleet.failOver()).toEqual(["first", "second"]);
 });
 
-test.skip("a clean restart and a swap of roles compare no images", async () => {
+test("a clean restart and a swap of roles compare no images", async () => {
   await using fleet = await OneVolume.start();
   const { primary, secondary, replica, world } = fleet;
   await fleet.request((agent, options) => agent.deployments.restart(key, options));

@@ -49,7 +49,8 @@ export const comparisonBytesMax = 512 * 1024;
 export interface CopyFiles {
   /** Returns the space for new copies, or what this machine lacks to keep any. */
   capacity(): Promise<{ readonly freeBytes: number } | { readonly missing: string }>;
-  list(): Promise<readonly StoredCopy[]>;
+  /** With `prefix`, reads only the copies whose IDs start with it, so that a damaged copy affects no other. */
+  list(prefix?: string): Promise<readonly StoredCopy[]>;
   /**
    * Creates a copy atomically and reserves its space. With `content`, the image gets a file system with the
    * files of those directories. Otherwise the image is all zeros.

@@ -48,8 +48,12 @@ export class MemoryDisks implements ReplicatedDisks {
     );
   }
 
-  async list(): Promise<readonly StoredCopy[]> {
-    return this.#query(() => [...this.#host.copies.values()].map(({ image: _image, ...stored }) => stored));
+  async list(prefix = ""): Promise<readonly StoredCopy[]> {
+    return this.#query(() =>
+      [...this.#host.copies.values()]
+        .filter(({ id }) => id.startsWith(prefix))
+        .map(({ image: _image, ...stored }) => stored),
+    );
   }
 
   async create(

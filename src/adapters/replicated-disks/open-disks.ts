@@ -17,7 +17,7 @@ export function openDisks(root: string): ReplicatedDisks {
     ));
   return {
     capacity: () => capacityAt(existsSync(root) ? root : dirname(root)),
-    list: async () => (existsSync(root) ? (await load()).list() : []),
+    list: async (prefix) => (existsSync(root) ? (await load()).list(prefix) : []),
     create: async (...args) => (await load()).create(...args),
     writeMetadata: async (...args) => (await load()).writeMetadata(...args),
     reserve: async (...args) => (await load()).reserve(...args),

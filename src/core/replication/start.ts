@@ -61,11 +61,7 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
   if (later !== undefined) return { kind: "redirect", node: later.node };
   // Only this node or its peer can have begun the next generation, and would have stored it before mounting.
   const peerCopy = witnesses.find(({ node }) => node === own?.peer)?.report?.copy;
-  const isConfirmed =
-    usable !== undefined &&
-    (usable.peer === undefined ||
-      (peerCopy?.generation.lineage === usable.generation.lineage &&
-        peerCopy.generation.number <= usable.generation.number));
+  const isConfirmed = usable !== undefined && (usable.peer === undefined || isCoveredBy(peerCopy, usable));
   const gone = new Set(witnesses.filter(({ isGone }) => isGone).map(({ node }) => node));
   for (const { node, atMs, isGone, report } of witnesses) {
     if (isGone) continue;
@@ -80,11 +76,21 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
       if (node === own?.peer) return wait("lost");
     } else if (copy.state !== "inconsistent") {
       if (copy.generation.lineage !== usable?.generation.lineage) return wait("diverged");
-    } else if (!isConfirmed && copy.peer !== undefined && !gone.has(copy.peer))
+    } else if (!isConfirmed && !isCoveredBy(copy, usable) && copy.peer !== undefined && !gone.has(copy.peer))
       // The source of that resync had a complete copy.
       return { kind: "wait", node: copy.peer, doubt: "lost" };
   }
   return usable === undefined ? { kind: "create" } : { kind: "adopt", isForced: !isConfirmed };
+}
+
+function isCoveredBy(
+  other: Pick<CopyMetadata, "generation"> | undefined,
+  own: CopyMetadata | undefined,
+): boolean {
+  if (other === undefined || own === undefined) return false;
+  return (
+    other.generation.lineage === own.generation.lineage && other.generation.number <= own.generation.number
+  );
 }
 
 function hasLaterData({ node, isGone, report }: Witness, own: CopyMetadata | undefined): boolean {

@@ -13,12 +13,26 @@ import { volumeNamesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
 export const queryTimeoutMs = 2_000;
-export const closeTimeoutMs = 5_000;
+const closeTimeoutMs = 5_000;
 /** For calls that sync or read much of an image. The heartbeat detects a dead node sooner. */
 const diskTimeoutMs = 60_000;
 
 export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): string {
   return entropy.bytes(12).toHex();
+}
+
+/** Asks the other nodes to remove their copies of earlier generations. Never rejects. */
+export async function discardCopies(
+  { peers, dataPlaces }: ReplicationPorts,
+  { deployment, replica, generation }: Slot & { readonly generation: Generation },
+  except?: NodeId,
+): Promise<void> {
+  const locations = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
+  const nodes = locations.flatMap(({ node, isGone }) =>
+    isGone || [peers.self, except].includes(node) ? [] : node,
+  );
+  const call = { deployment, replica, generation };
+  await Promise.allSettled(peers.callEach(nodes, methods.discardCopy, call, queryTimeoutMs));
 }
 
 export class Link {
@@ -38,6 +52,7 @@ export class Link {
   #unconfirmed: string | undefined;
   #kind: "full" | "incremental" = "incremental";
   #sentBytes = 0;
+  #reservedBytes = 0;
 
   constructor(
     ports: ReplicationPorts,
@@ -61,21 +76,23 @@ export class Link {
 
   async inspect(): Promise<void> {
     const { peers, nameOf } = this.#ports;
-    const call = { ...this.#call, volumes: [] };
+    const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
     const report = await this.#result(peers.call(this.node, methods.inspectCopy, call, queryTimeoutMs));
     if (report.isPrimary) throw new Error(`an earlier replica on ${nameOf(this.node)} is still stopping`);
     this.#token = report.token;
   }
 
   async prepare(prefersOverlay: boolean): Promise<void> {
-    const { peers, disks, addresses } = this.#ports;
-    const { group, namespace, name } = this.#terms;
+    const { peers, disks, addresses, cohortOf } = this.#ports;
+    const { id, namespace, name } = this.#terms;
+    const { group } = cohortOf(id) ?? this.#terms;
     const { metadata, sizeBytes } = await this.#copies.get(this.#id);
     const { checkpoints = [] } = (await this.#step(disks.status(this.#id))) ?? {};
     const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
     const open = { ...this.#call, token: this.#token, group, namespace, name, ...image };
     const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));
     this.#session = opened.session;
+    this.#reservedBytes = sizeBytes;
     const checkpoint = opened.checkpoint ?? (await this.#compare());
     const hasOverlay = addresses().overlay !== undefined;
     const serve = { ...this.#inSession(), checkpoint, prefersOverlay: prefersOverlay && hasOverlay };
@@ -159,8 +176,10 @@ export class Link {
   }
 
   async reserve(sizeBytes: number): Promise<void> {
+    if (sizeBytes <= this.#reservedBytes) return;
     const call = { ...this.#call, sizeBytes };
     await this.#result(this.#ports.peers.call(this.node, methods.reserveCopy, call, diskTimeoutMs));
+    this.#reservedBytes = sizeBytes;
   }
 
   /** Marks the secondary's copy as closed, and returns whether that is confirmed. */
@@ -172,15 +191,8 @@ export class Link {
   }
 
   /** Removes the copies of earlier secondaries. Both ends of this link must be current. Never rejects. */
-  async discardOthers(): Promise<void> {
-    const { peers, dataPlaces } = this.#ports;
-    const locations = await dataPlaces.ofReplica(this.#call.deployment, this.#call.replica).catch(() => []);
-    if (this.#cancelled.signal.aborted) return;
-    const others = locations.filter(
-      ({ node, isGone }) => !isGone && node !== peers.self && node !== this.node,
-    );
-    const nodes = others.map(({ node }) => node);
-    await Promise.allSettled(peers.callEach(nodes, methods.discardCopy, this.#call, queryTimeoutMs));
+  discardOthers(): Promise<void> {
+    return discardCopies(this.#ports, this.#call, this.node);
   }
 
   #inSession(): Slot & { readonly session: string } {

@@ -63,7 +63,7 @@ export class LocalCopies {
   }
 
   async find(id: CopyId): Promise<StoredCopy | undefined> {
-    return (await this.#ports.disks.list()).find((copy) => copy.id === id);
+    return (await this.#ports.disks.list(id)).find((copy) => copy.id === id);
   }
 
   async get(id: CopyId): Promise<StoredCopy> {

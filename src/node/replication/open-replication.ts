@@ -12,7 +12,7 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
 
-type Derived = "disks" | "request" | "mountFailed" | "activePromises" | "nameOf" | "addresses";
+type Derived = "disks" | "request" | "cohortOf" | "mountFailed" | "activePromises" | "nameOf" | "addresses";
 
 export type ReplicationParts = Omit<ReplicationPorts, Derived> &
   StewardRoutePorts & {
@@ -38,6 +38,7 @@ export function openReplication(
       const cohort = mounts.cohortOf(promise);
       return cohort && requestStorage(parts, cohort, promise, request);
     },
+    cohortOf: (promise) => mounts.cohortOf(promise),
     mountFailed: (promise, cause) => mounts.mountFailed(promise, cause),
     activePromises: () =>
       promiseTable
@@ -56,7 +57,7 @@ export function openReplication(
   parts.volumes.include({
     sweep: () => replication.sweep(),
     has: async (deployment) =>
-      (await disks.list()).some(
+      (await disks.list(deployment)).some(
         (copy) => copy.metadata.deployment === deployment && copy.setAsideMs === undefined,
       ),
   });

@@ -30,6 +30,25 @@ export async function plainVolumesOf(
   return { names, sinceMs: Math.max(...data.uses.map(({ atMs }) => atMs)) };
 }
 
+/**
+ * Returns when a replica began to use this node's plain volumes of a slot, or undefined if there are none.
+ * Beside a copy, a shared volume does not count, because it may be another deployment's.
+ */
+export async function plainSinceMs(
+  store: VolumeStore,
+  owner: Pick<VolumeOwner, "deployment" | "namespace">,
+  volumes: readonly string[],
+  copy: CopyMetadata | undefined,
+): Promise<number | undefined> {
+  const names = volumes.filter((volume) => copy?.volumes.includes(volume) ?? true);
+  const shared = copy === undefined ? names.map((volume) => sharedOwner(owner.namespace, volume)) : [];
+  for (const one of [owner, ...shared]) {
+    const { sinceMs } = await plainVolumesOf(store, one, names);
+    if (sinceMs !== undefined) return sinceMs;
+  }
+  return undefined;
+}
+
 /** The plain volumes that have a replica's data. */
 export interface Sources {
   readonly own: readonly string[];
@@ -130,7 +149,7 @@ export class PlainVolumes {
       if (!wanted.includes(`${namespace}/${volume}`)) continue;
       if (!(await this.#ports.volumes.share(deployment, volume, sharedOwner(namespace, volume))))
         throw new Error(
-          `volume ${volume} cannot become shared, because the namespace already has a shared volume of that name; remove that one with ${removeVolumeCommand({ namespace }, volume)}`,
+          `volume ${volume} cannot become shared, because the namespace already has a shared volume of that name; add copies again, or delete the shared volume and its data with ${removeVolumeCommand({ namespace }, volume)}`,
         );
     }
   }

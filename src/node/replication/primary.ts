@@ -159,13 +159,14 @@ export class Primary {
   /** Reserves the space on the secondary first, so that the file system never outgrows a current copy. */
   async #grow(sizeBytes: number, link: Link | undefined): Promise<void> {
     const { disks } = this.#ports;
-    if (sizeBytes <= this.#grownBytes) return;
     try {
       await link?.reserve(sizeBytes);
+      if (sizeBytes <= this.#grownBytes) return;
       await disks.reserve(this.#id, sizeBytes);
       if (!this.isUsable) return;
-      const hasGrown = await disks.grow(this.#id);
-      this.#logger.info(hasGrown ? "grew the volume" : "the volume grows at the next start", { sizeBytes });
+      if (!(await disks.grow(this.#id)))
+        throw new Error("this machine cannot resize a mounted file system; restart the deployment");
+      this.#logger.info("grew a replicated volume", { sizeBytes });
       this.#grownBytes = sizeBytes;
     } catch (error) {
       throw new Error(`the volume cannot grow: ${errorMessage(error)}`, { cause: error });

@@ -24,9 +24,9 @@ import {
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
-import { closeTimeoutMs, newCheckpoint, queryTimeoutMs } from "./link.ts";
+import { discardCopies, newCheckpoint, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
-import { PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
+import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 
@@ -77,7 +77,6 @@ export class Promotion {
 
   /** Claims the copy, and turns it into plain volumes for a template without `copies`. */
   async export(): Promise<void> {
-    const { peers } = this.#ports;
     const { copies: record } = await this.#claim();
     const found = record === undefined ? await this.#adopt() : await this.#verify(record);
     if (found === undefined) return;
@@ -88,13 +87,11 @@ export class Promotion {
       isRetry && isSameGeneration(before.generation, record.generation)
         ? before
         : await this.#begin(record, before);
-    const { deployment, replica, generation, peer } = metadata;
     await this.#plain.extract(metadata);
-    if ((await this.#request({ kind: "exported", basis: generation })).copies !== undefined)
+    if ((await this.#request({ kind: "exported", basis: metadata.generation })).copies !== undefined)
       throw new Error("the deployment's record of the copies changed during the export");
     await this.#retire(await this.#copies.update(this.#id, { conversion: "exported" }));
-    const call = { deployment, replica, generation };
-    if (peer !== undefined) void peers.call(peer, methods.discardCopy, call, closeTimeoutMs).catch(() => {});
+    void discardCopies(this.#ports, metadata);
   }
 
   /** Asks the leader first, so that a promise that has lost its slot does not end another primary's link. */
@@ -110,7 +107,11 @@ export class Promotion {
 
   /** Returns the metadata of a copy that matches the record. */
   async #verify(record: SlotCopies): Promise<CopyMetadata> {
-    const found = (await this.#copies.find(this.#id))?.metadata;
+    const unusable = async (error: unknown): Promise<never> => {
+      await this.reportUnusable(errorMessage(error));
+      throw new Error(`this node's copy is unusable: ${errorMessage(error)}`, { cause: error });
+    };
+    const found = (await this.#copies.find(this.#id).catch(unusable))?.metadata;
     const fault = copyFault(record, found);
     if (fault?.isUnusable === false) {
       await this.#request({ kind: "stale", basis: record.generation });
@@ -123,8 +124,7 @@ export class Promotion {
       if (record.current.length > 1) await this.#ports.disks.writeMetadata(this.#id, found);
       return found;
     } catch (error) {
-      await this.reportUnusable(errorMessage(error));
-      throw new Error(`this node's copy is unusable: ${errorMessage(error)}`, { cause: error });
+      return unusable(error);
     }
   }
 
@@ -175,11 +175,11 @@ export class Promotion {
    */
   async #adopt(): Promise<CopyMetadata | undefined> {
     const own = (await this.#copies.find(this.#id))?.metadata;
-    const volumes = volumeNamesOf(this.#terms).filter((volume) => own?.volumes.includes(volume) ?? true);
+    const volumes = volumeNamesOf(this.#terms);
     // No copy is created beside a plain volume of the same name, so such a volume came later.
     const isPlain =
       own?.conversion === undefined
-        ? (await this.#plain.own(volumes)).length > 0
+        ? (await plainSinceMs(this.#ports.volumes, this.#terms, volumes, own)) !== undefined
         : own.conversion === "exported";
     const adoption = isPlain ? undefined : adoptionOf(own, await this.#witnesses(own));
     if (adoption?.kind === "redirect") return this.#redirect(adoption.node);
@@ -199,11 +199,11 @@ export class Promotion {
 
   async #witnesses(own: CopyMetadata | undefined): Promise<readonly Witness[]> {
     const { dataPlaces, peers, keyring } = this.#ports;
-    const { deployment, replica } = this.#terms;
+    const { deployment, namespace, replica } = this.#terms;
     const known: Witness[] = [...(await dataPlaces.ofReplica(deployment, replica))];
     if (own?.peer !== undefined && !known.some(({ node }) => node === own.peer))
       known.push({ node: own.peer, atMs: 0, isGone: keyring.isForgotten(own.peer) });
-    const call = { deployment, replica, volumes: volumeNamesOf(this.#terms) };
+    const call = { deployment, namespace, replica, volumes: volumeNamesOf(this.#terms) };
     const ask = async (witness: Witness): Promise<Witness> => {
       if (witness.isGone && witness.node !== own?.peer) return witness;
       const response = await peers

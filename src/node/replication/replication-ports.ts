@@ -14,8 +14,9 @@ import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
+import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
 
-export interface ReplicationPorts {
+export interface ReplicationPorts extends MounterHost {
   readonly disks: ReplicatedDisks;
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "setAside">;
@@ -28,7 +29,6 @@ export interface ReplicationPorts {
   readonly logger: Logger;
   /** Returns undefined if no leader responds. Never rejects. */
   readonly request: (promise: PromiseId, request: CopiesRequest) => Promise<CopiesResponse | undefined>;
-  readonly mountFailed: (promise: PromiseId, cause: string) => void;
   /** Returns this node's promises whose containers may run. */
   readonly activePromises: () => readonly PromiseTerms[];
   readonly deploymentsOf: (namespace: string) => Promise<readonly ListedDeployment[]>;

@@ -10,8 +10,9 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
 import { oldCopyKeptMs } from "../containers/volume-copies.ts";
 import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
+import { discardCopies } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
-import { volumeNamesOf } from "./plain-volumes.ts";
+import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
 import { Promotion } from "./promotion.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
@@ -54,8 +55,7 @@ export class Replication implements VolumeMounter {
   async mount(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
     const id = copyIdOf(terms);
     const isReplicated = terms.template.copies !== undefined;
-    if (!isReplicated && volumeNamesOf(terms).length === 0) return;
-    if (!isReplicated && terms.mustExport !== true && (await this.#copies.find(id)) === undefined) return;
+    if (!isReplicated && !(await this.#needsExport(terms))) return;
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
     if (running?.terms.id === terms.id) return running.ready(signal);
     if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");
@@ -156,7 +156,7 @@ export class Replication implements VolumeMounter {
     });
   }
 
-  /** Registers the copies in the directory, ends abandoned servers, and removes expired exported copies. */
+  /** Registers the copies in the directory, ends abandoned servers, and cleans up after exports. */
   async sweep(): Promise<void> {
     const { disks, clock } = this.#ports;
     for (const copy of await disks.list()) {
@@ -166,8 +166,10 @@ export class Replication implements VolumeMounter {
         await this.#copies.locked(id, async () => {
           if (!(await this.#secondary.isInUse(id, abandonedServerMs))) await disks.stopServing(id);
         });
-      } else if (metadata.conversion === "exported" && clock.wallMs() >= setAsideMs + oldCopyKeptMs)
-        await this.#copies.remove(copy);
+      } else if (metadata.conversion === "exported") {
+        await discardCopies(this.#ports, metadata);
+        if (clock.wallMs() >= setAsideMs + oldCopyKeptMs) await this.#copies.remove(copy);
+      }
     }
   }
 
@@ -180,6 +182,26 @@ export class Replication implements VolumeMounter {
     } catch (error) {
       logger.warn("failed to end the servers of replicated volumes", { error: errorMessage(error) });
     }
+  }
+
+  /** Returns whether a replica without `copies` has its data in an image. Needs no other node. */
+  async #needsExport(terms: PromiseTerms): Promise<boolean> {
+    const { disks, volumes: store, activePromises } = this.#ports;
+    const volumes = volumeNamesOf(terms);
+    const copies = (await disks.list(terms.deployment)).filter(
+      ({ metadata, setAsideMs }) => metadata.deployment === terms.deployment && setAsideMs === undefined,
+    );
+    if (copies.some(({ id }) => id === copyIdOf(terms))) return volumes.length > 0;
+    // Plain replicas on one node use the same directory, which an export replaces.
+    const other = copies.find(
+      ({ id, metadata }) =>
+        metadata.volumes.some((volume) => volumes.includes(volume)) &&
+        activePromises().map(copyIdOf).includes(id),
+    );
+    if (other !== undefined)
+      throw new Error(`waiting for replica ${other.metadata.replica} to export its volumes`);
+    if (terms.mustExport !== true || volumes.length === 0) return false;
+    return (await plainSinceMs(store, terms, volumes, undefined)) === undefined;
   }
 
   async #roleOf({ id, setAsideMs }: StoredCopy): Promise<ListedCopy["role"]> {

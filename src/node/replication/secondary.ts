@@ -11,7 +11,7 @@ import type { CopyMetadata, Generation } from "../../model/storage/replication.t
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
-import { plainVolumesOf } from "./plain-volumes.ts";
+import { plainSinceMs, plainVolumesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
 type Request<Name extends keyof typeof methods> = v.InferOutput<(typeof methods)[Name]["request"]>;
@@ -82,7 +82,7 @@ export class Secondary {
   async isInUse(id: CopyId, withinMs: number = timing.silenceMs): Promise<boolean> {
     const { clock, disks } = this.#ports;
     if (clock.now() >= (this.#calledAt.get(id) ?? this.#startedAt) + withinMs) return false;
-    return this.#sessions.has(id) || disks.isServing(id);
+    return this.#sessions.get(id)?.id === this.#copies.token(id) || disks.isServing(id);
   }
 
   async #inspect(call: Request<"inspectCopy">) {
@@ -90,13 +90,13 @@ export class Secondary {
     const token = this.#copies.token(id);
     const isPrimary = await this.#copies.isPrimary(id);
     const metadata = (await this.#copies.find(id))?.metadata;
-    const plain = await plainVolumesOf(this.#ports.volumes, call, call.volumes);
+    const sinceMs = await plainSinceMs(this.#ports.volumes, call, call.volumes, metadata);
     const copy = metadata && {
       generation: metadata.generation,
       state: metadata.state,
       ...omitUndefined({ peer: metadata.peer }),
     };
-    return { token, isPrimary, ...omitUndefined({ copy, plainSinceMs: plain.sinceMs }) };
+    return { token, isPrimary, ...omitUndefined({ copy, plainSinceMs: sinceMs }) };
   }
 
   /**

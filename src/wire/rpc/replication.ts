@@ -40,7 +40,7 @@ function method<Request extends v.ObjectEntries, Response extends v.ObjectEntrie
 export const replicationMethods = {
   inspectCopy: method(
     "copy.inspect",
-    { ...slot, volumes: volumesSchema },
+    { ...slot, namespace: nameSchema, volumes: volumesSchema },
     {
       token: idSchema,
       isPrimary: v.boolean(),

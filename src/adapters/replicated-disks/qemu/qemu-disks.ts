@@ -56,7 +56,7 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   /** Rejects if a record is unreadable, because the caller could replace a missing copy with an empty one. */
-  async list(): Promise<readonly StoredCopy[]> {
+  async list(prefix = ""): Promise<readonly StoredCopy[]> {
     const entries = await readdir(this.#root, { withFileTypes: true }).catch((error: unknown) => {
       throw copyError("list", "directories", error);
     });
@@ -68,6 +68,7 @@ export class QemuDisks implements ReplicatedDisks {
           await this.#change("clean up", id, ({ files }) => files.removePartial()).catch(() => undefined);
         continue;
       }
+      if (!name.startsWith(prefix)) continue;
       try {
         copies.push(await new CopyDirectory(this.#root, name).read());
       } catch (error) {

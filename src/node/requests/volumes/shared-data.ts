@@ -41,7 +41,8 @@ export async function shareData(
   const volumes = sharedVolumesOf(spec).filter(
     (volume) => before === undefined || hasPrivateVolume(before, volume),
   );
-  if (volumes.length === 0) return undefined;
+  // The node that exports a replicated volume shares it afterwards.
+  if (volumes.length === 0 || before?.copies !== undefined) return undefined;
   // The node with the newest data comes first.
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
   for (const volume of volumes) {
