@@ -167,7 +167,8 @@ function shortMount(mount: Mount): Written {
   const { target } = mount;
   const isLong =
     mount.kind === "volume"
-      ? (mount.cache ?? mount.perReplica ?? mount.shared ?? mount.subpath ?? mount.remote) !== undefined
+      ? (mount.cache ?? mount.perReplica ?? mount.shared ?? mount.subpath ?? mount.from ?? mount.remote) !==
+        undefined
       : mount.kind === "bind" && mount.propagation !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
     return writtenMount(mount);

@@ -53,6 +53,8 @@ function manifestWith(field: FieldManual): string {
       if (depth === keys.length - 1 && below.test(field.path))
         for (const [name, value] of Object.entries(beside)) members.set(name, value);
     if (keys[depth] === "remote") members.set("volume", "data");
+    if (field.path.endsWith("mounts.from") && depth === 0) members.set("job", "{}");
+    if (field.path.endsWith("mounts.from") && keys[depth] === "from") members.set("volume", "data");
     if (depth === 0 && keys[0] === "scale")
       members.set("containers", "[{image: nginx, resources: {cpu: 1}}]");
     if (depth === 0 && keys[0] === "oneOff")

@@ -173,7 +173,12 @@ export class Modules {
       groups,
       ...{ availability, labelsAndTaints, runtimes: this.runtimes },
     };
-    this.replication = this.#createReplication({ ...parts, charterOf, network: this.network });
+    this.replication = this.#createReplication({
+      ...parts,
+      charterOf,
+      access: this.access,
+      network: this.network,
+    });
     const isSearching = (): boolean => this.membership.isSearching;
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });

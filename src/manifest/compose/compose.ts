@@ -28,7 +28,7 @@ import type { ComposeHost } from "./files/compose-host.ts";
 import { memberOf, placeOf, textOf, type MapTree } from "./files/tree.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
-import { checkReplicatedVolumes } from "./volumes/replicated-volumes.ts";
+import { checkReplicatedVolumes, withGuests } from "./volumes/replicated-volumes.ts";
 
 export interface ComposeOptions extends ProjectOptions {
   /** Overrides the project's name as the namespace. */
@@ -74,7 +74,7 @@ export function readCompose(
   const routed = [...(project?.services ?? [])].flatMap(([service, { value }]) =>
     value.kind === "map" && !declaresHosts(value) ? `${namespace}/${labelOf(service)}` : [],
   );
-  const withJobs = specs.map((spec) => awaitedJobOf(spec, specs) ?? spec);
+  const withJobs = withGuests(specs.map((spec) => awaitedJobOf(spec, specs) ?? spec));
   if (project !== undefined) checkReplicatedVolumes(withJobs, project, report);
   return report.faults.length === 0
     ? ok({

@@ -26,6 +26,7 @@ import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
 import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
+import { guestConflict } from "../../model/storage/guest.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -252,6 +253,8 @@ export const deploymentSchema = (namespace: string) =>
           "cannot be combined with place.everywhere, which runs one replica on each node: leave it out";
         addIssue({ message, ...omitUndefined({ path }) });
       }
+      const asGuest = guestConflict(dataset.value);
+      if (asGuest !== undefined) addIssue({ message: asGuest });
       const unplaceable = place === undefined ? undefined : placeConflict(place, { namespace: own, name });
       if (unplaceable !== undefined) {
         const path = issuePath(dataset.value, ["place", "on"]);

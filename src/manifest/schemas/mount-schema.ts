@@ -1,7 +1,7 @@
 /** Schemas and flags for a container's mounts and files. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
-import { ok } from "../../model/outcome.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { visibleContent } from "../../model/container/secret-file.ts";
 import type { FileSpec, Mount } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -26,6 +26,13 @@ import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";
 import { remoteSchema, writtenRemote } from "./remote-schema.ts";
+import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
+
+function parseVolumeOwner(text: string): Outcome<string, string> {
+  return volumeOwnerPattern.test(text)
+    ? ok(text.replace(/\/0$/, ""))
+    : refused(`expected ${volumeOwnerRule}`);
+}
 
 const longMount = v.pipe(
   closedObject({
@@ -41,6 +48,14 @@ const longMount = v.pipe(
         meaning:
           "Name of a volume: a directory that the node keeps for the deployment. The volume outlives the replicas and the deployment, and remains on its node until you run `muster volume rm`.",
         example: "data",
+      }),
+    ),
+    from: v.optional(
+      field(parsedText("the name of a deployment", parseVolumeOwner), {
+        type: "NAME[/REPLICA]",
+        meaning:
+          "For a job: the deployment in the same namespace that owns `volume`, and that has `copies: 2`. The job runs on the node of that replica, and is killed when the replica stops or moves.",
+        example: "db",
       }),
     ),
     subpath: v.optional(
@@ -115,7 +130,7 @@ const longMount = v.pipe(
   v.rawTransform(({ dataset, addIssue, NEVER }): Mount => {
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
-    const { remote } = dataset.value;
+    const { remote, from } = dataset.value;
     if (remote !== undefined && volume === undefined) {
       addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
       return NEVER;
@@ -140,10 +155,11 @@ const longMount = v.pipe(
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
         ...(shared ? { shared } : {}),
-        ...omitUndefined({ remote, subpath }),
+        ...omitUndefined({ from, remote, subpath }),
       };
     }
-    if (subpath !== undefined) addIssue({ message: "has subpath, which applies only to volumes" });
+    for (const name of Object.keys(omitUndefined({ subpath, from })))
+      addIssue({ message: `has ${name}, which applies only to volumes` });
     if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
     if (bind !== undefined)
       return {
@@ -293,7 +309,7 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
     };
   return {
     ...{ target, volume: mount.volume, readOnly },
-    ...omitUndefined({ subpath: mount.subpath }),
+    ...omitUndefined({ from: mount.from, subpath: mount.subpath }),
     ...(mount.remote === undefined ? {} : { remote: writtenRemote(mount.remote) }),
     ...(mount.cache === true ? { cache: "true" } : {}),
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),

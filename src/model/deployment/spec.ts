@@ -99,6 +99,8 @@ export type Mount =
        * run on the node that stores it. Cannot be combined with `cache` or `perReplica`.
        */
       readonly shared?: true;
+      /** `NAME` or `NAME/REPLICA` of the deployment that owns the replicated volume (storage/guest.ts). */
+      readonly from?: string;
       /** The relative, normalized path within the volume to mount. Defaults to the whole volume. */
       readonly subpath?: string;
       /** The volume is on a file server, so it does not tie the replica to a node. */
@@ -391,7 +393,7 @@ export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, fro
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
-  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, remote: 4 },
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4 },
   bind: { propagation: 2 },
   tmpfs: {},
 };

@@ -19,6 +19,7 @@ import { omitUndefined } from "../omit-undefined.ts";
 import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 import { neededRuntime } from "../runtimes/advertised.ts";
 import { storageNeedOf } from "../storage/replication.ts";
+import { guestVolumesOf } from "../storage/guest-volume.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -305,9 +306,11 @@ export function callNeedsOf(spec: {
 }): Omit<PlacementRequest, "deployment" | "count"> {
   const volumes = sharedVolumesOf(spec);
   const paths = boundPathsOf(spec.template);
+  const guestVolumes = guestVolumesOf(spec.namespace, allVolumeMountsOf(spec.template));
   return {
     ...needsOf(spec.template),
     ...(volumes.length === 0 ? {} : { volumes }),
+    ...(guestVolumes.length === 0 ? {} : { guestVolumes }),
     ...(paths.length === 0 ? {} : { paths }),
     name: deploymentName(spec),
     ...omitUndefined({ place: spec.place }),

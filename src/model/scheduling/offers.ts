@@ -6,6 +6,7 @@ import type { Resources } from "../deployment/spec.ts";
 import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
 import type { StorageNeed } from "../storage/replication.ts";
+import type { GuestVolume } from "../storage/guest-volume.ts";
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
@@ -18,6 +19,8 @@ export interface PlacementRequest extends PortNeeds {
    * there are none.
    */
   readonly volumes?: readonly SharedVolume[];
+  /** Replicated volumes whose owner must run on the node. Undefined if there are none. */
+  readonly guestVolumes?: readonly GuestVolume[];
   /** Host paths that must exist on the node. Undefined if there are none. */
   readonly paths?: readonly string[];
   /** `MachineAccess` values. Undefined if there are none. */

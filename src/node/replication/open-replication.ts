@@ -11,6 +11,7 @@ import { hostOf } from "../network/peers/peer-table.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
+import { Guests, type GuestPorts } from "./guests.ts";
 
 type Derived = "disks" | "request" | "cohortOf" | "mountFailed" | "activePromises" | "nameOf" | "addresses";
 
@@ -20,6 +21,7 @@ export type ReplicationParts = Omit<ReplicationPorts, Derived> &
     readonly volumes: RegisteredVolumes;
     readonly promiseTable: PromiseTableDriver;
     readonly view: FleetView;
+    readonly access: Pick<GuestPorts, "hasEditor">;
     readonly network: Pick<Network, "block"> | undefined;
   };
 
@@ -31,7 +33,7 @@ export function openReplication(
   const { disks, promiseTable, view, network, peers } = parts;
   if (disks === undefined) return undefined;
   const { mounts } = promiseTable;
-  const replication = new Replication({
+  const ports: ReplicationPorts = {
     ...parts,
     disks,
     request: async (promise, request) => {
@@ -52,8 +54,12 @@ export function openReplication(
         network?.block === undefined ? undefined : nodeAddress(view.fleetPrefix, peers.self, "machine"),
       peer: hostOf(options.addresses[0] ?? ""),
     }),
-  });
+  };
+  const replication = new Replication(ports);
   mounts.register(replication);
+  mounts.register(
+    new Guests({ ...ports, hasEditor: (namespace) => parts.access.hasEditor(namespace) }, replication),
+  );
   parts.volumes.include({
     sweep: () => replication.sweep(),
     has: async (deployment) =>

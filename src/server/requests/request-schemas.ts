@@ -35,6 +35,7 @@ import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 import { runtimeCheck } from "./runtime-check.ts";
 import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
 import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
+import { guestConflict } from "../../model/storage/guest.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -127,6 +128,8 @@ export const storedSpecSchema = v.pipe(
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
     const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
+    const guest = dataset.typed ? guestConflict(dataset.value) : undefined;
+    if (guest !== undefined) addIssue({ message: guest });
     const copies = dataset.typed ? copiesConflict(dataset.value) : undefined;
     if (copies !== undefined) addIssue({ message: `template.copies ${copies}` });
     if (

@@ -188,6 +188,14 @@ export const placementRequestSchema = v.object({
   storage: v.exactOptional(storageNeedSchema),
   deployment: idSchema,
   count: countSchema,
+  guestVolumes: v.exactOptional(
+    v.pipe(
+      v.array(
+        v.object({ namespace: nameSchema, name: nameSchema, replica: countSchema, volume: nameSchema }),
+      ),
+      v.maxLength(1_024),
+    ),
+  ),
   resources: resourcesSchema,
   ports: portsSchema,
   images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),

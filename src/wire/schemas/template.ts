@@ -26,6 +26,7 @@ import { apiScopes } from "../../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../../model/storage/config.ts";
 import { remoteTypes } from "../../model/storage/remote-volume.ts";
+import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -109,6 +110,7 @@ export type FieldsOf<T> = Readonly<Record<keyof T, v.GenericSchema>>;
 const optional = v.exactOptional;
 
 export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
+const volumeOwnerSchema = v.pipe(v.string(), v.regex(volumeOwnerPattern, `expected ${volumeOwnerRule}`));
 export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
 export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
   v.array(
@@ -176,6 +178,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       cache: optional(is.mark),
       perReplica: optional(is.mark),
       shared: optional(is.mark),
+      from: optional(volumeOwnerSchema),
       subpath: optional(is.subpath),
       remote: optional(
         is.object({ type: is.choice(remoteTypes), device: is.text, options: optional(is.text) }),

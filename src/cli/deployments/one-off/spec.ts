@@ -22,6 +22,7 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { replicaTarget } from "../../terminal/target.ts";
 import { ownFlags } from "../run/flags.ts";
 import { checked, manifestOf, specOfRun, type RunLine } from "../run/flags-to-spec.ts";
+import { isGuest } from "../../../model/storage/guest.ts";
 
 interface FromLine extends Omit<RunLine, "image"> {
   readonly from: string;
@@ -141,7 +142,7 @@ async function specFromDeployment(
   const needsSourceNode =
     replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
   const place = placeOf(view, {
-    hasHome: keepsData(template),
+    hasHome: keepsData(template) || isGuest(template),
     node: needsSourceNode ? holder?.node : undefined,
   });
   const privacy = view.spec.private === true ? { private: true as const } : {};

@@ -31,6 +31,7 @@ import { isNearOthers, specMisfit } from "../../../model/scheduling/constraints.
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
+import { isGuest } from "../../../model/storage/guest.ts";
 
 interface Spare {
   readonly callId: number;
@@ -399,7 +400,7 @@ export class Scheduler {
     return [...step.fleet.alive.values()].filter(
       (node) =>
         node.isLeaving !== true &&
-        node.isClosed !== true &&
+        (node.isClosed !== true || isGuest(step.state.spec.template)) &&
         supportsProtocol(node, protocol) &&
         !tainted.has(node.id) &&
         !this.#isBackedOff(node.id, step),

@@ -1,13 +1,35 @@
 /** The rule that the named volumes of a service with `x-muster-copies: 2` belong to that service alone. */
 import { labelOf } from "../../../model/deployment/dns-label.ts";
-import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { allVolumeMountsOf, dataVolumesOf } from "../../../model/deployment/template.ts";
+import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { allVolumeMountsOf, dataVolumesOf, type VolumeMount } from "../../../model/deployment/template.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
+import { asGuest, guestConflict } from "../../../model/storage/guest.ts";
 
 export function hasCopies(service: Tree): boolean {
   return textOf(memberOf(service, "x-muster-copies")) === "2";
+}
+
+/** Makes each job a guest of the service whose replicated volumes it mounts. */
+export function withGuests(specs: readonly DeploymentSpec[]): readonly DeploymentSpec[] {
+  const replicated = specs.filter(({ template }) => template.copies !== undefined);
+  const ownerOf = ({ volume, shared }: VolumeMount): string | undefined =>
+    shared && replicated.find((one) => namedVolumesOf(one).has(volume))?.name;
+  return specs.map((spec) =>
+    spec.job === undefined ? spec : { ...spec, template: asGuest(spec.template, ownerOf) },
+  );
+}
+
+/** Returns a reason if the job needs the running owner of a volume, and that owner waits for the job. */
+function deadlockOf(job: DeploymentSpec, specs: readonly DeploymentSpec[]): string | undefined {
+  const { from, volume } = allVolumeMountsOf(job.template).find((mount) => mount.from !== undefined) ?? {};
+  const awaited = new Set(specs.filter(({ name }) => name === from));
+  for (const { after = {} } of awaited)
+    for (const spec of specs) if (deploymentName(spec) in after) awaited.add(spec);
+  return awaited.has(job)
+    ? `can mount the volume ${volume} only while ${from} runs, but ${from} depends on ${job.name}; do this work in the command of ${from}`
+    : undefined;
 }
 
 /** Refuses a service that mounts another one's replicated volume, because it would get a separate, empty volume. */
@@ -19,11 +41,14 @@ export function checkReplicatedVolumes(
   const replicated = specs.filter(({ template }) => template.copies !== undefined);
   for (const [service, { key, value }] of project.services) {
     const spec = specs.find(({ name }) => name === labelOf(service));
+    const at = memberOf(value, "volumes")?.at ?? key;
+    const conflict = spec && (guestConflict(spec) ?? deadlockOf(spec, specs));
+    if (conflict !== undefined) report.refuse(at, `${service} ${conflict}`);
     for (const volume of spec === undefined ? [] : namedVolumesOf(spec)) {
       const owner = replicated.find((one) => namedVolumesOf(one).has(volume));
       if (owner !== undefined && owner !== spec)
         report.refuse(
-          memberOf(value, "volumes")?.at ?? key,
+          at,
           `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or remove x-muster-copies`,
         );
     }

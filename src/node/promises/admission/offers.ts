@@ -23,10 +23,14 @@ import { withStorage } from "./storage-offer.ts";
 import type { StorageNeed } from "../../../model/storage/replication.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { StandbyImages } from "./standby-images.ts";
+import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
+import { formatMissingOwner } from "../../../model/storage/guest-volume.ts";
+import { ownsVolume } from "../../../model/storage/guest.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
     summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
+    entries(): readonly PromiseEntryView[];
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
@@ -58,7 +62,8 @@ export class Offers {
     const pulled = request.images.filter((image) => image !== ownImage);
     const found = await Promise.all(pulled.map((image) => images.find(image)));
     const response = quote(
-      summary,
+      // A guest has no other node, so a cordon does not apply.
+      request.guestVolumes === undefined ? summary : { ...summary, isClosed: false },
       request,
       found.every((image) => image !== undefined),
     );
@@ -108,12 +113,21 @@ export class Offers {
     return result.kind === "refusal" ? result : this.#preparations.images(template, pins);
   }
 
-  /** Returns a refusal if this node lacks a host path or shared volume that the replica mounts. */
+  /** Returns a refusal if this node lacks a host path or another owner's volume that the replica mounts. */
   async #missingMount({
     volumes = [],
+    guestVolumes = [],
     paths = [],
-  }: Pick<PlacementRequest, "volumes" | "paths">): Promise<Refusal | undefined> {
+  }: Pick<PlacementRequest, "volumes" | "guestVolumes" | "paths">): Promise<Refusal | undefined> {
     const { promiseTable, volumeHomes, volumes: store } = this.#ports;
+    const missing = guestVolumes.find(
+      (volume) =>
+        !promiseTable
+          .entries()
+          .some(({ terms, desired }) => desired === "running" && ownsVolume(terms, volume)),
+    );
+    if (missing !== undefined)
+      return { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
     if (path === undefined) return volumeHomes.elsewhere(volumes);
     return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };

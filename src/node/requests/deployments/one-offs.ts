@@ -7,12 +7,14 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Confinement } from "../../../model/permissions/confinement.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { keepsOwnData } from "../../../model/deployment/template.ts";
+import { dataVolumesOf, isLocalVolume, keepsOwnData } from "../../../model/deployment/template.ts";
 import { sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
 import { sourceProblem } from "../../containers/chosen-container.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import { sourceDataNode } from "../../bootstrap/one-off-data.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
+import { asGuest } from "../../../model/storage/guest.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 
 export interface OneOffPorts {
   readonly dataPlaces: Pick<DataLocations, "of">;
@@ -44,6 +46,10 @@ export async function withSource(
   if (!source.ok) return source;
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
+  if (keepsOwnData(template) && isReplicated(source.value)) {
+    const guest = asGuestOf(source.value, replica, spec);
+    return guest.ok ? sealedSpec(guest.value, source.value.spec, seal, confinement) : guest;
+  }
   // The source replica must already have its volumes. If the one-off run created the volumes, the source
   // replica might later be scheduled on another node, away from them.
   if (
@@ -56,4 +62,38 @@ export async function withSource(
       next: "start that replica once, or make the volume shared",
     });
   return sealedSpec(spec, source.value.spec, seal, confinement);
+}
+
+/** Also true after `copies` was removed, until a start has turned the image into plain volumes. */
+function isReplicated({ spec, copies = [] }: DeploymentView): boolean {
+  return spec.template.copies !== undefined || copies.length > 0;
+}
+
+/** Returns the spec with the source's volumes mounted through its running replica. */
+function asGuestOf(
+  source: DeploymentView,
+  replica: number,
+  spec: DeploymentSpec,
+): Outcome<DeploymentSpec, Problem> {
+  const name = deploymentName(source);
+  const isMounted = source.replicas.some(
+    (one) => one.replica === replica && ["starting", "running", "backoff"].includes(one.phase),
+  );
+  if (!isMounted || source.spec.template.copies === undefined)
+    return refused({
+      code: "conflict",
+      message: `the volumes of ${name} are replicated, so a one-off run can mount them only while replica ${replica} runs`,
+      next: `start ${name}; to keep its program away from the data, give it another command, such as sleep infinity`,
+    });
+  const volumes = dataVolumesOf(source.spec.template);
+  const from = replica === 0 ? source.name : `${source.name}/${replica}`;
+  const template = asGuest(spec.template, (mount) =>
+    isLocalVolume(mount) && (mount.cache ?? mount.shared) === undefined && volumes.includes(mount.volume)
+      ? from
+      : undefined,
+  );
+  const [other] = dataVolumesOf(template);
+  if (other === undefined) return ok({ ...spec, template });
+  const message = `${name} has no volume ${other}, and a one-off run cannot add one to replicated volumes`;
+  return refused({ code: "invalid-spec", message, next: "mount a host directory instead" });
 }

@@ -1,0 +1,25 @@
+/** The volume that a mount with `from` refers to. See guest.ts. */
+import type { Mount } from "../deployment/spec.ts";
+
+export const volumeOwnerPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\/(0|[1-9]\d{0,3}))?$/;
+export const volumeOwnerRule = "NAME or NAME/REPLICA of a deployment in the same namespace";
+
+export interface GuestVolume {
+  readonly namespace: string;
+  readonly name: string;
+  readonly replica: number;
+  readonly volume: string;
+}
+
+export function guestVolumesOf(namespace: string, mounts: readonly Mount[]): readonly GuestVolume[] {
+  return mounts.flatMap((mount) => {
+    if (mount.kind !== "volume" || mount.from === undefined) return [];
+    const [name = "", replica = "0"] = mount.from.split("/");
+    return { namespace, name, replica: Number(replica), volume: mount.volume };
+  });
+}
+
+/** Returns the reason why a guest cannot run on a node that does not have the volume mounted. */
+export function formatMissingOwner({ name, replica, volume }: GuestVolume): string {
+  return `does not run ${replica === 0 ? name : `${name}/${replica}`} with copies: 2 and a volume ${volume}`;
+}
