@@ -1,7 +1,7 @@
 /** Works out what forgetting a machine means for each replica with replicated volumes. */
 import type { CopyFallback } from "../../../core/cohort/storage/forget-copies.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
-import { nodesNamed } from "../../../model/fleet/member.ts";
+import { isSameName } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -50,16 +50,10 @@ export async function copyNodeNamed(
   wanted: string,
 ): Promise<NodeId | undefined> {
   const isNamed = (node: NodeId): boolean =>
-    nodeNameOf(ports.view, node) === wanted || (wanted.length >= 8 && node.startsWith(wanted));
-  const members = ports.membership.allKnownMembers();
-  const known = dataNodes(deployment, await ports.dataPlaces.of(deployment.id));
-  const found = await surveyCopies(
-    ports,
-    deployment.id,
-    known.filter((node) => mayRespond(ports.view, node)),
-  );
-  const peers = found.ok ? found.value.flatMap(({ peer }) => peer ?? []) : [];
-  return [...known, ...peers].find(isNamed) ?? nodesNamed(members, wanted)[0]?.id;
+    isSameName(nodeNameOf(ports.view, node), wanted) || (wanted.length >= 8 && node.startsWith(wanted));
+  const named = dataNodes(deployment, await ports.dataPlaces.of(deployment.id)).filter(isNamed);
+  // A replacement machine may have the name of the lost one.
+  return named.find((node) => !mayRespond(ports.view, node)) ?? named[0];
 }
 
 /** Returns the consequences for each affected replica. A usable copy on a running machine is never lost. */
