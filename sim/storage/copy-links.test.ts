@@ -1,5 +1,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import { pause } from "../../src/ports/clock.ts";
+import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { key, OneVolume, replicatedSpec } from "./one-volume.ts";
@@ -143,4 +145,23 @@ test("a volume grows only after the secondary has the space", async () => {
   secondary.disks.capacityBytes = 2 * storageBytes;
   await fleet.until("growth", () => mounted() === storageBytes);
   expect([copyOn(secondary).sizeBytes, fleet.resyncs.length]).toEqual([storageBytes, 1]);
+});
+
+test("a link that counts as broken until it has connected is not given up", async () => {
+  const disks = (inner: ReplicatedDisks, { clock }: SimulatedNode): ReplicatedDisks => {
+    const [link, status] = [inner.link.bind(inner), inner.status.bind(inner)];
+    let isConnecting = false;
+    inner.link = async (...args) => {
+      isConnecting = true;
+      await pause(clock, 1_000);
+      await link(...args).finally(() => (isConnecting = false));
+    };
+    inner.status = async (id) => {
+      const found = await status(id);
+      return found && isConnecting ? { ...found, link: "broken" } : found;
+    };
+    return inner;
+  };
+  await using fleet = await OneVolume.start(replicatedSpec(), { doubles: { disks } });
+  expect(fleet.resyncs).toEqual(["full"]);
 });

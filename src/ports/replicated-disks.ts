@@ -29,7 +29,7 @@ export interface LinkTarget {
 export interface MountStatus {
   /** The root of the file system. */
   readonly path: string;
-  /** A `broken` link never connects again. */
+  /** A `broken` link never connects again. The value has no meaning while a call of `link` is in flight. */
   readonly link: "none" | "connected" | "broken";
   /** Requests that wait in the block device, and a counter of those that have completed. */
   readonly inFlight: number;

@@ -44,6 +44,7 @@ export class Link {
   readonly #call: Slot & { readonly generation: Generation };
   readonly #cancelled = new AbortController();
   readonly #begunAt: number;
+  #isPending = false;
   #token = "";
   #session = "";
   #prepared: { readonly target: LinkTarget; readonly checkpoint: string } | undefined;
@@ -68,6 +69,11 @@ export class Link {
     this.#begunAt = ports.clock.now();
   }
 
+  /** True from `inspect` until the connection is made. */
+  get isPending(): boolean {
+    return this.#isPending;
+  }
+
   /** Stops the operations in flight at their next step. Returns the connection attempt, if one is running. */
   cancel(): Promise<void> | undefined {
     this.#cancelled.abort();
@@ -80,6 +86,7 @@ export class Link {
     const report = await this.#result(peers.call(this.node, methods.inspectCopy, call, queryTimeoutMs));
     if (report.isPrimary) throw new Error(`an earlier replica on ${nameOf(this.node)} is still stopping`);
     this.#token = report.token;
+    this.#isPending = true;
   }
 
   async prepare(prefersOverlay: boolean): Promise<void> {
@@ -135,6 +142,7 @@ export class Link {
       this.#cancelled.signal.throwIfAborted();
       this.#connecting = disks.link(this.#id, target).finally(() => (this.#connecting = undefined));
       await this.#step(this.#connecting);
+      this.#isPending = false;
       this.#sentBytes += await disks.resync(this.#id, checkpoint);
     } catch (error) {
       const where = `${nameOf(this.node)} (${target.address}, TCP port ${target.port})`;

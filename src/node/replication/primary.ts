@@ -102,11 +102,13 @@ export class Primary {
   async #execute(effect: PrimaryEffect): Promise<void> {
     const { disks, request } = this.#ports;
     switch (effect.kind) {
-      case "observe":
+      case "observe": {
+        const pending = this.#link?.isPending === true ? ({ link: "none" } as const) : {};
         return disks.status(this.#id).then(
-          (status) => this.#feed({ kind: "observed", status }),
+          (status) => this.#feed({ kind: "observed", status: status && { ...status, ...pending } }),
           (error: unknown) => this.#fail(errorMessage(error), false),
         );
+      }
       case "request":
         return this.#feed({ kind: "response", response: await request(this.terms.id, effect.request) });
       case "heartbeat":
