@@ -201,7 +201,8 @@ async function removeNodes(qmp: Qmp): Promise<void> {
     if (nodes.has(name)) await qmp.execute("blockdev-del", { "node-name": name });
   const objects = v.parse(
     v.array(v.object({ name: v.string() })),
-    await qmp.execute("qom-list", { path: "/objects" }),
+    // QEMU 7.2 creates this path only with its first object.
+    await qmp.execute("qom-list", { path: "/objects" }).catch(() => []),
   );
   if (objects.some(({ name }) => name === "tls")) await qmp.execute("object-del", { id: "tls" });
 }
