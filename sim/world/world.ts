@@ -67,11 +67,14 @@ import type { RuntimeLabel } from "../../src/model/runtimes/advertised.ts";
 import type { NodePolicy } from "../../src/model/fleet/node-policy.ts";
 import { omitUndefined } from "../../src/model/omit-undefined.ts";
 import { MemoryRemoteVolumes } from "../../src/adapters/remote-volumes/memory-remote-volumes.ts";
+import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/memory-csi.ts";
+import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
  */
 export interface Doubles {
+  readonly csi?: (node: SimulatedNode) => MemoryCsiOptions;
   readonly transport?: (transport: Transport, node: SimulatedNode) => Transport;
   readonly runtime?: (runtime: ContainerRuntime, node: SimulatedNode) => ContainerRuntime;
   readonly store?: (store: Store, node: SimulatedNode) => Store;
@@ -338,6 +341,13 @@ export class World {
         remoteVolumes: node.remoteVolumes,
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,
+        csi: memoryCsiHost(
+          doubles?.csi?.(node) ?? {
+            storage: new MemoryCsiStorage(),
+            info: { nodeId: node.name },
+            mounts: new Set(),
+          },
+        ),
         seal: new FileSeal(new Uint8Array(32)),
         keyring,
         prober: doubles?.prober?.(prober, node) ?? prober,

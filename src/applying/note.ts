@@ -11,6 +11,12 @@ export interface MovedTag {
 }
 
 export type Note =
+  | {
+      readonly kind: "csi";
+      readonly volume: string;
+      readonly driver: string;
+      readonly cause: "no-driver" | "no-fencing" | "other-data" | "not-modified";
+    }
   /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */

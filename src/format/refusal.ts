@@ -19,6 +19,8 @@ export const hostAccess: Table = {
   "replica with the machine's IPC": "a replica in the host's IPC namespace",
   "container with paths of the machine": "a container that mounts host paths",
   "container with an NFS or SMB volume": "a container with an NFS or SMB volume",
+  "CSI driver or custom CSI volume":
+    "a CSI driver, or a CSI volume with its own id, parameters, secret or fsType",
   "replica with api": "a replica with API access",
 };
 

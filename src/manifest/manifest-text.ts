@@ -119,6 +119,7 @@ function defaultsOf(manifests: readonly Fields[]): Defaults {
 const namedMaps: ReadonlySet<string> = new Set([
   "programs",
   "requestHeaders",
+  "parameters",
   "after",
   "env",
   "labels",
@@ -167,8 +168,13 @@ function shortMount(mount: Mount): Written {
   const { target } = mount;
   const isLong =
     mount.kind === "volume"
-      ? (mount.cache ?? mount.perReplica ?? mount.shared ?? mount.subpath ?? mount.from ?? mount.remote) !==
-        undefined
+      ? (mount.csi ??
+          mount.cache ??
+          mount.perReplica ??
+          mount.shared ??
+          mount.subpath ??
+          mount.from ??
+          mount.remote) !== undefined
       : mount.kind === "bind" && mount.propagation !== undefined;
   if (isLong || target.includes(":") || (mount.kind === "bind" && mount.source.includes(":")))
     return writtenMount(mount);

@@ -55,8 +55,13 @@ function manifestWith(field: FieldManual): string {
     if (keys[depth] === "remote") members.set("volume", "data");
     if (field.path.endsWith("mounts.from") && depth === 0) members.set("job", "{}");
     if (field.path.endsWith("mounts.from") && keys[depth] === "from") members.set("volume", "data");
+    if (depth > 0 && keys[depth] === "csi") members.set("volume", "data");
     if (depth === 0 && keys[0] === "scale")
       members.set("containers", "[{image: nginx, resources: {cpu: 1}}]");
+    if (depth === 0 && keys[0] === "csi")
+      members
+        .set("place", "{everywhere: true}")
+        .set("containers", "[{name: node, image: d, privileged: true}, {name: controller, image: d}]");
     if (depth === 0 && keys[0] === "oneOff")
       members.set("restart", "never").set("containers", "[{name: web, image: nginx}]");
     if (depth === 0 && ["vm", "warm"].includes(keys[0] ?? ""))

@@ -17,6 +17,7 @@ import type { ScaleView } from "./deployment/autoscaling.ts";
 import type { SleepStatus } from "./deployment/sleep.ts";
 import type { RuntimesView } from "./runtimes/advertised.ts";
 import type { CopiesView } from "./storage/replication.ts";
+import type { CsiVolumeView } from "./storage/csi.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -365,6 +366,8 @@ export interface VolumesView {
     /** Absent if there are none. */
     readonly oldCopies?: readonly OldCopyView[];
   }[];
+  /** The volumes in storage systems. Absent if there are none. */
+  readonly csi?: readonly CsiVolumeView[];
   /** Names of the nodes that did not respond. Their volumes are missing. */
   readonly unreachable: readonly string[];
 }

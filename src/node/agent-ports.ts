@@ -23,6 +23,7 @@ import type { InviteStore } from "./identity/invite-store.ts";
 import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/network.ts";
 import type { RemoteVolumes } from "../ports/remote-volumes.ts";
+import type { CsiHost } from "../ports/csi.ts";
 
 export interface AgentPorts {
   readonly transport: Transport;
@@ -46,6 +47,7 @@ export interface AgentPorts {
   /** Encrypts secret files with the fleet's key. */
   readonly seal: FileSeal;
   readonly keyring: Keyring;
+  readonly csi: CsiHost;
   readonly prober: Prober;
   /** Opens a TCP connection to the first address that accepts it. */
   readonly connect: (addresses: readonly string[], port: number) => Promise<ExecSession>;

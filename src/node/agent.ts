@@ -138,6 +138,7 @@ export class Agent implements NodeApi {
       part.close();
     modules.groups.close();
     modules.requests.mail.close();
+    modules.csi.close();
     modules.configs.close();
     this.namespaces.close();
     this.access.close();

@@ -71,6 +71,7 @@ import { wireguardProblem } from "../adapters/fabrics/host/wireguard/preflight.t
 import { startProblem } from "./start-problem.ts";
 import { runtimeDetector } from "../adapters/runtimes/detect-runtimes.ts";
 import { KernelRemoteVolumes } from "../adapters/remote-volumes/kernel-remote-volumes.ts";
+import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
 
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 
@@ -254,6 +255,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       nameServer: names,
       machineNetwork,
       connect: connectTcp,
+      csi: localCsiHost(dataDirectory),
       ...openVolumes({
         root: join(dataDirectory, "volumes"),
         command: [...options.selfCommand, "internal-move"],

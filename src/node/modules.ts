@@ -55,6 +55,7 @@ import { withFirstCopies } from "./configs/initial-copies.ts";
 import { OwnRuntimes } from "./fleet/node-settings/own-runtimes.ts";
 import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
+import { CsiVolumes } from "./csi/csi-volumes.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -95,6 +96,7 @@ export class Modules {
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
   readonly stores: Stores;
+  readonly csi: CsiVolumes;
   readonly configs: Configs;
   readonly watching: Watching;
   readonly #options: AgentOptions;
@@ -183,12 +185,17 @@ export class Modules {
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
+    this.csi = new CsiVolumes(
+      { ...parts, stores: this.stores, mayBeCopy: () => this.twins.mayBeCopy },
+      options,
+    );
     const repository = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {
         ...bootstrapPorts,
         ...{ charterOf, portsOfOthers },
         quotas: this.quotas,
+        csiVolumes: this.csi,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
         following: this.following,
         network: this.network,
@@ -243,6 +250,7 @@ export class Modules {
         ...dependencies,
         turn: this.turn,
         forwarded: (terms) => this.moving.fence.forwarded(terms),
+        csiRefusal: (terms) => this.csi.refuseAward(terms),
         postponed: (terms) => this.moving.fence.postponed(terms),
         sharesPorts: () => this.network?.block !== undefined,
         namesAt: async () => this.network?.dnsServerAddress(),

@@ -15,6 +15,7 @@ import { Glob } from "bun";
  * again. Request schemas come from `methods`.
  */
 const wholes = {
+  csiRecordSchema: "csi-record",
   membershipMessageSchema: "gossip",
   fullStateSchema: "full-state",
   groupMessagesSchema: "consensus",

@@ -23,6 +23,7 @@ import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
 import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
+import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -58,11 +59,13 @@ export async function survey(
   const tagsOf = await tagsOfSpecs(client, specs, options);
   const toPrune = options.prune === true ? left : [];
   const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), toPrune);
+  const csiDrivers = await csiDriversFor(client, specs);
   const colocation = colocationNotes(specs, there, toPrune);
   const hosts = await surveyHosts(client, specs, toPrune);
   const nodes = await nodesForCopies(client, specs);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
+    ...csiNotes(spec, there.get(deploymentName(spec)), csiDrivers),
     ...scrapeNotes(spec),
     ...networkVolumeNotes(spec, there.get(deploymentName(spec))),
     ...copiesNotes(spec, there.get(deploymentName(spec)), nodes),

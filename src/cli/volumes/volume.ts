@@ -14,6 +14,7 @@ import { formatAge } from "../../format/duration.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";
+import type { CsiVolumeView } from "../../model/storage/csi.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -34,7 +35,7 @@ export function registerVolume(program: Program, context: CliContext): void {
     )
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { nodes, unreachable } = await connect(flags, context).allVolumes();
+      const { nodes, csi = [], unreachable } = await connect(flags, context).allVolumes();
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
       const volumes = nodes.flatMap((one) =>
@@ -43,6 +44,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
       );
+      volumes.push(...csi.filter(isListed).map(csiRow));
       // Without `--old`, JSON output omits the old copies that moves left behind. Otherwise a script that
       // looks up a volume's machine could get the machine of an old copy.
       if (options.old === true) await show(context, flags, old, formatVolumes);
@@ -68,7 +70,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       if (options.yes !== true)
         await confirm(
           context.console,
-          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nA replicated volume continues from its latest other copy, even if that copy is outdated.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
+          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nA replicated volume continues from its latest other copy, even if that copy is outdated.\nA CSI volume keeps its data, but is corrupted if the machine still writes to it.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
         );
       const abandoned = await connect(flags, context).forgetData(key, node);
       const outcome = abandoned.notes?.map((note) => `\n  ${note}`).join("") ?? ` ${emptyStart}.`;
@@ -81,7 +83,7 @@ export function registerVolume(program: Program, context: CliContext): void {
     });
   volume
     .command("rm")
-    .description("remove unused volumes on this node, including all their data")
+    .description("remove unused volumes on this node or of a CSI driver, including all their data")
     .argument("<volume...>", "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume")
     .option("--old", "remove only the old copies that moves of these volumes left on this node")
     .action(async (names, options, command) => {
@@ -132,8 +134,25 @@ function formatVolumes(volumes: readonly ((VolumeView | OldCopyView) & { readonl
   );
 }
 
-function formatUsage(one: VolumeView | OldCopyView): readonly [lastUsed: string, status: string] {
+function csiRow(view: CsiVolumeView): VolumeView & { readonly node: string } {
+  return { ...view, node: view.attachedTo.join(",") || "-", isInUse: view.attachedTo.length > 0 };
+}
+
+function formatUsage(
+  one: VolumeView | (VolumeView & CsiVolumeView) | OldCopyView,
+): readonly [lastUsed: string, status: string] {
   const ago = (atMs: number): string => `${formatAge(Date.now() - atMs)} ago`;
+  if ("driver" in one) {
+    const state =
+      one.isDeleting === true
+        ? "partly removed"
+        : one.id === undefined
+          ? "not created yet"
+          : one.isInUse
+            ? "attached"
+            : "detached";
+    return [one.isInUse ? "now" : ago(one.usedAtMs), `CSI driver ${one.driver}: ${state}`];
+  }
   if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), "left over"];
   return [ago(one.atMs), one.movedTo === undefined ? "old copy" : `old copy: moved to ${one.movedTo}`];
 }

@@ -92,6 +92,7 @@ function heldCopy(
 
 function reasonToStay({ spec }: DeploymentView): string | undefined {
   const { template } = spec;
+  if (template.csi !== undefined) return "is the node's CSI driver";
   // A replica of a deployment that runs on every node belongs to this node, and simply stops.
   if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
   if (template.restart === "never") return "runs once";

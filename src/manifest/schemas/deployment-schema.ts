@@ -27,6 +27,7 @@ import { sleepConflicts, type SleepConflictFields } from "../../model/deployment
 import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
 import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
+import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);
@@ -233,6 +234,15 @@ function copiesCheck(written: unknown) {
   });
 }
 
+function csiCheck(written: unknown) {
+  return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
+    if (!dataset.typed) return;
+    const spec = dataset.value;
+    const message = csiConflict(hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec);
+    if (message !== undefined) addIssue({ message });
+  });
+}
+
 /** Returns the deployment schema. `namespace` is the default for manifests that do not set one. */
 export const deploymentSchema = (namespace: string) =>
   v.pipe(
@@ -242,6 +252,7 @@ export const deploymentSchema = (namespace: string) =>
         scaleCheck(input),
         jobCheck(input),
         copiesCheck(input),
+        csiCheck(input),
       ),
     ),
     v.rawCheck(({ dataset, addIssue }) => {

@@ -26,6 +26,7 @@ import type { Flag, Form } from "../tables/field.ts";
 import { field, listOf, parsedText, shortOrLong, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";
 import { remoteSchema, writtenRemote } from "./remote-schema.ts";
+import { canonicalCsiSource, csiSourceSchema, writtenCsiSource } from "./csi-schema.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
 
 function parseVolumeOwner(text: string): Outcome<string, string> {
@@ -68,6 +69,14 @@ const longMount = v.pipe(
       }),
     ),
     remote: v.optional(remoteSchema),
+    csi: v.optional(
+      field(csiSourceSchema, {
+        type: "map",
+        meaning:
+          "Keeps `volume` in a storage system, from which a CSI driver mounts it on the replica's node.",
+        example: "{driver: disks, size: 20Gi}",
+      }),
+    ),
     bind: v.optional(
       field(parsedText("an absolute path", parsePath), {
         type: "absolute path",
@@ -144,6 +153,7 @@ const longMount = v.pipe(
       });
       return NEVER;
     }
+    const { csi } = dataset.value;
     if (propagation !== undefined && bind === undefined)
       addIssue({ message: "has propagation, which applies only to bind mounts" });
     const kinds = Object.entries({ cache, perReplica, shared }).flatMap(([kind, isSo]) => (isSo ? kind : []));
@@ -152,13 +162,14 @@ const longMount = v.pipe(
         addIssue({ message: `has ${kinds.join(" and ")}: a shared volume cannot be a cache or per-replica` });
       return {
         ...{ kind: "volume", volume, target, readOnly },
+        ...omitUndefined({ csi }),
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
         ...(shared ? { shared } : {}),
         ...omitUndefined({ from, remote, subpath }),
       };
     }
-    for (const name of Object.keys(omitUndefined({ subpath, from })))
+    for (const name of Object.keys(omitUndefined({ subpath, from, csi })))
       addIssue({ message: `has ${name}, which applies only to volumes` });
     if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
     if (bind !== undefined)
@@ -179,8 +190,14 @@ export const mountsForm: Form<readonly Mount[]> = {
   write: (mounts) => mounts.map(writtenMount),
   // Sort by target. The listed order is irrelevant, because a nested mount is always mounted after its
   // parent.
-  canonical: (mounts) => mounts.toSorted((a, b) => order(a.target, b.target)),
+  canonical: (mounts) => mounts.map(canonicalMount).toSorted((a, b) => order(a.target, b.target)),
 };
+
+function canonicalMount(mount: Mount): Mount {
+  return mount.kind === "volume" && mount.csi !== undefined
+    ? { ...mount, csi: canonicalCsiSource(mount.csi) }
+    : mount;
+}
 
 export const mountFlags: readonly Flag[] = [
   {
@@ -311,6 +328,7 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
     ...{ target, volume: mount.volume, readOnly },
     ...omitUndefined({ from: mount.from, subpath: mount.subpath }),
     ...(mount.remote === undefined ? {} : { remote: writtenRemote(mount.remote) }),
+    ...omitUndefined({ csi: mount.csi && writtenCsiSource(mount.csi) }),
     ...(mount.cache === true ? { cache: "true" } : {}),
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),
     ...(mount.shared === true ? { shared: "true" } : {}),

@@ -28,6 +28,7 @@ import { defaulted, optional, optionalTextMap, optionalTrueForm, textMap, textSe
 import { oneOffForm } from "../schemas/one-off-schema.ts";
 import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
+import { csiDriverForm } from "../schemas/csi-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -144,6 +145,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
       },
     ],
     compose: { key: "x-muster-copies", as: "text" },
+  },
+  csi: {
+    form: csiDriverForm,
+    type: "map",
+    meaning:
+      "Makes the replicas the CSI driver of their nodes. Requires `privileged` and `place.everywhere`.",
+    example: "{name: disks, fences: true}",
+    flags: [],
+    compose: undefined,
   },
   hostname: {
     form: optional(parsedText("a host name", parseHostname)),

@@ -9,6 +9,7 @@ import { canonicalFields, inOrder, rowsOf, writtenFields, type Row, type Written
 import { replicaFields } from "./replica-fields.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
+import { hasSingleWriterVolume } from "../../model/storage/csi.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -36,7 +37,9 @@ export function canonicalSpec(
   return {
     ...withCurrentReplicaCount(undefined, spec),
     template: canonicalTemplate(spec.template),
-    ...(spec.template.copies === undefined ? {} : { guarantee: "exclusive" }),
+    ...(spec.template.copies === undefined && !hasSingleWriterVolume(spec.template)
+      ? {}
+      : { guarantee: "exclusive" }),
     ...prerequisitesOf(after, spec.namespace),
     ...canonicalPlace(place, spec.namespace),
   };

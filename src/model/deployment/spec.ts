@@ -16,6 +16,7 @@ import type { Scale } from "./autoscaling.ts";
 import type { ConfigCopy, FromConfig } from "../storage/config.ts";
 import type { SleepPolicy } from "./sleep.ts";
 import type { RemoteSource } from "../storage/remote-volume.ts";
+import type { CsiDriverSpec, CsiSource } from "../storage/csi.ts";
 
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
@@ -94,6 +95,8 @@ export type Mount =
       readonly cache?: true;
       /** Each replica gets its own volume. By default, the replicas on one node share one volume. */
       readonly perReplica?: true;
+      /** The volume is in a storage system, and a CSI driver mounts it. */
+      readonly csi?: CsiSource;
       /**
        * The volume belongs to the namespace. All deployments that mount the volume see one directory, and so
        * run on the node that stores it. Cannot be combined with `cache` or `perReplica`.
@@ -320,6 +323,7 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly warm?: true;
   /** Keeps the replica's volumes, except caches, on two nodes. Requires `guarantee: exclusive`. */
   readonly copies?: 2;
+  readonly csi?: CsiDriverSpec;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
   /** By default, the replica has its own network namespace with outbound access. */
@@ -393,7 +397,7 @@ export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, fro
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
-  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4 },
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4, csi: 4 },
   bind: { propagation: 2 },
   tmpfs: {},
 };
@@ -419,6 +423,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   vm: 4,
   warm: 4,
   copies: 4,
+  csi: 4,
   hostname: 2,
   restartLimit: 2,
   sharedMemoryBytes: 2,

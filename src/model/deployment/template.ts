@@ -20,6 +20,7 @@ import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 import { neededRuntime } from "../runtimes/advertised.ts";
 import { storageNeedOf } from "../storage/replication.ts";
 import { guestVolumesOf } from "../storage/guest-volume.ts";
+import { csiNeedsOf, hasSingleWriterVolume } from "../storage/csi.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -148,6 +149,7 @@ export function sharedOf({
   vm: _vm,
   warm: _warm,
   copies: _copies,
+  csi: _csi,
   hostname: _hostname,
   networkMode: _networkMode,
   pid: _pid,
@@ -307,11 +309,13 @@ export function callNeedsOf(spec: {
   const volumes = sharedVolumesOf(spec);
   const paths = boundPathsOf(spec.template);
   const guestVolumes = guestVolumesOf(spec.namespace, allVolumeMountsOf(spec.template));
+  const csi = csiNeedsOf(spec);
   return {
     ...needsOf(spec.template),
     ...(volumes.length === 0 ? {} : { volumes }),
     ...(guestVolumes.length === 0 ? {} : { guestVolumes }),
     ...(paths.length === 0 ? {} : { paths }),
+    ...(csi.length === 0 ? {} : { csi }),
     name: deploymentName(spec),
     ...omitUndefined({ place: spec.place }),
     ...storageNeedOf(spec),
@@ -363,6 +367,8 @@ export function canStartFirst(template: ReplicaTemplate, order: string | undefin
  * network volume may expect to be its only writer, unless the user has chosen `start-first`.
  */
 export function stopsBeforeMoving(template: ReplicaTemplate, order: string | undefined): boolean {
+  // A rollback can restore such a volume without its guarantee.
+  if (hasSingleWriterVolume(template)) return true;
   return (
     order !== "start-first" &&
     allVolumeMountsOf(template).some(({ remote, readOnly }) => remote !== undefined && !readOnly)
@@ -376,6 +382,7 @@ function isSolitary(template: ReplicaTemplate): boolean {
     ({ devices, mounts }) =>
       devices !== undefined || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
   );
+  if (template.csi !== undefined) return true;
   // With host networking, two instances would bind the same ports, including undeclared ones.
   return template.restart === "never" || template.networkMode === "host" || isAlone;
 }

@@ -36,6 +36,7 @@ export const accessRules: Readonly<
   network: { by: ["privileged"], what: "replica in the machine's network" },
   pid: { by: ["privileged", "paths"], what: "replica that sees the machine's processes" },
   ipc: { by: ["privileged", "paths"], what: "replica with the machine's IPC" },
+  csi: { by: ["paths"], what: "CSI driver or custom CSI volume" },
   paths: { by: ["paths"], what: "container with paths of the machine" },
   "network-volumes": { by: ["paths"], what: "container with an NFS or SMB volume" },
   api: { by: ["api"], what: "replica with api" },

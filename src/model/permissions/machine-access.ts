@@ -3,6 +3,7 @@ import { defaultCapabilities } from "../container/capability.ts";
 import { ofMachine, type ReplicaTemplate } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
 import { remoteSourcesOf } from "../storage/remote-volume.ts";
+import { csiMountsOf } from "../storage/csi.ts";
 
 export const machineAccesses = [
   "program",
@@ -15,6 +16,7 @@ export const machineAccesses = [
   "pid",
   "ipc",
   "paths",
+  "csi",
   "api",
   "network-volumes",
 ] as const;
@@ -41,6 +43,12 @@ export function machineAccessOf(template: ReplicaTemplate): readonly MachineAcce
     ipc: ipc === ofMachine,
     paths: all.some(({ mounts }) => mounts.some(({ kind }) => kind === "bind")),
     "network-volumes": remoteSourcesOf(template).length > 0,
+    // A privileged driver interprets these values, and each can select the data of another namespace.
+    csi:
+      template.csi !== undefined ||
+      csiMountsOf(template).some(
+        ({ csi }) => (csi.id ?? csi.parameters ?? csi.secret ?? csi.fsType) !== undefined,
+      ),
     api: template.api !== undefined,
   };
   return machineAccesses.filter((access) => isRequested[access]);

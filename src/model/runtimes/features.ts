@@ -67,6 +67,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   ipc: "ipc: host",
   api: "an API socket",
   copies: "replicated volumes",
+  csi: "a CSI driver",
 };
 
 /** Particular values of a field. unsupported.ts detects them. */

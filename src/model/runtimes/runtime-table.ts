@@ -41,7 +41,7 @@ export interface Runtime {
 }
 
 const ownKernel: Limitation = {
-  features: ["hostNetwork", "pid", "ipc", "devices", "privileged", "userNamespace", "propagation"],
+  features: ["hostNetwork", "pid", "ipc", "devices", "privileged", "csi", "userNamespace", "propagation"],
   reason: "the replica has its own kernel; remove the field, or use the runtime runc",
 };
 
@@ -83,6 +83,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
           "init",
           "terminal",
           "privileged",
+          "csi",
           "groups",
           "devices",
           "ephemeralBytes",
@@ -120,6 +121,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
           "ipc",
           "devices",
           "privileged",
+          "csi",
           "userNamespace",
           "mounts",
           "copies",

@@ -7,6 +7,7 @@ import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
 import type { StorageNeed } from "../storage/replication.ts";
 import type { GuestVolume } from "../storage/guest-volume.ts";
+import type { CsiNeed } from "../storage/csi.ts";
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
@@ -23,6 +24,10 @@ export interface PlacementRequest extends PortNeeds {
   readonly guestVolumes?: readonly GuestVolume[];
   /** Host paths that must exist on the node. Undefined if there are none. */
   readonly paths?: readonly string[];
+  /** Undefined if there are none. */
+  readonly csi?: readonly CsiNeed[];
+  /** The slots to fill, if each has its own CSI volumes. */
+  readonly replicas?: readonly number[];
   /** `MachineAccess` values. Undefined if there are none. */
   readonly access?: readonly string[];
   /** Undefined for the node's default runtime, and in a request from 0.2.0. */
@@ -39,6 +44,8 @@ export interface Offer {
   readonly node: NodeId;
   /** How many of the requested replicas fit on the node, from 1 to `count`. */
   readonly slots: number;
+  /** The part of the request's `replicas` that the node can take. */
+  readonly replicas?: readonly number[];
   /** Replicas of the same deployment that the node has promised already. */
   readonly held: number;
   /** The total number of promises in the node's promise table. */

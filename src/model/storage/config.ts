@@ -4,6 +4,7 @@
  * that the template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
+import { csiSecretsOf } from "./csi.ts";
 
 export const configKinds = ["config", "secret"] as const;
 export type ConfigKind = (typeof configKinds)[number];
@@ -69,7 +70,7 @@ export function namesIn({ env, files }: Pick<ContainerTemplate, "env" | "files">
 
 /** Returns the distinct config names, sorted. */
 export function configNamesOf(template: ReplicaTemplate): readonly string[] {
-  return [...new Set(containersOf(template).flatMap(namesIn))].sort();
+  return [...new Set([...containersOf(template).flatMap(namesIn), ...csiSecretsOf(template)])].sort();
 }
 
 /**
@@ -77,6 +78,7 @@ export function configNamesOf(template: ReplicaTemplate): readonly string[] {
  * replica.
  */
 export function isReloaded(template: ReplicaTemplate, name: string): boolean {
+  if (csiSecretsOf(template).includes(name)) return false;
   return containersOf(template).every(
     ({ env, files }) =>
       !namesIn({ env, files: files.filter(({ reload }) => reload === undefined) }).includes(name),

@@ -47,7 +47,9 @@ export interface OfferResults {
 const timeoutsMs = { first: 400, again: 3_200 };
 
 export function placementRequestFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
-  return { deployment, count: Math.max(1, spec.replicas), ...callNeedsOf(spec) };
+  // A CSI driver of the same apply or restore may still be starting, so its absence must not refuse the deployment.
+  const { csi: _csi, ...needs } = callNeedsOf(spec);
+  return { deployment, count: Math.max(1, spec.replicas), ...needs };
 }
 
 /** Resolves once every sampled node has responded or timed out. Never rejects, and reserves nothing. */

@@ -14,12 +14,14 @@ import type { AwardPorts } from "./admission/awards.ts";
 import type { Turn } from "../turn/turn.ts";
 import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
+import type { CsiHost } from "../../ports/csi.ts";
 
 export interface PromiseTableDriverPorts
   extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly volumes: VolumeStore;
+  readonly csi: CsiHost;
   readonly prober: Prober;
   /**
    * Resolves with the DNS server address for replicas, or undefined if replicas should not use this node's

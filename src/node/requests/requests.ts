@@ -12,6 +12,8 @@ import { installHandlers, type HandlerPorts } from "./peers/handlers.ts";
 import { NetworkRequests, type NetworkRequestsPorts } from "./network/network-requests.ts";
 import { NodeVolumes, type NodeVolumesPorts } from "./volumes/node-volumes.ts";
 import { QuotaRequests, type QuotaRequestsPorts } from "./quotas/quota-requests.ts";
+import { withCsiVolumes } from "./volumes/with-csi.ts";
+import type { VolumesApi } from "../../api/volumes.ts";
 
 /** The dependencies of all modules, except those that they provide to each other. */
 export type RequestsPorts = Omit<
@@ -29,7 +31,7 @@ export type RequestsPorts = Omit<
 export interface Requests {
   readonly deployments: DeploymentRequests;
   readonly containers: Containers;
-  readonly volumes: NodeVolumes;
+  readonly volumes: VolumesApi;
   readonly quotas: QuotaRequests;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
@@ -56,7 +58,7 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
   installHandlers(ports);
   return {
     deployments,
-    volumes: new NodeVolumes(ports),
+    volumes: withCsiVolumes(new NodeVolumes(ports), ports.csiVolumes.requests),
     quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),

@@ -329,7 +329,8 @@ function volumesFor(
   return {
     list: async () => inCallerNamespaces(caller, await api.list()),
     async listAll() {
-      const { nodes, ...rest } = await api.listAll();
+      const { nodes, csi: allCsi = [], ...rest } = await api.listAll();
+      const csi = inCallerNamespaces(caller, allCsi);
       const filtered = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
         const oldCopies = inCallerNamespaces(caller, all);
         return {
@@ -338,7 +339,7 @@ function volumesFor(
           ...(oldCopies.length === 0 ? {} : { oldCopies }),
         };
       });
-      return { ...rest, nodes: filtered };
+      return { ...rest, nodes: filtered, ...(csi.length === 0 ? {} : { csi }) };
     },
     remove: removal("remove"),
     removeOld: removal("removeOld"),

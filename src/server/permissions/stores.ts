@@ -10,6 +10,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/storage/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
+import { csiStoreName } from "../../model/storage/csi.ts";
 
 export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller): NodeApi["stores"] {
   const refuse = (message: string): never => {
@@ -30,6 +31,11 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
    * permissions that an editor may lack. `written` is the key being written.
    */
   const checkNotProgramStore = async (store: StoreKey, written?: string): Promise<StoreKey> => {
+    // A forged record would mount or delete a volume of another namespace.
+    if (store.name === csiStoreName)
+      return refuse(
+        `the store ${store.name} holds the records of CSI volumes, and using it directly requires the operator role`,
+      );
     if (written === removalMarkerKey)
       return refuse(`only an operator may write or remove the key ${written}`);
     if (isOwn(caller, store)) return store;

@@ -36,6 +36,7 @@ import { runtimeCheck } from "./runtime-check.ts";
 import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
 import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
+import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -126,6 +127,8 @@ export const storedSpecSchema = v.pipe(
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
     if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
+    const csi = dataset.typed ? csiConflict(dataset.value) : undefined;
+    if (csi !== undefined) addIssue({ message: csi });
     const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
     const guest = dataset.typed ? guestConflict(dataset.value) : undefined;

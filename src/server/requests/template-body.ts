@@ -27,6 +27,7 @@ import {
 } from "../../manifest/schemas/text-schemas.ts";
 import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { configNameSchema } from "../../wire/schemas/template.ts";
+import { csiParameterPattern } from "../../model/storage/csi.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {
@@ -109,6 +110,7 @@ const rules: TemplateRules = {
   device: parsed(values.parseDevice),
   httpPath: v.pipe(text, v.regex(fields.httpPathPattern, expected("a path such as /healthz"))),
   content: textOf("text", values.contentLengthMax),
+  csiParameters: mapOf("parameter", csiParameterPattern),
   labels: mapOf("label", fields.deploymentLabelPattern),
   variables: v.record(
     matching("the name of a variable", fields.envNamePattern),

@@ -1,5 +1,5 @@
 /** Response schemas for volumes and volume moves. */
-import { array, exactOptional, strictObject, string } from "valibot";
+import { array, exactOptional, literal, number, strictObject, string } from "valibot";
 import type { VolumesView } from "../../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
@@ -12,6 +12,21 @@ export function volumeResponsesOf(rules: ViewRules) {
   const oldCopies = exactOptional(array(oldCopyViewOf(rules)));
   const allVolumes: Checked<VolumesView> = strictObject({
     nodes: array(strictObject({ node: string(), nodeName: string(), volumes, oldCopies })),
+    csi: exactOptional(
+      array(
+        strictObject({
+          namespace: string(),
+          name: string(),
+          volume: string(),
+          driver: string(),
+          id: exactOptional(string()),
+          bytes: exactOptional(number()),
+          attachedTo: array(string()),
+          usedAtMs: number(),
+          isDeleting: exactOptional(literal(true)),
+        }),
+      ),
+    ),
     unreachable,
   });
   return { volumes, move, moves: strictObject({ moves: array(move), unreachable }), allVolumes };

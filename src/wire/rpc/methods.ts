@@ -331,6 +331,11 @@ export const methods = {
   },
   packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
   volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
+  usesCsiVolume: {
+    name: "node.uses-csi-volume",
+    request: v.object({ namespace: textSchema, key: textSchema }),
+    response: v.object({ isInUse: v.boolean() }),
+  },
   keepsVolume: {
     name: "node.keeps-volume",
     request: keepsVolumeRequestSchema,

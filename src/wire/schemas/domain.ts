@@ -31,6 +31,8 @@ import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./t
 import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
 import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
+import { csiNeedsSchema } from "./csi.ts";
+import { replicasMax } from "../../model/deployment/spec.ts";
 
 const updateSchema = v.object({
   parallel: v.exactOptional(v.pipe(countSchema, v.minValue(1))),
@@ -184,6 +186,8 @@ export const sharedVolumesSchema = v.pipe(v.array(sharedVolumeSchema), v.maxLeng
 
 export const storageNeedSchema = v.object({ bytes: countSchema, replica: v.exactOptional(countSchema) });
 
+const slotsSchema = v.pipe(v.array(countSchema), v.maxLength(replicasMax));
+
 export const placementRequestSchema = v.object({
   storage: v.exactOptional(storageNeedSchema),
   deployment: idSchema,
@@ -200,6 +204,8 @@ export const placementRequestSchema = v.object({
   ports: portsSchema,
   images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),
   volumes: v.exactOptional(sharedVolumesSchema),
+  csi: v.exactOptional(csiNeedsSchema),
+  replicas: v.exactOptional(slotsSchema),
   holdsPorts: v.exactOptional(v.literal(true)),
   paths: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(1_024))),
   access: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(64))),
@@ -211,6 +217,7 @@ export const placementRequestSchema = v.object({
 export const offerSchema = v.object({
   node: idSchema,
   slots: countSchema,
+  replicas: v.exactOptional(slotsSchema),
   held: countSchema,
   promises: countSchema,
   free: resourcesSchema,

@@ -27,6 +27,7 @@ import { countSchema, millisSchema, textSchema } from "./scalars.ts";
 import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../../model/storage/config.ts";
 import { remoteTypes } from "../../model/storage/remote-volume.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
+import type { CsiDriverSpec, CsiSource } from "../../model/storage/csi.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -79,6 +80,7 @@ export interface TemplateRules {
   readonly variables: Checked<ContainerTemplate["env"]>;
   readonly headers: Checked<Record<string, string>>;
   readonly ulimits: Checked<Record<string, string>>;
+  readonly csiParameters: Checked<Record<string, string>>;
   readonly sysctls: Checked<Record<string, string>>;
 
   readonly port: Checked<number>;
@@ -112,18 +114,17 @@ const optional = v.exactOptional;
 export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
 const volumeOwnerSchema = v.pipe(v.string(), v.regex(volumeOwnerPattern, `expected ${volumeOwnerRule}`));
 export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
+export const configCopySchema: Checked<ConfigCopy> = v.object({
+  name: configNameSchema,
+  version: countSchema,
+  setMs: millisSchema,
+  content: v.pipe(v.string(), v.maxLength(1_048_576)),
+  binary: optional(v.literal(true)),
+  secret: optional(v.literal(true)),
+  declined: optional(declinedSchema),
+} satisfies FieldsOf<ConfigCopy>);
 export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
-  v.array(
-    v.object({
-      name: configNameSchema,
-      version: countSchema,
-      setMs: millisSchema,
-      content: v.pipe(v.string(), v.maxLength(1_048_576)),
-      binary: optional(v.literal(true)),
-      secret: optional(v.literal(true)),
-      declined: optional(declinedSchema),
-    } satisfies FieldsOf<ConfigCopy>),
-  ),
+  v.array(configCopySchema),
   v.maxLength(copiesMax),
 );
 
@@ -165,6 +166,24 @@ function probeOf(is: TemplateRules): Checked<Probe> {
   } satisfies FieldsOf<Probe>);
 }
 
+function csiDefaultsOf(is: TemplateRules) {
+  return {
+    parameters: optional(is.csiParameters),
+    secret: optional(configNameSchema),
+    fsType: optional(is.text),
+  };
+}
+
+function csiSourceOf(is: TemplateRules): Checked<CsiSource> {
+  return is.object({
+    driver: is.name,
+    id: optional(is.text),
+    sizeBytes: optional(is.size),
+    access: optional(is.choice(["many"])),
+    ...csiDefaultsOf(is),
+  } satisfies FieldsOf<CsiSource>);
+}
+
 function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
   const { exec, http } = actionsOf(is);
   const probe = probeOf(is);
@@ -177,6 +196,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       readOnly: is.flag,
       cache: optional(is.mark),
       perReplica: optional(is.mark),
+      csi: optional(csiSourceOf(is)),
       shared: optional(is.mark),
       from: optional(volumeOwnerSchema),
       subpath: optional(is.subpath),
@@ -266,6 +286,14 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     ),
     warm: optional(is.mark),
     copies: optional(v.literal(2, "expected 2")),
+    csi: optional(
+      is.object({
+        name: is.name,
+        fences: optional(is.mark),
+        controller: optional(is.name),
+        ...csiDefaultsOf(is),
+      } satisfies FieldsOf<CsiDriverSpec>),
+    ),
     hostname: optional(is.hostname),
     sharedMemoryBytes: optional(is.sharedMemory),
     extraHosts: optional(is.list("hosts", is.extraHost)),
@@ -333,6 +361,7 @@ export const peerRules: TemplateRules = {
   variables: v.record(v.string(), v.union([argument, v.object({ from: configNameSchema })])),
   headers: texts,
   ulimits: texts,
+  csiParameters: texts,
   sysctls: texts,
   port,
   publishedPort: v.union([v.literal(anyPort), port]),

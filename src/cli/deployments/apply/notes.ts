@@ -39,6 +39,8 @@ export function formatNote(key: Key, note: Note): string {
       const { cause, next } = formatBlock(note.host, note);
       return `${note.name} is not routed: ${cause}; ${next}`;
     }
+    case "csi":
+      return formatCsiNote(note);
     case "port-nowhere":
       return formatSymptom({ kind: "port-nowhere", ...note.place });
     case "firewall": {
@@ -93,4 +95,13 @@ export function formatKeptUpdate({ key, update }: Write): string {
   const undo =
     version === undefined ? "" : `; ${commandOf({ kind: "undo", deployment: name, version })} rolls it back`;
   return `${name} was updated and keeps its new version${undo}`;
+}
+
+function formatCsiNote({ volume, driver, cause }: Extract<Note, { kind: "csi" }>): string {
+  return {
+    "no-driver": `volume ${volume} needs the CSI driver ${driver}, which is not among the deployments that you can see; replicas start only where it runs`,
+    "no-fencing": `if the machine with volume ${volume} dies, the replica waits for it or for muster volume forget, because the CSI driver ${driver} lacks fences: true`,
+    "other-data": `volume ${volume} gets another source, which may be empty; its present data is kept, but not copied`,
+    "not-modified": `the new size and parameters of volume ${volume} apply only to volumes that do not exist yet`,
+  }[cause];
 }

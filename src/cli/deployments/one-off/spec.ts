@@ -87,6 +87,7 @@ async function specFromDeployment(
     restartLimit: _limit,
     warm: _warm,
     copies: _copies,
+    csi: _csi,
     ...shared
   } = view.spec.template;
   const all = [...containers, ...view.spec.template.initContainers];

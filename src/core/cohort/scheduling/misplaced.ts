@@ -88,6 +88,8 @@ export class Evictions {
       if (isBegun || dueAt <= now) reasons.set(id, reason);
       else this.#deadline = earlier(this.#deadline, dueAt);
     }
+    // A draining node needs its CSI driver to unmount the volumes of the replicas that leave.
+    if (state.spec.template.csi !== undefined) return reasons;
     for (const { id, node } of state.promises.values()) {
       const { isLeaving, name = "" } = fleet.alive.get(node) ?? {};
       if (isLeaving === true) reasons.set(id, `${name} gives its replicas away`);

@@ -32,6 +32,7 @@ import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
+import { matchSlots, withSlots } from "./slot-offers.ts";
 
 interface Spare {
   readonly callId: number;
@@ -231,7 +232,7 @@ export class Scheduler {
 
   #open(step: StewardStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && step.now < this.#retry.at) return;
-    const request = requestFor(step.state, missing.length);
+    const request = withSlots(requestFor(step.state, missing.length), missing);
     const { first, rest } = this.#policy.sample(this.#candidates(step), request);
     this.#round = new OfferRound(
       {
@@ -373,15 +374,12 @@ export class Scheduler {
         promises: offer.promises + more,
       };
     });
-    const request = requestFor(step.state, missing.length);
-    const nodes = this.#policy.assign(offers, request, heldInZones(step.state, step.fleet));
+    const awards = matchSlots(missing, offers, (some, count) =>
+      this.#policy.assign(some, requestFor(step.state, count), heldInZones(step.state, step.fleet)),
+    );
     const taken = new Map<NodeId, number>();
-    for (const node of nodes) taken.set(node, (taken.get(node) ?? 0) + 1);
-    if (nodes.length > 0) {
-      const awards = nodes.map((node, position) => ({
-        replica: defined(missing[position], "a missing slot for each award"),
-        node,
-      }));
+    for (const { node } of awards) taken.set(node, (taken.get(node) ?? 0) + 1);
+    if (awards.length > 0) {
       for (const { replica } of awards) this.#preempting.delete(replica);
       const { templateHash, reason } = from;
       step.propose({ kind: "award", templateHash, awards, reason });

@@ -9,6 +9,7 @@ import type { Draft } from "../log/draft.ts";
 import { isOccupying } from "../state.ts";
 import type { Rollout } from "../versions/versions.ts";
 import { copiesConflict } from "../../../model/storage/copies-conflicts.ts";
+import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
   const [size, wanted] = [
@@ -66,6 +67,8 @@ export function rolledBack({ spec, rollout }: Draft, template: ReplicaTemplate):
 
 /** Refuses a replica count or a rollback that would give the deployment a spec that `apply` refuses. */
 export function conflictProblem(spec: DeploymentSpec): Problem | undefined {
+  const csi = csiConflict(spec);
+  if (csi !== undefined) return { code: "invalid-request", message: `${deploymentName(spec)}: ${csi}` };
   const conflict = copiesConflict(spec);
   return conflict === undefined
     ? undefined

@@ -25,6 +25,7 @@ import { precedesSnapshot, snapshotWaitEnd } from "../containers/warm-start.ts";
 import { advanceStage } from "../sleep/stages.ts";
 import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
 import { advanceMounts, settleMounts, type MountPass } from "../mounts/steps.ts";
+import { awaitsUnmounts } from "../mounts/csi-order.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -96,6 +97,10 @@ export class ReconcilePass {
     this.#lease(instance, effects);
     wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
     const halt = table.haltCauseOf(instance);
+    if (awaitsUnmounts(instance, table)) {
+      enqueue(instance, undefined);
+      return this.#report(instance, effects);
+    }
     if (halt !== undefined) haltNext(instance, halt, this.#now);
     const blocker = table.blockerOf(instance);
     const pass: MountPass = {

@@ -22,6 +22,7 @@ export interface AwardPorts {
   readonly volumeHomes: Pick<VolumeHomes, "claim">;
   /** Returns a refusal with the new location if the replica's data has moved away from this node. */
   readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
+  readonly csiRefusal: (terms: PromiseTerms) => Promise<Refusal | undefined>;
   /** Returns a refusal for a job attempt whose volumes are being moved. */
   readonly postponed: (terms: PromiseTerms) => Refusal | undefined;
   /** Returns the published ports that other deployments own on this node through the overlay network. */
@@ -107,7 +108,10 @@ export class Awards {
     for (const terms of promises) {
       if (this.#promiseTable.has(terms.id)) continue;
       const { forwarded, volumeHomes } = this.#ports;
-      const refusal = (await forwarded(terms)) ?? (await volumeHomes.claim(sharedVolumesOf(terms)));
+      const refusal =
+        (await forwarded(terms)) ??
+        (await this.#ports.csiRefusal(terms)) ??
+        (await volumeHomes.claim(sharedVolumesOf(terms)));
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;

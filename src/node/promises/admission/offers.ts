@@ -26,6 +26,7 @@ import type { StandbyImages } from "./standby-images.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { formatMissingOwner } from "../../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../../model/storage/guest.ts";
+import { csiNeedsOf } from "../../../model/storage/csi.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -36,6 +37,9 @@ export interface OffersPorts extends PreparationsPorts {
   readonly images: ImageStore;
   readonly nodeImages: { readonly standby: StandbyImages };
   readonly disks?: ReplicatedDisks;
+  readonly csiVolumes: {
+    restrict(request: PlacementRequest, response: OfferResponse): Promise<OfferResponse>;
+  };
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
@@ -67,7 +71,7 @@ export class Offers {
       request,
       found.every((image) => image !== undefined),
     );
-    return withStorage(this.#ports.disks, request, response);
+    return withStorage(this.#ports.disks, request, await this.#ports.csiVolumes.restrict(request, response));
   }
 
   /**
@@ -110,7 +114,12 @@ export class Offers {
       request,
       quote({ ...summary, lines, isClosed }, request, true),
     );
-    return result.kind === "refusal" ? result : this.#preparations.images(template, pins);
+    const csi = csiNeedsOf({ name: name?.split("/")[1] ?? "", template });
+    const checked = await this.#ports.csiVolumes.restrict(
+      { ...request, csi, ...(old && { replicas: [old.replica] }) },
+      result,
+    );
+    return checked.kind === "refusal" ? checked : this.#preparations.images(template, pins);
   }
 
   /** Returns a refusal if this node lacks a host path or another owner's volume that the replica mounts. */

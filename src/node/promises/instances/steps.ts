@@ -34,6 +34,8 @@ import type { InstanceProbes } from "./probes.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { VmStart } from "../../../model/runtimes/vm.ts";
 import type { MountSteps } from "../mounts/mount-steps.ts";
+import { asCsiDriver } from "../spec/csi-driver.ts";
+import type { CsiHost } from "../../../ports/csi.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
@@ -41,6 +43,7 @@ export interface InstanceStepsPorts {
   readonly fabric: Fabric;
   readonly volumes: VolumeStore;
   readonly clock: Clock;
+  readonly csi: CsiHost;
   readonly seal: FileSeal;
   readonly probes: InstanceProbes;
   readonly sockets: Pick<ApiSockets, "open">;
@@ -216,7 +219,15 @@ export class InstanceSteps {
       machineName: this.#machineName,
       ...omitUndefined({ nameServer, networkNamespace }),
     });
-    const plain = withWasmSettings(declared, run.template, image);
+    const driver = terms.template.csi;
+    const plain =
+      driver === undefined
+        ? withWasmSettings(declared, run.template, image)
+        : await asCsiDriver(declared, this.#ports.csi, {
+            driver,
+            container: run.template.name,
+            nodeName: this.#machineName,
+          });
     const directory = terms.template.api === undefined ? undefined : await this.#ports.sockets.open(terms);
     const spec =
       directory === undefined

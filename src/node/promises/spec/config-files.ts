@@ -46,7 +46,7 @@ export function resolveFile(
   return { ...file, ...contentOfBytes(bytes) };
 }
 
-function resolveCopy(
+export function resolveCopy(
   copies: Copies,
   name: string,
   seal: FileSeal,

@@ -65,8 +65,10 @@ import { prepareSpec } from "./prepare-spec.ts";
 import { withSource } from "./one-offs.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
+import type { CsiVolumesApi } from "../volumes/with-csi.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
+  readonly csiVolumes: { readonly requests: CsiVolumesApi };
   /** Embeds the current content of the configs and secrets that the spec refers to. */
   readonly withFirstCopies: (
     deployments: Pick<DeploymentsApi, "inspect">,

@@ -55,5 +55,7 @@ function longestMs(entries: readonly PromiseEntryView[]): number {
   );
   const hasMounts = templates.some((one) => allVolumeMountsOf(one).some((mount) => needsMounter(one, mount)));
   const extraMs = marginMs + (hasMounts ? abortIoAfterMs : 0);
-  return Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + extraMs;
+  // A CSI driver stops after the replicas that use it.
+  const phases = templates.some(({ csi }) => csi !== undefined) ? 2 : 1;
+  return phases * Math.max(0, ...durations) * Math.max(1, Math.ceil(hooked.length / stepsMax)) + extraMs;
 }

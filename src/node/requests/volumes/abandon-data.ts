@@ -24,8 +24,10 @@ import { copyNodeNamed, lostCopies, type LostCopiesPorts } from "./lost-copies.t
 import { usesCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { ForgottenView } from "../../../api/fleet.ts";
+import { forgetAttachments, type CsiVolumesApi } from "./with-csi.ts";
 
 export interface DataAbandonmentPorts extends LostCopiesPorts {
+  readonly csiVolumes: { readonly requests: CsiVolumesApi };
   readonly clock: Clock;
   readonly logger: Logger;
   readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
@@ -48,6 +50,19 @@ export class DataAbandonment {
   }
 
   async forgetData(
+    key: DeploymentKey,
+    node: string,
+    options: WriteOptions,
+  ): Promise<Outcome<AbandonedView, Problem>> {
+    return forgetAttachments(
+      this.#ports.csiVolumes.requests,
+      key,
+      node,
+      await this.#forgetLocalData(key, node, options),
+    );
+  }
+
+  async #forgetLocalData(
     key: DeploymentKey,
     node: string,
     options: WriteOptions,

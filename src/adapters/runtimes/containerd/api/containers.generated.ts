@@ -1,4 +1,4 @@
-/** Code generated from containers.proto by scripts/containerd-api.ts. Do not edit. */
+/** Code generated from containers.proto by scripts/generate-grpc.ts. Do not edit. */
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { Any, EmptySchema } from "@bufbuild/protobuf/wkt";

@@ -1,0 +1,36 @@
+/** Matches slots to offers. An offer may be limited to the slots whose CSI volumes its node can reach. */
+import { defined } from "../../../model/assert.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Offer, PlacementRequest } from "../../../model/scheduling/offers.ts";
+import type { BoundSlot } from "./data-nodes.ts";
+
+export function withSlots(request: PlacementRequest, replicas: readonly number[]): PlacementRequest {
+  return request.csi?.some(({ perReplica }) => perReplica) === true ? { ...request, replicas } : request;
+}
+
+/** `assign` chooses nodes for at most `count` replicas. */
+export function matchSlots(
+  missing: readonly number[],
+  offers: readonly Offer[],
+  assign: (offers: readonly Offer[], count: number) => readonly NodeId[],
+): readonly BoundSlot[] {
+  if (offers.every(({ replicas }) => replicas === undefined))
+    return assign(offers, missing.length).map((node, position) => ({
+      replica: defined(missing[position], "a missing slot for each award"),
+      node,
+    }));
+  const awards: BoundSlot[] = [];
+  let left = offers;
+  const offersFor = (replica: number): readonly Offer[] =>
+    left.filter(({ slots, replicas }) => slots > 0 && (replicas?.includes(replica) ?? true));
+  // The slots with the fewest choices go first.
+  for (const replica of missing.toSorted((a, b) => offersFor(a).length - offersFor(b).length)) {
+    const [node] = assign(offersFor(replica), 1);
+    if (node === undefined) continue;
+    awards.push({ replica, node });
+    left = left.map((one) =>
+      one.node === node ? { ...one, slots: one.slots - 1, held: one.held + 1 } : one,
+    );
+  }
+  return awards;
+}

@@ -1,0 +1,104 @@
+/** Enters this node in a volume's record, which must precede the volume's creation and attachment (S2). */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { ConfigCopy } from "../../model/storage/config.ts";
+import { csiNeedOf, type CsiAttachment, type CsiMount, type CsiRecord } from "../../model/storage/csi.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
+import { isForgotten, requireDetachable, type AttachmentPorts } from "./attachments.ts";
+import type { LocalDriver } from "./drivers.ts";
+import { topologyProblem } from "./placement.ts";
+import { digestOf, volumeNameOf, type CsiRecords, type RecordKey } from "./records.ts";
+
+export interface ClaimPorts extends AttachmentPorts {
+  readonly records: CsiRecords;
+  readonly clock: Clock;
+  readonly nodeName: string;
+  /** Keeps apart the volumes of two fleets in one storage system. */
+  readonly fleetPrefix: string;
+}
+
+export interface Claim {
+  readonly at: RecordKey;
+  readonly terms: PromiseTerms;
+  readonly mount: CsiMount;
+  readonly driver: LocalDriver;
+  readonly secret: ConfigCopy | undefined;
+  /** Rejects unless the promise still needs the volume and has its lease. */
+  readonly confirm: () => Promise<void>;
+}
+
+/** Returns the new record, and the attachments that the caller must detach before it attaches. */
+export async function claimVolume(
+  ports: ClaimPorts,
+  claim: Claim,
+): Promise<{ readonly record: CsiRecord; readonly stale: readonly CsiAttachment[] }> {
+  const { at, terms, mount, driver } = claim;
+  const leasedBy = terms.guarantee === undefined ? undefined : `${terms.name}/${terms.replica}`;
+  const own = {
+    node: ports.peers.self,
+    nodeName: ports.nodeName,
+    nodeId: driver.info.nodeId,
+    ...omitUndefined({ access: mount.csi.access, leasedBy }),
+  };
+  const fences = driver.spec.fences === true && driver.info.attaches && leasedBy !== undefined;
+  let stale: readonly CsiAttachment[] = [];
+  const record = await ports.records.update(at, async (before) => {
+    if (before !== undefined) checkRecord(ports, before, driver);
+    const others = (before?.attachments ?? []).filter(
+      ({ node, nodeId }) => node !== own.node || nodeId !== own.nodeId,
+    );
+    stale = others.filter(({ access }) => access !== "many" || own.access !== "many");
+    const owner = before?.owner ?? terms.name;
+    for (const other of stale.filter(({ node }) => node !== own.node))
+      await requireDetachable(ports, at, other, { owner, mayFence: fences && other.leasedBy === leasedBy });
+    // The lease is confirmed between the read and the write, so a former holder cannot overwrite a later claim.
+    await claim.confirm();
+    // The store gives an unchanged value no new version.
+    const usedAtMs = Math.max(Math.round(ports.clock.wallMs()), (before?.usedAtMs ?? 0) + 1);
+    return { ...describeVolume(ports, claim, before), attachments: [...others, own], usedAtMs };
+  });
+  return { record, stale };
+}
+
+function checkRecord(ports: ClaimPorts, record: CsiRecord, { spec, info }: LocalDriver): void {
+  if (record.driver !== spec.name)
+    throw new Error(
+      `its data is with the CSI driver ${record.driver}: use that driver, or another volume name`,
+    );
+  if (record.isDeleting === true) throw new Error("its removal has begun: remove it again to finish");
+  const unreachable = topologyProblem(record, info);
+  if (unreachable !== undefined) throw new MachineMountError(unreachable);
+  const namesake = record.attachments.find(
+    (one) => one.nodeId === info.nodeId && one.node !== ports.peers.self && !isForgotten(ports, one),
+  );
+  if (info.attaches && namesake !== undefined)
+    throw new Error(
+      `the CSI driver ${spec.name} has the node ID ${info.nodeId} on ${namesake.nodeName} too: give each machine its own`,
+    );
+}
+
+function describeVolume(
+  { fleetPrefix }: ClaimPorts,
+  { at, terms, mount, driver: { spec, info }, secret }: Claim,
+  before: CsiRecord | undefined,
+): Omit<CsiRecord, "attachments" | "usedAtMs"> {
+  const { id, sizeBytes, access, parameters = {}, fsType = spec.fsType } = mount.csi;
+  const need = csiNeedOf(terms, mount);
+  const common = {
+    owner: need.owner,
+    name: volumeNameOf(need, terms.replica),
+    driver: spec.name,
+    ...omitUndefined({ secret }),
+  };
+  if (id !== undefined) return { ...common, volume: { id, context: parameters, bytes: 0, topologies: [] } };
+  if (before?.volume !== undefined)
+    return { ...common, volume: before.volume, ...omitUndefined({ creation: before.creation }) };
+  if (!info.creates) throw new Error(`the CSI driver ${spec.name} cannot create volumes: set csi.id`);
+  const creation = {
+    name: `muster-${digestOf(fleetPrefix, at.namespace, at.key)}`,
+    parameters: { ...spec.parameters, ...parameters },
+    ...omitUndefined({ sizeBytes, fsType, access, topology: before?.creation?.topology ?? info.topology }),
+  };
+  return { ...common, creation };
+}

@@ -1,0 +1,165 @@
+/** The CSI part of `volume ls`, `volume rm` and `volume forget`. None of them needs the deployment. */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import {
+  csiStoreName,
+  type CsiAttachment,
+  type CsiRecord,
+  type CsiVolumeView,
+} from "../../model/storage/csi.ts";
+import { CsiError } from "../../ports/csi.ts";
+import { detach, isUp, requireDetachable, type AttachmentPorts } from "./attachments.ts";
+import { ignoreNotFound, openDriver, type DriverPorts, type LocalDriver } from "./drivers.ts";
+import { topologyProblem } from "./placement.ts";
+import type { CsiRecords, RecordKey } from "./records.ts";
+import type { CsiVolumesApi } from "../requests/volumes/with-csi.ts";
+
+export interface CsiRequestsPorts extends AttachmentPorts, DriverPorts {
+  readonly records: CsiRecords;
+  /** Returns the namespaces that have CSI records, among all or only the given one. */
+  readonly namespacesInUse: (namespace?: string) => Promise<readonly string[]>;
+}
+
+export class CsiRequests implements CsiVolumesApi {
+  readonly #ports: CsiRequestsPorts;
+
+  constructor(ports: CsiRequestsPorts) {
+    this.#ports = ports;
+  }
+
+  async list(): Promise<{
+    readonly volumes: readonly CsiVolumeView[];
+    readonly unreachable: readonly string[];
+  }> {
+    const { records, namespacesInUse } = this.#ports;
+    const lists = await Promise.all(
+      (await namespacesInUse()).map((one) => records.list(one, true).catch(() => undefined)),
+    );
+    return {
+      volumes: lists.flatMap((list) => list ?? []).map(({ namespace, record }) => viewOf(namespace, record)),
+      unreachable: lists.includes(undefined) ? [`the store ${csiStoreName}`] : [],
+    };
+  }
+
+  async forget(key: DeploymentKey, node: string): Promise<boolean> {
+    const isNamed = (one: CsiAttachment): boolean =>
+      one.nodeName === node || (node.length >= 8 && one.node.startsWith(node));
+    const isLost = (one: CsiAttachment): boolean => isNamed(one) && !isUp(this.#ports, one.node);
+    const found = (await this.#recordsOf(key)).filter(({ record }) => record.attachments.some(isNamed));
+    if (found.length > 0 && !found.some(({ record }) => record.attachments.some(isLost)))
+      throw new ProblemError({
+        code: "conflict",
+        message: `node ${node} is up, and detaches its CSI volumes itself`,
+        next: "check that its CSI driver runs, or power the machine off first",
+      });
+    for (const at of found)
+      await this.#ports.records.update(
+        at,
+        (record) =>
+          record && {
+            ...record,
+            attachments: record.attachments.map((one): CsiAttachment =>
+              isLost(one) ? { ...one, isForgotten: true } : one,
+            ),
+          },
+      );
+    return found.length > 0;
+  }
+
+  async remove(key: DeploymentKey, volume: string): Promise<boolean> {
+    const found = (await this.#recordsOf(key)).filter(({ record }) => record.name === volume);
+    // After a mount got an `id`, two records have its name, and both may be for the same data.
+    const at = found.find(({ record }) => record.creation === undefined) ?? found[0];
+    if (at === undefined) return false;
+    try {
+      await this.#remove(at, at.record);
+      return true;
+    } catch (error) {
+      const problem =
+        error instanceof ProblemError
+          ? error.problem
+          : ({
+              code: "conflict",
+              next: "run the command again, on a machine where the driver runs",
+            } as const);
+      throw new ProblemError(
+        {
+          ...problem,
+          message: `cannot remove volume ${volume} of ${key.namespace}/${key.name}: ${errorMessage(error)}`,
+        },
+        { cause: error },
+      );
+    }
+  }
+
+  async #remove(at: RecordKey, listed: CsiRecord): Promise<void> {
+    const ports = this.#ports;
+    const driver = await openDriver(ports, listed.driver, listed.secret);
+    // A driver for local disks reports success for another machine's volume.
+    const unreachable = topologyProblem(listed, driver.info);
+    if (unreachable !== undefined)
+      throw new ProblemError({
+        code: "conflict",
+        message: unreachable,
+        next: "run the command on such a machine",
+      });
+    const record = await ports.records.update(at, async (before) => {
+      for (const one of before?.attachments ?? [])
+        await requireDetachable(ports, at, one, { owner: listed.owner, mayFence: false });
+      return before && { ...before, isDeleting: true as const };
+    });
+    if (record === undefined) return;
+    try {
+      await this.#delete(record, driver);
+    } catch (error) {
+      // The volume stays usable if no attempt can have deleted it.
+      if (error instanceof CsiError && error.code !== "unknown" && listed.isDeleting !== true)
+        await ports.records.update(at, (current) => current && withoutDeletion(current));
+      throw error;
+    }
+    await ports.records.update(at, (current) => (current?.isDeleting === true ? undefined : current));
+  }
+
+  async #delete({ volume, creation, attachments }: CsiRecord, driver: LocalDriver): Promise<void> {
+    const { client, secrets } = driver;
+    // After an interrupted creation, only CreateVolume can return the ID.
+    const found = volume ?? (creation && (await client.create(creation, secrets).catch(ignoreInvalid)));
+    if (found === undefined) return;
+    for (const one of attachments) await detach(this.#ports, driver, found.id, one);
+    if (creation !== undefined) await client.delete(found.id, secrets).catch(ignoreNotFound);
+  }
+
+  async #recordsOf({ namespace, name }: DeploymentKey): ReturnType<CsiRecords["list"]> {
+    if ((await this.#ports.namespacesInUse(namespace)).length === 0) return [];
+    // Allow a stale list, so that the same commands work for local volumes while the store has no quorum.
+    return (await this.#ports.records.list(namespace, true)).filter(({ record }) => record.owner === name);
+  }
+}
+
+function withoutDeletion({ isDeleting: _isDeleting, ...record }: CsiRecord): CsiRecord {
+  return record;
+}
+
+function ignoreInvalid(error: unknown): undefined {
+  if (error instanceof CsiError && error.code === "invalid") return undefined;
+  throw error;
+}
+
+function viewOf(
+  namespace: string,
+  { owner, name, driver, volume, attachments, usedAtMs, isDeleting }: CsiRecord,
+): CsiVolumeView {
+  return {
+    namespace,
+    name: owner,
+    volume: name,
+    driver,
+    usedAtMs,
+    attachedTo: attachments
+      .flatMap(({ nodeName, isForgotten }) => (isForgotten === true ? [] : nodeName))
+      .toSorted(),
+    ...omitUndefined({ id: volume?.id, bytes: volume?.bytes || undefined, isDeleting }),
+  };
+}

@@ -1,0 +1,78 @@
+/** The node's CSI module: connects the mounter, the placement checks and the user's requests. */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { OfferResponse, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import { csiNeedsOf, csiStoreName } from "../../model/storage/csi.ts";
+import { storeKeyOf } from "../../model/storage/store.ts";
+import { leaseRequests, type LeaseRequestPorts } from "../promises/leases/lease-requests.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import type { Stores } from "../stores/stores.ts";
+import type { AttachmentPorts } from "./attachments.ts";
+import { CsiMounter } from "./csi-mounter.ts";
+import { CsiRequests } from "./csi-requests.ts";
+import { LocalMounts, type LocalMountsPorts } from "./local-mounts.ts";
+import { mountableSlots, type CsiPlacementPorts } from "./placement.ts";
+import { CsiRecords, type CsiRecordsPorts } from "./records.ts";
+import { driverPromiseOf } from "./drivers.ts";
+
+export type CsiVolumesPorts = LocalMountsPorts &
+  AttachmentPorts &
+  CsiRecordsPorts &
+  LeaseRequestPorts & { readonly stores: Stores; readonly promiseTable: PromiseTableDriver };
+
+export class CsiVolumes {
+  readonly requests: CsiRequests;
+  readonly #mounter: CsiMounter;
+  readonly #ports: CsiVolumesPorts & CsiPlacementPorts;
+
+  constructor(
+    dependencies: CsiVolumesPorts,
+    { name, fleetPrefix }: { readonly name: string; readonly fleetPrefix: string },
+  ) {
+    const ports = (this.#ports = {
+      ...dependencies,
+      records: new CsiRecords(dependencies),
+      local: new LocalMounts(dependencies),
+    });
+    const { mounts } = ports.promiseTable;
+    const confirmLease = async ({ id }: PromiseTerms): Promise<boolean> => {
+      const cohort = mounts.cohortOf(id);
+      return cohort !== undefined && (await leaseRequests(ports)(cohort, [id])).includes(id);
+    };
+    const namespacesInUse = async (namespace?: string): Promise<readonly string[]> =>
+      (await ports.stores.route.charters(namespace)).flatMap((one) =>
+        storeKeyOf(one).name === csiStoreName ? one.namespace : [],
+      );
+    this.#mounter = new CsiMounter({ ...ports, confirmLease, nodeName: name, fleetPrefix });
+    this.requests = new CsiRequests({ ...ports, namespacesInUse });
+    mounts.register(this.#mounter);
+  }
+
+  close(): void {
+    this.#mounter.close();
+  }
+
+  /** Limits an offer to the slots whose CSI volumes this node can mount. */
+  async restrict(
+    { csi = [], name = "", replicas }: Pick<PlacementRequest, "csi" | "name" | "replicas">,
+    response: OfferResponse,
+  ): Promise<OfferResponse> {
+    const found = await mountableSlots(this.#ports, name.split("/")[0] ?? "", csi, replicas);
+    if (!found.ok) return { kind: "refusal", refusal: this.#refusal(found.error) };
+    if (response.kind === "refusal" || replicas === undefined) return response;
+    const slots = Math.min(response.offer.slots, found.value.length);
+    return { kind: "offer", offer: { ...response.offer, slots, replicas: found.value } };
+  }
+
+  async refuseAward(terms: PromiseTerms): Promise<Refusal | undefined> {
+    const driver = terms.template.csi?.name;
+    const serving = driver === undefined ? undefined : driverPromiseOf(this.#ports, driver);
+    if (serving !== undefined && serving.deployment !== terms.deployment)
+      return this.#refusal(`another deployment is the CSI driver ${driver}`);
+    const found = await mountableSlots(this.#ports, terms.namespace, csiNeedsOf(terms), [terms.replica]);
+    return found.ok ? undefined : this.#refusal(found.error);
+  }
+
+  #refusal(detail: string): Refusal {
+    return { node: this.#ports.peers.self, reason: "policy", detail };
+  }
+}

@@ -1,0 +1,74 @@
+/** Finds the CSI drivers among this node's replicas, and resolves the secrets for their calls. */
+import * as v from "valibot";
+import type { InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
+import { copyOf, type ConfigCopy } from "../../model/storage/config.ts";
+import type { CsiDefaults, CsiDriverSpec, CsiValues } from "../../model/storage/csi.ts";
+import { CsiError, type CsiDriver, type CsiDriverInfo, type CsiHost } from "../../ports/csi.ts";
+import type { FileSeal } from "../identity/file-seal.ts";
+import { resolveCopy } from "../promises/spec/config-files.ts";
+
+export interface DriverPorts {
+  readonly csi: CsiHost;
+  readonly seal: FileSeal;
+  readonly promiseTable: {
+    entries(): readonly { readonly terms: PromiseTerms; readonly report: InstanceReport }[];
+  };
+}
+
+export interface LocalDriver {
+  readonly spec: CsiDriverSpec;
+  readonly info: CsiDriverInfo;
+  readonly client: CsiDriver;
+  readonly secrets: CsiValues;
+}
+
+export function driverPromiseOf({ promiseTable }: DriverPorts, name: string): PromiseTerms | undefined {
+  return promiseTable
+    .entries()
+    .find(({ terms, report }) => terms.template.csi?.name === name && report.phase !== "stopped")?.terms;
+}
+
+/** Rejects unless the driver is ready. `secret` replaces the driver's own. */
+export async function openDriver(
+  ports: DriverPorts,
+  name: string,
+  secret?: ConfigCopy,
+): Promise<LocalDriver> {
+  const template = driverPromiseOf(ports, name)?.template;
+  if (template?.csi === undefined)
+    throw new CsiError("unknown", `the CSI driver ${name} does not run on the node`);
+  const client = await ports.csi.driver(template.csi);
+  const copy = secret ?? secretOf(template, template.csi);
+  const secrets =
+    copy === undefined ? {} : parseSecrets(copy.name, resolveCopy([copy], copy.name, ports.seal));
+  return { spec: template.csi, info: await client.info(), client, secrets };
+}
+
+export function secretOf({ configs }: ReplicaTemplate, { secret }: CsiDefaults): ConfigCopy | undefined {
+  if (secret === undefined) return undefined;
+  const copy = copyOf(configs, secret);
+  if (copy === undefined) throw new Error(`the deployment has no copy of ${secret}: apply it again`);
+  return copy;
+}
+
+const secretsSchema = v.record(v.pipe(v.string(), v.regex(/^[\w.-]+$/)), v.string());
+
+export function parseSecrets(
+  name: string,
+  { content, binary }: Pick<ConfigCopy, "content" | "binary">,
+): CsiValues {
+  const json = v.safeParse(v.pipe(v.string(), v.parseJson(), secretsSchema), content);
+  const pairs = content
+    .split(/\r?\n/)
+    .filter((line) => line !== "")
+    .map((line) => line.split(/=(.*)/, 2));
+  const parsed = json.success ? json : v.safeParse(secretsSchema, Object.fromEntries(pairs));
+  if (parsed.success && binary !== true) return parsed.output;
+  // A parser's message would quote the content.
+  throw new Error(`the secret ${name} must consist of KEY=VALUE lines, or be a JSON object of strings`);
+}
+
+export function ignoreNotFound(error: unknown): void {
+  if (!(error instanceof CsiError && error.code === "not-found")) throw error;
+}
