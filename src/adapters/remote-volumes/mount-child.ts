@@ -23,7 +23,7 @@ const explanations: Readonly<Record<string, string>> = {
   EPERM: denied,
   EINVAL: "the kernel rejected an option: dmesg on this machine may name it",
   ECONNREFUSED:
-    "the connection was refused: check the server; NFS 3 also needs the option nolock, or rpc.statd on this machine",
+    "the connection was refused: check that the server runs, and offers this protocol version",
   EPROTONOSUPPORT: wrongVersion,
   ENOTSUP: wrongVersion,
   EOPNOTSUPP: wrongVersion,

@@ -15,8 +15,8 @@ export interface MountPass {
   readonly options: SupervisorOptions;
   readonly effects: Effects;
   readonly isHalted: boolean;
-  /** An earlier promise of the same slot is still on the node. */
-  readonly isBlocked: boolean;
+  /** An earlier promise of the same slot that is still on the node. */
+  readonly blocker: Instance | undefined;
   readonly mayStart: boolean;
   readonly wakeAt: (when: Instant) => void;
 }
@@ -27,8 +27,9 @@ const failurePrefix = (step: MountStepName): string => `cannot ${step} the volum
 /** Decides whether the volumes must be unmounted. Runs before the containers' next steps are chosen. */
 export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
   const { parts, entry } = instance;
-  // A blocked promise has never mounted, and its `unmount` could disturb the earlier promise's volumes.
-  if (pass.isBlocked && mounts.inFlight === undefined && !parts.some(usesMounts)) mounts.state = "none";
+  // A promise behind a live one has never mounted. Behind a released one it may have, because a stopped
+  // promise is `stopping` again if a new agent finds a leftover of it.
+  if (pass.blocker?.entry.desired === "running" && mounts.inFlight === undefined && !parts.some(usesMounts)) mounts.state = "none";
   if (mounts.state === "none") return;
   abortIfStalled(instance, mounts, pass);
   const cause = mounts.brokenBy;
@@ -80,8 +81,9 @@ function usesMounts(part: Part): boolean {
 
 function neededStep(instance: Instance, mounts: Mounts, pass: MountPass): MountStepName | undefined {
   const { parts, endpoint } = instance;
+  if (pass.blocker !== undefined) return undefined;
   if (mounts.isClosing) return parts.some(usesMounts) ? undefined : "unmount";
-  if (mounts.state === "ready" || pass.isBlocked || !isWanted(instance, pass)) return undefined;
+  if (mounts.state === "ready" || !isWanted(instance, pass)) return undefined;
   // A new agent adopts the mounts of running containers at once, also without a lease.
   if (parts.some(({ state }) => state.kind === "running")) return "mount";
   const hasImages = parts.every((part) => part.hasImage || entryOf(instance, part).isDone);
@@ -101,7 +103,9 @@ function stalledOperation(
     if (state.kind === "running") return ending?.sent === "kill" || hasLeaseExpired(instance, pass.now);
     if (inFlight?.step === "create" || inFlight?.step === "start")
       return mounts.isClosing || !isWanted(instance, pass);
-    return inFlight?.step === "remove" || (mayRun(part) && (state.kind === "ended" || mounts.isClosing));
+    // The stall that a `remove` begins lasts through the delays between its retries.
+    const isOverdue = state.kind === "ended" || mounts.isClosing || mounts.stall !== undefined;
+    return inFlight?.step === "remove" || (mayRun(part) && isOverdue);
   };
   if (instance.parts.some(isStalled)) return "container";
   return (mounts.inFlight ?? mounts.failure)?.step === "unmount" ? "unmount" : undefined;

@@ -103,13 +103,14 @@ export class ReconcilePass {
     }
     if (halt !== undefined) haltNext(instance, halt, this.#now);
     const blocker = table.blockerOf(instance);
-    const pass: MountPass = {
+    const pass: MountPass & { readonly isBlocked: boolean } = {
       now: this.#now,
       options: this.#options,
       effects,
       wakeAt: (when) => wakeAt(instance, when),
       isHalted: halt !== undefined,
       isBlocked: blocker !== undefined,
+      blocker: blocker === undefined ? undefined : table.instances.get(blocker),
       mayStart: halt === undefined && mayStart(instance, this.#now, this.#options),
     };
     const { mounts } = instance;
