@@ -4,6 +4,27 @@ import type { Fleet } from "./fleet.ts";
 
 /** Longer than any pause of a writer. */
 const commitIntervalMsMax = 8_000;
+/** Covers the longest restart backoff, and the wait before a third node gets a copy. */
+const convergeMsMax = 420_000;
+
+/** Waits until the fleet has stayed converged for some seconds, or else records a violation. */
+export async function converge(fleet: Fleet): Promise<boolean> {
+  const { world, checker } = fleet;
+  let last = { cause: "", at: world.clock.now() };
+  const isStable = await fleet.run(convergeMsMax, () => {
+    const cause = unconverged(fleet);
+    if (cause === undefined) checkEqualCopies(fleet);
+    else last = { cause, at: world.clock.now() };
+    return world.clock.now() - last.at > 4_000;
+  });
+  if (!isStable && checker.violations.length === 0) {
+    world.trace(`records: ${JSON.stringify([...(fleet.state?.copies ?? [])])}`);
+    for (const { name, agent } of world.live)
+      world.trace(`reports of ${name}: ${JSON.stringify(agent?.reports())}`);
+    checker.violations.push(`R6: ${last.cause}`);
+  }
+  return isStable;
+}
 
 /**
  * R6: returns why the fleet has not converged, or undefined once every replica commits with two current copies

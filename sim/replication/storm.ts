@@ -4,7 +4,7 @@ import { defined } from "../../src/model/assert.ts";
 import { isSameGeneration } from "../../src/model/storage/replication.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { StormSummary } from "../workloads/storm.ts";
-import { checkEqualCopies, unconverged } from "./convergence.ts";
+import { checkEqualCopies, converge, unconverged } from "./convergence.ts";
 import { FaultInjector, faultNames, faults, powerOff, type FaultName } from "./faults.ts";
 import { Fleet, type FleetOptions } from "./fleet.ts";
 import { key, User, type ActionName } from "./user.ts";
@@ -61,8 +61,6 @@ const profiles: readonly Profile[] = [
 ];
 
 const rounds = 6;
-/** Covers the longest restart backoff, and the wait before a third node gets a copy. */
-const convergeMsMax = 420_000;
 
 export interface ReplicationStormOptions extends Omit<FleetOptions, "nodes"> {
   readonly nodes?: number;
@@ -96,6 +94,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     fleet.lateCalls = profile.lateCalls ?? fleet.pick([0, 0, 0.5]);
     if (rng.int(3) > 0) injector.injectInNextPhase();
     if (profile.actions.length > 0 && rng.int(3) > 0) {
+      if (rng.int(3) === 0) injector.inject();
       const action = fleet.pick(profile.actions);
       world.trace(`user: ${action}`);
       await user.actions[action]();
@@ -120,25 +119,6 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     convergedMs: world.clock.now() - faultsEndedAt,
     traceHash: world.traceHash,
   };
-}
-
-/** Waits until the fleet has stayed converged for some seconds, or else records a violation. */
-async function converge(fleet: Fleet): Promise<boolean> {
-  const { world, checker } = fleet;
-  let last = { cause: "", at: world.clock.now() };
-  const isStable = await fleet.run(convergeMsMax, () => {
-    const cause = unconverged(fleet);
-    if (cause === undefined) checkEqualCopies(fleet);
-    else last = { cause, at: world.clock.now() };
-    return world.clock.now() - last.at > 4_000;
-  });
-  if (!isStable && checker.violations.length === 0) {
-    world.trace(`records: ${JSON.stringify([...(fleet.state?.copies ?? [])])}`);
-    for (const { name, agent } of world.live)
-      world.trace(`reports of ${name}: ${JSON.stringify(agent?.reports())}`);
-    checker.violations.push(`R6: ${last.cause}`);
-  }
-  return isStable;
 }
 
 /** Destroys a machine with a current copy, or deletes the copy, or restores it from an earlier generation. */

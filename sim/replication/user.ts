@@ -90,7 +90,7 @@ export class User {
 
   /** Ends the drains and declares the latest spec again, with retries. */
   async finish(): Promise<void> {
-    for (let attempt = 0; attempt < 20; attempt++) {
+    for (let attempt = 0; attempt < 20 && this.#fleet.checker.violations.length === 0; attempt++) {
       await this.#endDrains();
       if ((await this.declare()) && this.#drained.size === 0) return;
       await this.#fleet.run(2_000);

@@ -132,6 +132,8 @@ export interface CohortState {
   readonly homes: ReadonlyMap<number, NodeId>;
   /** By slot, the copies of its replicated volumes. A record lasts as long as an entry of `homes`. */
   readonly copies: ReadonlyMap<number, SlotCopies>;
+  /** Set for good once copies are known to exist. A slot may then have copies although it has no record. */
+  readonly hadCopies?: true;
   /** Slots that stay empty although higher ones are filled. See `slots.ts`. */
   readonly closed: ReadonlySet<number>;
   /** Maps each slot that is being replaced to its successor's slot. See `replacements.ts`. */
@@ -173,8 +175,8 @@ export interface CohortState {
 }
 
 /** Returns the protocol version that a Raft member must support to interpret this state correctly. */
-export function protocolOfState({ spec, copies }: CohortState): number {
-  return Math.max(protocolOfSpec(spec), copies.size === 0 ? 0 : slotStorageSince);
+export function protocolOfState({ spec, copies, hadCopies }: CohortState): number {
+  return Math.max(protocolOfSpec(spec), copies.size === 0 && hadCopies !== true ? 0 : slotStorageSince);
 }
 
 /** Number of responses that are kept for retried requests. */

@@ -70,8 +70,11 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
       if (isConfirmed && atMs <= usable.writtenMs) continue;
       return wait("unreachable");
     }
-    const { copy, isPrimary } = report;
+    const { copy, isPrimary, plainSinceMs } = report;
     if (isPrimary) return wait("mounted");
+    // The peer may have exported its copy and moved the volumes there. Clocks cannot rule that out.
+    if (plainSinceMs !== undefined && (!isConfirmed || plainSinceMs > usable.writtenMs))
+      return wait("diverged");
     if (copy === undefined) {
       if (node === own?.peer) return wait("lost");
     } else if (copy.state !== "inconsistent") {
@@ -97,8 +100,7 @@ function hasLaterData({ node, isGone, report }: Witness, own: CopyMetadata | und
   const { copy, plainSinceMs } = report ?? {};
   const hasNone = own === undefined || own.state === "inconsistent";
   // A node has plain volumes beside a copy, or in its place, only if they are the later data.
-  if (plainSinceMs !== undefined && !isGone)
-    return hasNone || node === own.peer || plainSinceMs > own.writtenMs;
+  if (plainSinceMs !== undefined && !isGone) return hasNone || node === own.peer;
   if (copy === undefined || copy.state === "inconsistent") return false;
   if (hasNone) return !isGone;
   return copy.generation.lineage === own.generation.lineage && copy.generation.number > own.generation.number;

@@ -31,7 +31,7 @@ export interface PromiseTerms {
   readonly pins?: readonly Pin[];
   /** The images of the deployment's other versions. The node does not garbage-collect them. */
   readonly keptImages?: readonly string[];
-  /** The template has no `copies`, but the slot's data is still in a copy, which the node must export first. */
+  /** The template has no `copies`, but the slot's data may be in a copy, which must be exported first. */
   readonly mustExport?: true;
   /** The replica may run only while it has a lease. */
   readonly guarantee?: "exclusive";

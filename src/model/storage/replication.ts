@@ -12,7 +12,7 @@ export const storageBytesMax = 4 * 1024 ** 4;
 /** Every size is a multiple of this. */
 export const storageBytesStep = 1024 ** 2;
 
-/** A period with one primary and at most one completed resync. Only the Raft log issues generations. */
+/** A period with one primary and at most one completed resync. Only the Raft log issues one for a mount. */
 export interface Generation {
   /**
    * Identifies one unbroken history of writes. A new lineage starts with a new volume, and whenever a user

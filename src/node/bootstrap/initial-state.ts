@@ -66,6 +66,8 @@ export interface InitialPlacement {
   readonly places: readonly NodeId[];
   /** The node that already has the volume data of each replica, if any. */
   readonly homes: Homes;
+  /** True if the directory lists copies of replicated volumes. */
+  readonly hadCopies: boolean;
   /** The number of replicas for which there is capacity. */
   readonly placeable: number;
   /** True if the deployment may be created even though no replica can be scheduled. */
@@ -92,7 +94,9 @@ export async function initialPlacement(
   const { template, replicas } = spec;
   const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeHomes.of(volume)));
   const shared = found.filter((home) => home !== undefined);
-  const own = keepsData(template) ? await ownHomes(dataPlaces, deployment, spec) : noHomes;
+  const { homes: own, hadCopies = false } = keepsData(template)
+    ? await ownHomes(dataPlaces, deployment, spec)
+    : { homes: noHomes };
   const node = shared.find(({ isMade }) => isMade)?.node;
   const homes =
     node === undefined || (own.size > 0 && keepsOwnData(template))
@@ -110,6 +114,7 @@ export async function initialPlacement(
     places:
       replicas <= initialPlacementsMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
     homes,
+    hadCopies,
     placeable: places.length,
     mayWait:
       mayWait === true ||
@@ -128,13 +133,17 @@ async function ownHomes(
   dataPlaces: Pick<DataLocations, "of">,
   deployment: DeploymentId,
   { namespace, template, replicas }: DeploymentSpec,
-): Promise<Homes> {
+): Promise<{ readonly homes: Homes; readonly hadCopies?: boolean }> {
   const { from, replica = 0 } = template.oneOff ?? {};
-  // Replicated volumes of higher slots count too, so that a later start or scale-up finds them.
-  const slots = template.copies === undefined ? replicas : replicasMax;
-  if (from === undefined) return homesAmong(await dataPlaces.of(deployment), slots);
+  if (from === undefined) {
+    const locations = await dataPlaces.of(deployment);
+    const hadCopies = locations.some(({ isCopy }) => isCopy);
+    // Replicated volumes of higher slots count too, so that a later start or scale-up finds them.
+    const slots = template.copies === undefined && !hadCopies ? replicas : replicasMax;
+    return { homes: homesAmong(locations, slots), hadCopies };
+  }
   const node = await sourceDataNode(dataPlaces, { namespace, from, replica });
-  return node === undefined ? noHomes : new Map([[0, node]]);
+  return { homes: node === undefined ? noHomes : new Map([[0, node]]) };
 }
 
 /** Adds the directory's data locations to a recovered state that lacks them. */
@@ -165,11 +174,11 @@ export function initialState(
     store,
     left,
   }: InitialSpec,
-  { places, homes }: InitialPlacement,
+  { places, homes, hadCopies }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
 ): InitialState {
   const { group, epoch, founder, voters } = charter;
-  const state =
+  const base =
     left === undefined
       ? initialCohortState({
           ...{ group, deployment, epoch, founder, voters, spec, templateHash, requestId },
@@ -179,6 +188,7 @@ export function initialState(
       : recoveredState(withHomes(left.state, homes), {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
         });
+  const state: CohortState = hadCopies ? { ...base, hadCopies } : base;
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
   return { charter, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
 }

@@ -97,7 +97,7 @@ export class LocalCopies {
   /** Never rejects. */
   register({ deployment, replica, writtenMs }: CopyMetadata): Promise<void> {
     const { dataPlaces, peers } = this.#ports;
-    return dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs });
+    return dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs, isCopy: true });
   }
 
   /** Keeps a copy as an old copy, on which no replica starts. An inconsistent copy is of no use, and is removed. */

@@ -81,17 +81,24 @@ export class Promotion {
     const found = record === undefined ? await this.#adopt() : await this.#verify(record);
     if (found === undefined) return;
     const before = found.conversion === "importing" ? await this.#plain.settle(found) : found;
-    // A failed extraction is retried in the same generation, so that the log does not grow.
-    const isRetry = record !== undefined && before.conversion === "exporting";
-    const metadata =
-      isRetry && isSameGeneration(before.generation, record.generation)
-        ? before
-        : await this.#begin(record, before);
+    const metadata = await this.#beginExport(record, before);
     await this.#plain.extract(metadata);
     if ((await this.#request({ kind: "exported", basis: metadata.generation })).copies !== undefined)
       throw new Error("the deployment's record of the copies changed during the export");
     await this.#retire(await this.#copies.update(this.#id, { conversion: "exported" }));
     void discardCopies(this.#ports, metadata);
+  }
+
+  /** Outdates the other copy. A failed extraction is retried in its generation, so that the log does not grow. */
+  async #beginExport(record: SlotCopies | undefined, before: CopyMetadata): Promise<CopyMetadata> {
+    const { generation, conversion } = before;
+    if (conversion === "exporting" && isSameGeneration(generation, record?.generation ?? generation))
+      return before;
+    if (record !== undefined) return this.#begin(record, before);
+    // A `begin` without a basis could arrive again after `exported`, and record a copy that no longer exists.
+    await this.#request({ kind: "status" });
+    const next = { ...generation, number: generation.number + 1 };
+    return this.#copies.update(this.#id, { generation: next, state: "consistent", checkpoint: undefined });
   }
 
   /** Asks the leader first, so that a promise that has lost its slot does not end another primary's link. */
@@ -230,7 +237,7 @@ export class Promotion {
       unreachable: `${nodeName} may have later data, and does not respond; if it is lost for good, run ${forget}`,
       lost: `${nodeName} had a copy that may have been later, and has lost it; to continue without it, run ${forget}`,
       mounted: `an earlier replica on ${nodeName} still uses the volume`,
-      diverged: `this node and ${nodeName} have copies with different histories; stop the deployment, and run ${remove} on the node whose copy you do not want`,
+      diverged: `this node and ${nodeName} have data with different histories; stop the deployment, and run ${remove} on the node whose data you do not want`,
     };
     throw new Error(reasons[doubt]);
   }

@@ -384,6 +384,7 @@ export const cohortStateSchema = v.object({
   requests: v.array(v.tuple([requestIdSchema, requestOutcomeSchema])),
   homes: v.exactOptional(v.array(v.tuple([countSchema, idSchema]))),
   copies: v.exactOptional(v.array(v.tuple([countSchema, slotCopiesSchema]))),
+  hadCopies: v.exactOptional(v.literal(true)),
   closed: v.exactOptional(v.array(countSchema)),
   replacements: v.exactOptional(v.array(v.tuple([countSchema, countSchema]))),
   rollout: v.exactOptional(rolloutSchema),

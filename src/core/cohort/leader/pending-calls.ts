@@ -260,7 +260,7 @@ export function termsOf(state: CohortState, promise: PromiseRecord): PromiseTerm
     template,
     ...termsOfTry(state, promise, template),
     ...pinsField(pinsOfAward(state, promise.templateHash, template)),
-    ...(template.copies === undefined && state.copies.has(promise.replica) ? { mustExport: true } : {}),
+    ...(template.copies === undefined && state.hadCopies === true ? { mustExport: true } : {}),
     ...(kept.length === 0 ? {} : { keptImages: kept }),
     ...omitUndefined({
       guarantee: template.copies === undefined ? state.spec.guarantee : ("exclusive" as const),

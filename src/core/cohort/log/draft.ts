@@ -189,6 +189,7 @@ export function closeDraft(draft: Draft): CohortState {
     ...omitUndefined({ locks: draft.locks }),
     homes: draft.homes,
     copies: draft.copies,
+    ...(base.hadCopies === true || base.spec.template.copies !== undefined ? { hadCopies: true } : {}),
     closed: draft.closed,
     replacements: draft.replacements,
     rollout: draft.rollout,

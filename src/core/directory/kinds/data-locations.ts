@@ -14,6 +14,12 @@ export interface DataPlaceEntry {
   /** Wall-clock time when the replica last requested its data, or when the data was removed. */
   readonly atMs: number;
   readonly isGone: boolean;
+  /** The data is a copy of replicated volumes. `atMs` then does not tell whether it is the latest. */
+  readonly isCopy?: true;
+}
+
+function rankOf({ isGone, isCopy }: DataPlaceEntry): number {
+  return (isGone ? 2 : 0) + (isCopy === true ? 1 : 0);
 }
 
 export const dataPlaces: Kind<DataPlaceEntry> = {
@@ -22,10 +28,12 @@ export const dataPlaces: Kind<DataPlaceEntry> = {
     replica: v.exactOptional(countSchema),
     atMs: countSchema,
     isGone: v.boolean(),
+    isCopy: v.exactOptional(v.literal(true)),
   }),
   name: ({ node, replica }) => `${replica ?? "any"}@${node}`,
-  /** The later entry wins. On a tie, the tombstone wins. */
-  merge: (a, b) => ((a.atMs - b.atMs || Number(a.isGone) - Number(b.isGone)) >= 0 ? a : b),
-  text: ({ node, replica, atMs, isGone }) => JSON.stringify([node, replica ?? "any", atMs, isGone]),
+  /** The later entry wins. On a tie, the tombstone wins, and then the copy. */
+  merge: (a, b) => ((a.atMs - b.atMs || rankOf(a) - rankOf(b)) >= 0 ? a : b),
+  text: ({ node, replica, atMs, isGone, isCopy }) =>
+    JSON.stringify([node, replica ?? "any", atMs, isGone, ...(isCopy === true ? ["copy"] : [])]),
   isTombstone: ({ isGone }) => isGone,
 };

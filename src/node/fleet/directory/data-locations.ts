@@ -14,6 +14,7 @@ import type { Directory } from "./directory.ts";
 
 export interface DataLocation extends VolumeUse {
   readonly node: NodeId;
+  readonly isCopy?: true;
 }
 
 export interface DataLocationsPorts {
@@ -69,10 +70,10 @@ export class DataLocations {
 
   async #put(
     deployment: DeploymentId,
-    { node, replica, atMs }: DataLocation,
+    { node, replica, atMs, isCopy }: DataLocation,
     isGone: boolean,
   ): Promise<void> {
-    const entry = { node, ...omitUndefined({ replica }), atMs: Math.round(atMs), isGone };
+    const entry = { node, ...omitUndefined({ replica, isCopy }), atMs: Math.round(atMs), isGone };
     await this.#ports.directory.put(refOf(deployment), entry).catch((error: unknown) => {
       this.#ports.logger.warn(
         "failed to record which node has a deployment's data; retrying when the replica or agent next starts",

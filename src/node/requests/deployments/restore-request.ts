@@ -36,7 +36,7 @@ export async function registerSavedCopies(
 ): Promise<Problem | undefined> {
   const deployment = deploymentIdOf(spec.namespace, spec.name);
   for (const { replica, node } of copies) {
-    await dataPlaces.register(deployment, { node, replica, atMs: 0 });
+    await dataPlaces.register(deployment, { node, replica, atMs: 0, isCopy: true });
     if (!(await dataPlaces.ofReplica(deployment, replica)).some((place) => place.node === node))
       return {
         code: "internal",

@@ -1,0 +1,74 @@
+/** Sequences that once lost data or stopped a replica for good, and that are too rare for a few storms. */
+import { expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { converge } from "./convergence.ts";
+import { powerOff } from "./faults.ts";
+import { Fleet } from "./fleet.ts";
+import { key, User } from "./user.ts";
+
+async function expectConverged(fleet: Fleet): Promise<void> {
+  await converge(fleet);
+  expect([...fleet.checker.violations, ...fleet.world.failures]).toEqual([]);
+}
+
+/** Starts the database. The secondary's clock is ahead, so the directory lists its copy as the newest data. */
+async function start(fleet: Fleet) {
+  const user = new User(fleet, false);
+  await fleet.world.boot();
+  await user.declare();
+  await expectConverged(fleet);
+  const [primary, secondary] = [fleet.pick(fleet.primaries), fleet.pick(fleet.secondaries)];
+  secondary.skewMs = 3_600_000;
+  secondary.disks.killDaemons();
+  await expectConverged(fleet);
+  const third = defined(
+    fleet.world.nodes.find((node) => node !== primary && node !== secondary),
+    "a third node",
+  );
+  return { user, primary, secondary, third };
+}
+
+async function deleteDeployment(fleet: Fleet, user: User): Promise<void> {
+  expect(await user.request((agent, requestId) => agent.deployments.delete(key, { requestId }))).toBe(true);
+  await fleet.run(3_000);
+}
+
+test("a new deployment without copies does not start empty on a node whose copy is gone", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, secondary } = await start(fleet);
+  await deleteDeployment(fleet, user);
+  secondary.disks.copies.clear();
+  await user.actions["add or remove copies"]();
+  await fleet.run(20_000);
+  expect(fleet.checker.violations).toEqual([]);
+  await user.request((agent, requestId) => agent.deployments.forgetData(key, secondary.name, { requestId }));
+  await expectConverged(fleet);
+});
+
+test("late requests of an export do not bring the slot's record back", async () => {
+  for (const seed of [1, 2, 3]) {
+    await using fleet = new Fleet({ seed, nodes: 5 });
+    const { user } = await start(fleet);
+    await deleteDeployment(fleet, user);
+    fleet.lateCalls = 1;
+    await user.actions["add or remove copies"]();
+    await expectConverged(fleet);
+    expect(await fleet.run(10_000, () => fleet.state?.copies.size === 1)).toBe(false);
+  }
+});
+
+test("an outdated copy with a later timestamp does not replace volumes that were exported and moved", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, secondary, third } = await start(fleet);
+  powerOff(fleet, secondary, Infinity);
+  await fleet.run(5_000);
+  await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+  await user.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
+  expect(await fleet.run(60_000, () => fleet.world.running()[0]?.node === third)).toBe(true);
+  await expectConverged(fleet);
+  await deleteDeployment(fleet, user);
+  fleet.restarts.clear();
+  await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+});
