@@ -12,7 +12,7 @@ export interface VolumesApi {
   list(): Promise<readonly VolumeView[]>;
   /** Lists the volumes of every node that responds. */
   listAll(): Promise<VolumesView>;
-  /** Deletes a volume on this node, with its data. Fails with `conflict` if a local replica uses it. */
+  /** Deletes a volume on this node, with its data. Fails with `conflict` if a replica uses it. */
   remove(key: VolumeKey, volume: string): Promise<void>;
   /**
    * Deletes the outdated copies of a volume that remained on this node after it was moved. Never deletes the

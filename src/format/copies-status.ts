@@ -20,11 +20,13 @@ function formatSecondCopy(second: CopyView | undefined, cause: string | undefine
   return `the copy on ${second.nodeName} is ${second.state}${cause === undefined ? "" : `: ${cause}`}`;
 }
 
+/** Formats the end of the status of a replica that waits for its only current copy. */
+export function formatOutdatedOn({ outdatedOn }: { readonly outdatedOn?: readonly string[] }): string {
+  return outdatedOn === undefined ? "" : `; the data on ${joined(outdatedOn)} is outdated`;
+}
+
 /** Formats a copy's role and state, such as `secondary, outdated for 3m, machine down`. */
-export function formatCopyState(
-  { isPrimary, state, isNodeUp, outdatedSinceMs }: Omit<CopyView, "node" | "nodeName">,
-  nowMs: number,
-): string {
+function formatCopyState({ isPrimary, state, isNodeUp, outdatedSinceMs }: CopyView, nowMs: number): string {
   const age =
     state === "outdated" && outdatedSinceMs !== undefined ? ` for ${formatAge(nowMs - outdatedSinceMs)}` : "";
   return `${isPrimary ? "primary" : "secondary"}, ${state}${age}${isNodeUp ? "" : ", machine down"}`;
@@ -37,7 +39,14 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
   return slots.map((slot) => {
     const which = slots.length === 1 ? "" : `replica ${slot.replica}: `;
     const copies = slot.copies.map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
-    return `${which}${copies.join(", ")}${active.includes(slot) ? `; ${formatDependence(slot)}` : ""}`;
+    // With one available copy, the diagnosis reports the problem. With none, the problem may be stale.
+    const problem = availableCopies(slot).length > 1 || slot.isUnusable === true ? (slot.problem ?? []) : [];
+    return [
+      `${which}${copies.join(", ")}`,
+      ...(active.includes(slot) ? [formatDependence(slot), problem] : []),
+    ]
+      .flat()
+      .join("; ");
   });
 }
 

@@ -18,7 +18,7 @@ import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
-import { formatOneCopy } from "./copies-status.ts";
+import { formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -200,9 +200,9 @@ export function formatSymptom(symptom: Symptom): string {
     case "no-image":
       return `the update is blocked, and the old replicas keep running; ${symptom.nodeName}: ${symptom.detail}`;
     case "data-away":
-      return `not scheduled: ${formatWaitingForData(symptom)}${formatVolumes(symptom)}`;
+      return `not scheduled: ${formatWaitingForData(symptom)}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
     case "data-refused":
-      return `not scheduled: ${formatRefusedData(symptom)}${formatVolumes(symptom)}`;
+      return `not scheduled: ${formatRefusedData(symptom)}${formatVolumes(symptom)}${formatOutdatedOn(symptom)}`;
     case "moving":
       return `moving: replica ${symptom.replica} is stopped on ${symptom.nodeName} while its data moves`;
     case "misplaced":

@@ -18,6 +18,7 @@ import type { SleepStatus } from "./deployment/sleep.ts";
 import type { RuntimesView } from "./runtimes/advertised.ts";
 import type { CopiesView } from "./storage/replication.ts";
 import type { CsiVolumeView } from "./storage/csi.ts";
+import type { VolumeCopyView } from "./storage/volume-copy.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -339,6 +340,8 @@ export interface VolumeView {
   readonly bytes?: number;
   /** When a replica last requested the volume, in wall-clock milliseconds since the Unix epoch. */
   readonly usedAtMs: number;
+  /** Set for a replicated volume, which has no `bytes`. */
+  readonly copy?: VolumeCopyView;
 }
 
 /** An invite's metadata, without its secret token. */

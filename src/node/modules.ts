@@ -193,7 +193,7 @@ export class Modules {
     this.requests = openRequests(
       {
         ...bootstrapPorts,
-        ...{ charterOf, portsOfOthers },
+        ...{ charterOf, portsOfOthers, replication: this.replication },
         quotas: this.quotas,
         csiVolumes: this.csi,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),

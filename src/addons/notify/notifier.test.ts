@@ -130,3 +130,22 @@ test("a rolled-back update is reported, and so is a failed run even if the next 
     "default/copy is healthy again",
   ]);
 });
+
+test("one current copy and its recovery are reported, but the resync after a restart is not", async () => {
+  fleet = await recorded("lost-secondary", 3);
+  await fleet.muster("node taint n1 voter");
+  await fleet.muster("node label n2 first=yes");
+  await fleet.muster("run web --name db -v data:/data --copies 2 --storage 64Mi --prefer first=yes --wait");
+  const { within } = await listen();
+  await within(10);
+  await fleet.muster("restart db");
+  expect(await within(30)).toEqual([]);
+  await fleet.powerOff(3);
+  expect((await within(35)).join()).toContain("default/db: one current copy: n3 is down");
+  await fleet.powerOn(3);
+  expect((await within(40)).join()).toContain("default/db is healthy again");
+  await fleet.powerOff(3);
+  await within(35);
+  await fleet.powerOff(2);
+  expect((await within(60)).join()).toContain("default/db: no leader responds");
+});

@@ -25,6 +25,8 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
+import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
+import { exactBytes } from "../../format/bytes.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";
@@ -74,6 +76,8 @@ export async function planDeployments(
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
     // until the deployment is scaled up.
     if (view !== undefined || !isStopped(spec)) refusals.push(...portRefusals(spec, takenPorts, left));
+    const shrinking = view?.copies && resizeProblem(view.spec, spec, exactBytes);
+    if (shrinking !== undefined) refusals.push(new ProblemError(shrinking));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);
     const awaits =

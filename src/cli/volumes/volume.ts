@@ -15,6 +15,7 @@ import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";
 import type { CsiVolumeView } from "../../model/storage/csi.ts";
+import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -31,16 +32,21 @@ export function registerVolume(program: Program, context: CliContext): void {
     )
     .option(
       "--old",
-      "list only the old copies left behind by moves; --json includes them only with this flag",
+      "list only the old copies left behind by moves and replicated volumes; --json includes them only with this flag",
     )
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { nodes, csi = [], unreachable } = await connect(flags, context).allVolumes();
+      const client = connect(flags, context);
+      const all = await client.allVolumes();
+      const { nodes, csi = [], unreachable } = all;
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
-      const volumes = nodes.flatMap((one) =>
-        one.volumes.filter(isListed).map((each) => ({ ...each, node: one.nodeName })),
+      const plain = nodes.flatMap((one) =>
+        one.volumes.flatMap(({ copy, ...each }) =>
+          copy === undefined ? { ...each, node: one.nodeName } : [],
+        ),
       );
+      const volumes = [...plain, ...(await copyRows(client, all))].filter(isListed);
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
       );
@@ -84,8 +90,11 @@ export function registerVolume(program: Program, context: CliContext): void {
   volume
     .command("rm")
     .description("remove unused volumes on this node or of a CSI driver, including all their data")
-    .argument("<volume...>", "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume")
-    .option("--old", "remove only the old copies that moves of these volumes left on this node")
+    .argument(
+      "<volume...>",
+      "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs",
+    )
+    .option("--old", "remove only the old copies of these volumes on this node")
     .action(async (names, options, command) => {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
@@ -119,7 +128,9 @@ function volumeTarget(text: string, namespace: string): { readonly key: VolumeKe
   return { key: deploymentTarget(text.slice(0, at), namespace), volume: text.slice(at + 1) };
 }
 
-function formatVolumes(volumes: readonly ((VolumeView | OldCopyView) & { readonly node: string })[]): string {
+function formatVolumes(
+  volumes: readonly ((Omit<VolumeView, "copy"> | OldCopyView | CopyRow) & { readonly node: string })[],
+): string {
   const place = ({ namespace, name = "", volume, node }: (typeof volumes)[number]): string =>
     `${namespace}/${name}/${volume}/${node}`;
   return formatTable(
@@ -128,8 +139,9 @@ function formatVolumes(volumes: readonly ((VolumeView | OldCopyView) & { readonl
       .toSorted((a, b) => (place(a) < place(b) ? -1 : 1))
       .map((one) => [
         ...[one.namespace, one.name ?? "(shared)", one.volume, one.node],
-        one.bytes === undefined ? "?" : formatSize(one.bytes),
-        ...formatUsage(one),
+        ...("copy" in one
+          ? formatCopyCells(one)
+          : [one.bytes === undefined ? "?" : formatSize(one.bytes), ...formatUsage(one)]),
       ]),
   );
 }

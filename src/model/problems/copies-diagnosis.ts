@@ -20,13 +20,27 @@ export interface OneCopySymptom {
 /** Every start of a replica includes a resync, so a resync needs attention only after this time. */
 export const resyncGraceMs = 60_000;
 
-export function availableCopies({ copies }: CopiesView): readonly CopyView[] {
+export function availableCopies({ copies, isUnusable }: CopiesView): readonly CopyView[] {
+  if (isUnusable === true) return [];
   return copies.filter(({ state, isNodeUp }) => state === "current" && isNodeUp);
 }
 
-/** Leaves out the slots that only keep their data after a stop or a scale-down. */
-export function activeCopies({ copies = [], desired, replicas }: ViewWithCopies): readonly CopiesView[] {
-  return copies.filter(({ replica }) => replica < desired || replicas.some((one) => one.replica === replica));
+/** Returns false for a slot that only keeps its data after a stop or a scale-down. */
+export function isActiveSlot({ desired, replicas }: ViewWithCopies, replica: number): boolean {
+  return replica < desired || replicas.some((one) => one.replica === replica);
+}
+
+export function activeCopies(view: ViewWithCopies): readonly CopiesView[] {
+  return (view.copies ?? []).filter(({ replica }) => isActiveSlot(view, replica));
+}
+
+/** Returns the names of the nodes that have an outdated copy of one of these replicas. */
+export function outdatedNodes(
+  { copies = [] }: ViewWithCopies,
+  replicas: readonly number[],
+): readonly string[] {
+  const all = copies.filter(({ replica }) => replicas.includes(replica)).flatMap((slot) => slot.copies);
+  return all.filter(({ state }) => state !== "current").map(({ nodeName }) => nodeName);
 }
 
 /** A slot without any available copy is not reported here, because its replica is lost or waits for its data. */
@@ -39,8 +53,8 @@ export function copiesProblems(view: ViewWithCopies, nowMs: number): readonly De
     const outdatedMs = copies.flatMap(({ outdatedSinceMs }) => outdatedSinceMs ?? []);
     const startedMs = view.replicas.find((one) => one.replica === replica)?.sinceMs ?? nowMs;
     const sinceMs = outdatedMs.length === 0 ? startedMs : Math.max(...outdatedMs);
-    const helps = helpsFor(second);
-    const isStuck = second === undefined ? cause !== undefined : !second.isNodeUp;
+    const helps = helpsFor(slot, second);
+    const isStuck = slot.lacksNode === true || second?.isNodeUp === false;
     // Never `person`, which would fail `apply --wait` although the replica runs.
     const needs = isStuck || Math.abs(nowMs - sinceMs) >= resyncGraceMs ? "attention" : "time";
     return [
@@ -56,9 +70,9 @@ export function copiesProblems(view: ViewWithCopies, nowMs: number): readonly De
   });
 }
 
-function helpsFor(second: CopyView | undefined): readonly Help[] {
-  if (second === undefined) return [{ kind: "add-copy-node" }];
-  return second.isNodeUp ? [] : [{ kind: "start-node", nodeName: second.nodeName }];
+function helpsFor({ lacksNode }: CopiesView, second: CopyView | undefined): readonly Help[] {
+  if (second?.isNodeUp === false) return [{ kind: "start-node", nodeName: second.nodeName }];
+  return second === undefined || lacksNode === true ? [{ kind: "add-copy-node" }] : [];
 }
 
 /** Returns the names of the nodes whose loss alone would stop a replica that has copies. */

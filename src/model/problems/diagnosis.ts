@@ -20,7 +20,7 @@ import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import { copiesProblems, type OneCopySymptom } from "./copies-diagnosis.ts";
+import { copiesProblems, type OneCopySymptom, outdatedNodes } from "./copies-diagnosis.ts";
 
 /**
  * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
@@ -79,7 +79,7 @@ export type Symptom =
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
   | { readonly kind: "awaits"; readonly reasons: readonly string[] }
   | { readonly kind: "held"; readonly images: string; readonly reasons: readonly string[] }
-  | (Obstacle & { readonly volumes?: readonly string[] })
+  | (Obstacle & { readonly volumes?: readonly string[]; readonly outdatedOn?: readonly string[] })
   | { readonly kind: "updating"; readonly updated: number; readonly desired: number }
   | {
       readonly kind: "version-failed";
@@ -251,7 +251,12 @@ function obstacleProblem(view: Diagnosed, obstacle: Obstacle): DeploymentProblem
     return problem(obstacle, "person", { kind: "declare-anew" }, ...loadImageHelp(view, obstacle.image));
   const { nodeName } = obstacle;
   const deployment = deploymentName(view);
-  const found = { ...obstacle, volumes: view.outline.dataVolumes };
+  const outdatedOn = outdatedNodes(view, obstacle.replicas);
+  const found = {
+    ...obstacle,
+    volumes: view.outline.dataVolumes,
+    ...(outdatedOn.length === 0 ? {} : { outdatedOn }),
+  };
   if (found.kind === "data-away")
     return problem(
       found,

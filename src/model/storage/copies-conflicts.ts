@@ -1,7 +1,9 @@
 /** The fields of a spec that cannot be combined with `copies: 2`. */
 import type { SleepConflictFields } from "../deployment/sleep-conflicts.ts";
-import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
+import { type DeploymentSpec, type ReplicaTemplate, deploymentName } from "../deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf } from "../deployment/template.ts";
+import type { Problem } from "../problems/problem.ts";
+import { storageBytesDefault } from "./replication.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
 
@@ -56,4 +58,23 @@ function volumeOfAllReplicas(template: ReplicaTemplate): string | undefined {
   return allVolumeMountsOf(template).find(
     ({ volume, perReplica }) => data.includes(volume) && perReplica !== true,
   )?.volume;
+}
+
+/** Refuses to shrink the existing copies of `spec`. */
+export function resizeProblem(
+  spec: DeploymentSpec,
+  declared: DeploymentSpec,
+  format: (bytes: number) => string,
+): Problem | undefined {
+  const [size, wanted] = [
+    spec.storageBytes ?? storageBytesDefault,
+    declared.storageBytes ?? storageBytesDefault,
+  ];
+  const staysReplicated = spec.template.copies !== undefined && declared.template.copies !== undefined;
+  if (!staysReplicated || wanted >= size) return undefined;
+  return {
+    code: "conflict",
+    message: `the storage of ${deploymentName(spec)} cannot shrink from ${format(size)} to ${format(wanted)}`,
+    next: `set storage to ${format(size)} or more; to shrink it, apply once without copies, and then with the new size`,
+  };
 }

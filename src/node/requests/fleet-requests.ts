@@ -36,8 +36,11 @@ import { isStore } from "../../model/storage/store.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import { advertisedBy, runtimesView } from "../../model/runtimes/advertised.ts";
+import { volumeMetrics } from "../metrics/volume-metrics.ts";
+import type { Replication } from "../replication/replication.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
+  readonly replication: Pick<Replication, "list"> | undefined;
   readonly membership: Pick<
     Membership,
     "allKnownMembers" | "members" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
@@ -123,6 +126,8 @@ export class FleetRequests implements FleetApi {
   async metrics(): Promise<readonly MetricFamily[]> {
     const { membership, promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
     const usage = await ownUsage(this.#ports, this.#options);
+    // A failing disk must not hide the other metrics.
+    const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
     const ofDeployments = groups.all().filter(({ charter }) => !isStore(charter));
     return [
       ...agentMetrics({ status: this.status(), fleet: membership, promiseTable, groups }),
@@ -133,6 +138,7 @@ export class FleetRequests implements FleetApi {
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),
       ...containerMetrics(promiseTable.entries(), usage.containers),
+      ...volumeMetrics(copies),
       ...otherMetrics(),
     ];
   }

@@ -34,9 +34,9 @@ import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 import { runtimeCheck } from "./runtime-check.ts";
 import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
-import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
+import { copiesValidationErrors } from "./copies-body.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -133,14 +133,7 @@ export const storedSpecSchema = v.pipe(
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
     const guest = dataset.typed ? guestConflict(dataset.value) : undefined;
     if (guest !== undefined) addIssue({ message: guest });
-    const copies = dataset.typed ? copiesConflict(dataset.value) : undefined;
-    if (copies !== undefined) addIssue({ message: `template.copies ${copies}` });
-    if (
-      dataset.typed &&
-      dataset.value.template.copies === undefined &&
-      dataset.value.storageBytes !== undefined
-    )
-      addIssue({ message: `storageBytes ${storageWithoutCopies}` });
+    for (const message of dataset.typed ? copiesValidationErrors(dataset.value) : []) addIssue({ message });
   }),
   v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
     canonicalSpec({

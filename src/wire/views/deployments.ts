@@ -37,7 +37,7 @@ import { limitFieldsOf } from "../schemas/quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
 import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
-import type { CopiesView } from "../../model/storage/replication.ts";
+import { copiesViewOf, volumeCopyViewOf } from "./copies.ts";
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
@@ -255,33 +255,6 @@ export function obstacleOf(is: ViewRules): Checked<Obstacle> {
   ]);
 }
 
-function copiesViewOf(is: ViewRules): Checked<CopiesView> {
-  return is.object({
-    replica: is.count,
-    copies: v.array(
-      is.object({
-        node: text,
-        nodeName: text,
-        isPrimary: v.boolean(),
-        state: described(
-          is.word(["current", "syncing", "outdated"]),
-          "Only a current copy has every acknowledged write.",
-        ),
-        isNodeUp: v.boolean(),
-        outdatedSinceMs: optional(is.count),
-      } satisfies FieldsOf<CopiesView["copies"][number]>),
-    ),
-    stopsWithout: described(
-      texts,
-      "Names of the nodes whose loss alone would stop the replica, for lack of data or of a quorum.",
-    ),
-    problem: optional(described(text, "Why the second copy is not current.")),
-    moveTo: optional(described(text, "ID of the node that the replica is moving to.")),
-    lacksNode: optional(described(v.literal(true), "The second copy needs a new node, and none fits.")),
-    isUnusable: optional(described(v.literal(true), "The only current copy is missing or has failed.")),
-  } satisfies FieldsOf<CopiesView>);
-}
-
 export function deploymentFieldsOf(is: ViewRules) {
   return {
     id: text,
@@ -308,9 +281,7 @@ export function deploymentFieldsOf(is: ViewRules) {
         "The node that has the data of each replica, including replicas that are not running.",
       ),
     ),
-    copies: optional(
-      described(v.array(copiesViewOf(is)), "The copies of each replica's replicated volumes."),
-    ),
+    copies: optional(described(v.array(copiesViewOf(is)), "The copies of replicated volumes.")),
     unplaced: described(texts, "Why replicas cannot be scheduled, one line per reason."),
     obstacles: optional(
       described(
@@ -430,6 +401,7 @@ export function volumeViewOf(is: ViewRules): Checked<VolumeView> {
     isInUse: flag,
     bytes: optional(is.count),
     usedAtMs: number,
+    copy: optional(volumeCopyViewOf(is)),
   } satisfies FieldsOf<VolumeView>);
 }
 

@@ -36,7 +36,7 @@ export function registerPlan(program: Program, context: CliContext): void {
     )
     .addHelpText(
       "after",
-      `\nExit codes: 0 no changes, ${exitCodes.changes} apply would change something, ${exitCodes.refused} apply would fail because of a quota or a port conflict.`,
+      `\nExit codes: 0 no changes, ${exitCodes.changes} apply would change something, ${exitCodes.refused} apply would fail because of a quota, a port conflict or a smaller storage size.`,
     )
     .action(async (names, options, command) => {
       const flags = command.optsWithGlobals();

@@ -4,25 +4,14 @@ import { withFormerTemplate } from "../../../model/deployment/sleep-conflicts.ts
 import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { storageBytesDefault } from "../../../model/storage/replication.ts";
 import type { Draft } from "../log/draft.ts";
 import { isOccupying } from "../state.ts";
 import type { Rollout } from "../versions/versions.ts";
-import { copiesConflict } from "../../../model/storage/copies-conflicts.ts";
+import { copiesConflict, resizeProblem } from "../../../model/storage/copies-conflicts.ts";
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
-  const [size, wanted] = [
-    spec.storageBytes ?? storageBytesDefault,
-    declared.storageBytes ?? storageBytesDefault,
-  ];
-  const staysReplicated = spec.template.copies !== undefined && declared.template.copies !== undefined;
-  if (!staysReplicated || copies.size === 0 || wanted >= size) return undefined;
-  return {
-    code: "conflict",
-    message: `the storage of ${deploymentName(spec)} cannot shrink from ${exactBytes(size)} to ${exactBytes(wanted)}`,
-    next: `set storage to ${exactBytes(size)} or more; to shrink it, apply once without copies, and then with the new size`,
-  };
+  return copies.size === 0 ? undefined : resizeProblem(spec, declared, exactBytes);
 }
 
 /**

@@ -88,7 +88,9 @@ async function isIntact(
   const own = found.find((copy) => copy.node === lost && copy.replica === replica);
   if (own !== undefined) return own.state !== "inconsistent" && slot?.isUnusable !== true;
   // Without a record, the data may still be in plain volumes.
-  return slot === undefined && hasDataAmong(deployment.spec, await volumesOn(peers, lost));
+  if (slot !== undefined) return false;
+  const plain = (await volumesOn(peers, lost)).filter(({ copy }) => copy === undefined);
+  return hasDataAmong(deployment.spec, plain);
 }
 
 function lossOf(

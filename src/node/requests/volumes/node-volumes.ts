@@ -25,8 +25,9 @@ import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations
 import { oldCopiesOn, volumesOn } from "../../containers/volumes-on.ts";
 import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { NodeCopies, type NodeCopiesPorts } from "./node-copies.ts";
 
-export interface NodeVolumesPorts {
+export interface NodeVolumesPorts extends NodeCopiesPorts {
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
   readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
@@ -43,9 +44,11 @@ const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of a
 
 export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
+  readonly #copies: NodeCopies;
 
   constructor(ports: NodeVolumesPorts) {
     this.#ports = ports;
+    this.#copies = new NodeCopies(ports);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
@@ -70,7 +73,7 @@ export class NodeVolumes implements VolumesApi {
 
   async list(): Promise<readonly VolumeView[]> {
     const stored = await withProblemErrors(this.#ports.volumes.list());
-    return stored.map(({ owner: { deployment, namespace, name }, volume, bytes, usedAtMs }) => {
+    const plain = stored.map(({ owner: { deployment, namespace, name }, volume, bytes, usedAtMs }) => {
       const isInUse = this.#userOf(deployment, volume) !== undefined;
       return {
         namespace,
@@ -81,6 +84,7 @@ export class NodeVolumes implements VolumesApi {
         usedAtMs: isInUse ? Math.round(this.#ports.clock.wallMs()) : usedAtMs,
       };
     });
+    return [...plain, ...(await withProblemErrors(this.#copies.list()))];
   }
 
   async #oldCopies(): Promise<readonly OldCopyView[]> {
@@ -102,12 +106,16 @@ export class NodeVolumes implements VolumesApi {
         atMs,
       });
     }
-    return views;
+    return [...views, ...(await withProblemErrors(this.#copies.listOld()))];
   }
 
   async removeOld(key: VolumeKey, volume: string): Promise<void> {
     const { owner, of } = ownerOf(key, volume);
-    if (await withProblemErrors(this.#ports.copier.removeOld(owner, volume))) return;
+    const volumes = volume.split(",");
+    let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: true }));
+    for (const one of volumes)
+      if (await withProblemErrors(this.#ports.copier.removeOld(owner, one))) isRemoved = true;
+    if (isRemoved) return;
     throw new ProblemError({
       code: "not-found",
       message: `this node has no old copy of volume ${volume} ${of}`,
@@ -116,6 +124,35 @@ export class NodeVolumes implements VolumesApi {
   }
 
   async remove(key: VolumeKey, volume: string): Promise<void> {
+    const { owner, of } = ownerOf(key, volume);
+    const volumes = volume.split(",");
+    for (const one of volumes) this.#refuseUsed(key, one);
+    let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: false }));
+    for (const one of volumes) {
+      // A replica may have started in the meantime.
+      this.#refuseUsed(key, one);
+      if (await withProblemErrors(this.#ports.volumes.remove(owner, one))) isRemoved = true;
+    }
+    if (!isRemoved)
+      throw new ProblemError({
+        code: "not-found",
+        message: `this node has no volume ${volume} ${of}`,
+        ...findVolumeHint,
+      });
+    const plain = (await withProblemErrors(this.#ports.volumes.owners())).flatMap((one) =>
+      one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
+    );
+    const left = [...plain, ...(await withProblemErrors(this.#copies.list()))];
+    // The volume is already gone, so a failed notification does not fail the request.
+    await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
+      this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
+        volume,
+        error: String(error),
+      });
+    });
+  }
+
+  #refuseUsed(key: VolumeKey, volume: string): void {
     const { namespace, name } = key;
     const { owner, of } = ownerOf(key, volume);
     this.#ports.refuseMoving({ owner: { deployment: owner, namespace }, volume });
@@ -126,22 +163,6 @@ export class NodeVolumes implements VolumesApi {
         message: `volume ${volume} ${of} is in use by replica ${user.replica}${name === undefined ? ` of ${deploymentName(user)}` : ""}`,
         ...advise`remove the volume from the deployment, or stop the deployment first: ${{ kind: "stop", deployment: deploymentName(user) }} --wait`,
       });
-    if (!(await withProblemErrors(this.#ports.volumes.remove(owner, volume))))
-      throw new ProblemError({
-        code: "not-found",
-        message: `this node has no volume ${volume} ${of}`,
-        ...findVolumeHint,
-      });
-    const left = (await withProblemErrors(this.#ports.volumes.owners())).flatMap((one) =>
-      one.volumes.map((kept) => ({ ...one.owner, volume: kept })),
-    );
-    // The volume is already gone, so a failed notification does not fail the request.
-    await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
-      this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
-        volume,
-        error: String(error),
-      });
-    });
   }
 
   /** Returns true if this node has the shared volume, or a promise that mounts it. */

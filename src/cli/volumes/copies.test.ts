@@ -1,0 +1,95 @@
+/** Tests what the commands and metrics report about replicated volumes in a simulated fleet. */
+import { afterEach, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { defined } from "../../model/assert.ts";
+import { metricsText } from "../../server/http/metrics-text.ts";
+import { notYet, waitFor } from "../../../test/wait-for.ts";
+
+let node: MemoryNode;
+afterEach(() => node.close());
+
+const db = (fields: string): string => `{name: db, image: web, mounts: ["data:/d", "logs:/l"], ${fields}}`;
+const agentOf = (index: number) => defined(node.world.node(index).agent, "an agent");
+const remove = (index: number, volumes = "data,logs"): Promise<string | void> =>
+  agentOf(index).volumes.remove({ namespace: "default", name: "db" }, volumes).catch(String);
+
+async function output(words: string, input?: string): Promise<string> {
+  const { out, errors } = await node.muster(words, input);
+  return `${out}${errors}`.replace(/ +/g, " ");
+}
+
+async function until(words: string, text: string): Promise<void> {
+  await waitFor(text, async () => {
+    const seen = await output(words);
+    return seen.includes(text) || notYet(seen);
+  });
+}
+
+test("plan reports the cost of each change, and the limits of two machines", async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  const replicated = db("copies: 2, storage: 128Mi");
+  await output("apply -f - --wait", db(""));
+  expect(await output("plan -f -", replicated)).toMatch(
+    /adding copies stops each replica once.*\n two machines cannot/,
+  );
+  expect(await node.muster("apply -f - --wait", replicated)).toMatchObject({ code: 0 });
+  expect(
+    await node.muster("plan -f -", await node.muster("inspect db --manifest").then(({ out }) => out)),
+  ).toMatchObject({ code: 0 });
+  expect(await output("plan -f -", db("copies: 2"))).toContain("growing the volumes stops no replica");
+  expect(await output("plan -f -", db("copies: 2, storage: 64Mi"))).toContain(
+    "cannot shrink from 128Mi to 64Mi",
+  );
+  expect(await output("plan -f -", db(""))).toContain("removing copies stops each replica once");
+});
+
+test("on one machine, --wait succeeds and ps reports the missing copy", async () => {
+  node = await createMemoryNode();
+  expect(await node.muster("run web --name db -v data:/d --copies 2 --storage 64Mi --wait")).toMatchObject({
+    code: 0,
+  });
+  expect(await output("ps")).toContain("one current copy");
+  expect(await output("plan -f -", db("copies: 2"))).toContain("its data has one copy");
+  await output("stop db --wait");
+  expect(await output("ps")).not.toContain("one current copy");
+});
+
+test("ps and volume ls follow the loss of each copy, and volume rm removes the latest copy last", async () => {
+  node = await createMemoryNode({ nodes: 3 });
+  const { world } = node;
+  await output("node taint n1 voter");
+  await output("node label n2 first=yes");
+  await output("apply -f - --wait", db("copies: 2, storage: 64Mi, place: {prefer: [first=yes]}"));
+  await until("ps", "n2+n3 ok");
+  expect(await remove(3)).toContain("in use by replica 0");
+
+  world.powerOff(world.node(3));
+  await until("ps", "n2+n3(outdated,down) n1,n2 one current copy: n3 is down");
+  const rows: unknown[] = JSON.parse(await node.muster("volume ls --json").then(({ out }) => out));
+  expect(rows.slice(1, 3)).toMatchObject([
+    { node: "n2", copy: { role: "primary", state: "current", sizeBytes: 2 ** 26 } },
+    { node: "n3", copy: { role: "secondary", state: "outdated", isNodeUp: false } },
+  ]);
+  const metrics = metricsText([...(await agentOf(1).fleet.metrics()), ...(await agentOf(2).fleet.metrics())]);
+  expect(metrics).toMatch(/^muster_volume_current_copies\S+ 1$/m);
+  expect(metrics).toMatch(/^muster_deployment_stops_without\S+member="n2"/m);
+  expect(metrics).toMatch(/^muster_volume_size_bytes\S+ 67108864$/m);
+
+  world.powerOff(world.node(2));
+  await world.startAgent(world.node(3));
+  await until("ps", "waits for n2, which has the data (volumes data, logs); the data on n3 is outdated");
+  expect(await output("volume ls")).toContain("data n2 64Mi ? primary: current, machine down");
+
+  await output("delete db --wait");
+  await until("volume ls", "data n2 64Mi ? copy: unknown, machine down");
+  expect(await remove(3)).toContain("n2 does not respond");
+  await world.startAgent(world.node(2));
+  await until("volume ls", "copy: latest");
+  await waitFor(
+    "a refusal that names n3",
+    async () => (await remove(2))?.includes("n3 has an older copy") === true,
+  );
+  expect(await remove(3, "data")).toContain("can only be removed together");
+  expect([await remove(3), await remove(2)]).toEqual([undefined, undefined]);
+  expect(JSON.parse(await output("volume ls --json"))).toEqual([]);
+});
