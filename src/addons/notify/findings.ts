@@ -2,7 +2,7 @@
  * Derives the health of each node and deployment for the notify add-on, with the same wording as the CLI and
  * dashboards. No I/O.
  */
-import { details, formatPlainSymptom, formatProblem } from "../../format/deployment-status.ts";
+import { details, formatPlainSymptom, formatProblem, hintsOf } from "../../format/deployment-status.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
@@ -41,14 +41,11 @@ export interface Finding {
  */
 const restartsReportedMin = 3;
 
-/** Prefix in `Finding.marks` for a problem that a program, such as the ingress, reports about itself. */
-const reportedMark = "reported ";
-const oneCopyMark = "one copy";
-
-/** Returns whether the mark stands for a problem that can last for weeks while the deployment serves. */
-export function isBackgroundMark(mark: string): boolean {
-  return mark === oneCopyMark || mark.startsWith(reportedMark);
-}
+/**
+ * Prefix in `Finding.marks` for a problem that can last for weeks while the deployment serves, such as one that
+ * a program reports about itself. The ledger stores the value.
+ */
+export const backgroundMark = "reported ";
 
 /**
  * Returns the findings, keyed by deployment name or node ID. The callback `sinceMs` returns the time up to
@@ -94,10 +91,8 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
       headline: `${deployment} is healthy again`,
     };
   const [namespace = "", name = ""] = deployment.split("/");
-  const hintsFor = (problem: DeploymentProblem): string[] => {
-    const { next } = formatProblem({ namespace, name }, problem);
-    return next === "" ? [] : [`next: ${next}`];
-  };
+  const hintsFor = (problem: DeploymentProblem): string[] =>
+    hintsOf(problem).length === 0 ? [] : [`next: ${formatProblem({ namespace, name }, problem).next}`];
   return {
     ...plain,
     state: "unwell",
@@ -113,9 +108,9 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
 
 function markOf(problem: DeploymentProblem): string {
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
-  if (problem.kind === "reported") return `${reportedMark}${problem.id}`;
+  if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
-  if (problem.kind === "one-copy") return oneCopyMark;
+  if (problem.kind === "one-copy") return `${backgroundMark}${problem.kind}`;
   return problem.needs;
 }
 

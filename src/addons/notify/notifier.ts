@@ -7,7 +7,7 @@
  */
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { death, replicaOutcomesOf, findingsOf, isBackgroundMark, type Finding } from "./findings.ts";
+import { death, replicaOutcomesOf, findingsOf, backgroundMark, type Finding } from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
 
@@ -155,7 +155,7 @@ export class Notifier {
     // `attention` is the generic problem identifier, used for a crash loop for example. `attention` counts as
     // new only if every known problem is a background problem, which must not mask a crash loop or an outage.
     const isNew = (mark: string): boolean =>
-      mark === "attention" ? known.every(isBackgroundMark) : !known.includes(mark);
+      mark === "attention" ? known.every((one) => one.startsWith(backgroundMark)) : !known.includes(mark);
     if (finding.marks.some(isNew)) return wait(finding);
     // If the node died and came back between two calls of `step`, the node's status is healthy and only the
     // deployments' event histories show the death.
