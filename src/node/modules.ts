@@ -108,7 +108,7 @@ export class Modules {
     this.meters = new Meters(dependencies);
     const ports = (this.ports = { ...dependencies, ...this.meters.ports });
     this.#options = options;
-    const { clock, logger, entropy } = ports;
+    const { clock, entropy } = ports;
     this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes({ ...ports, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
@@ -145,14 +145,7 @@ export class Modules {
       promiseTable: this.promiseTable,
       cohorts: () => this.groups.all(),
     });
-    this.reporter = new Reporter({
-      peers,
-      logger,
-      charterOf,
-      cohortChanged: (cohort) => this.promiseTable.cohortChanged(cohort),
-      releaseGroup: (group, reason) => this.promiseTable.releaseGroup(group, reason),
-      deposed: (group, holding) => this.recovery.deposed(group, holding),
-    });
+    this.reporter = this.#createReporter(charterOf);
     const known = { groups, charterOf, membership: this.membership };
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
@@ -175,12 +168,7 @@ export class Modules {
       groups,
       ...{ availability, labelsAndTaints, runtimes: this.runtimes },
     };
-    this.replication = this.#createReplication({
-      ...parts,
-      charterOf,
-      access: this.access,
-      network: this.network,
-    });
+    this.replication = this.#createReplication({ ...parts, charterOf });
     const isSearching = (): boolean => this.membership.isSearching;
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
@@ -299,6 +287,17 @@ export class Modules {
     );
   }
 
+  #createReporter(charterOf: (id: string) => Promise<Charter | undefined>): Reporter {
+    return new Reporter({
+      peers: this.peers,
+      logger: this.ports.logger,
+      charterOf,
+      cohortChanged: (cohort) => this.promiseTable.cohortChanged(cohort),
+      releaseGroup: (group, reason) => this.promiseTable.releaseGroup(group, reason),
+      deposed: (group, holding) => this.recovery.deposed(group, holding),
+    });
+  }
+
   #createMetaGossip(): MetaGossip {
     return new MetaGossip(
       {
@@ -338,9 +337,12 @@ export class Modules {
     return new Network({ ...this.ports, ...parts, overlay }, this.#options);
   }
 
-  #createReplication(parts: Omit<ReplicationParts, "deploymentsOf">): Replication | undefined {
+  #createReplication(
+    parts: Omit<ReplicationParts, "deploymentsOf" | "access" | "network">,
+  ): Replication | undefined {
     const deploymentsOf = (namespace: string) => this.requests.deployments.listAwaitingLeaders(namespace);
-    return openReplication({ ...parts, deploymentsOf }, this.#options);
+    const { access, network } = this;
+    return openReplication({ ...parts, deploymentsOf, access, network }, this.#options);
   }
 
   #createWatching(view: FleetView): Watching {
