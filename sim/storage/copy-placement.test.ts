@@ -1,10 +1,12 @@
-import { expect, test } from "bun:test";
+import { expect, setDefaultTimeout, test } from "bun:test";
 import { heldOn } from "../../src/client/waiting/drained.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { ask, copiesOf, rolesOf, settlesOn } from "./copy-commands.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
+
+setDefaultTimeout(120_000);
 
 async function drain(fleet: OneVolume, { id, name }: SimulatedNode): Promise<readonly unknown[]> {
   await fleet.request((agent) => agent.fleet.availabilities.set(name, "draining"));
@@ -107,8 +109,18 @@ test("with two machines, a drained machine keeps the second copy, and may then g
   ]);
   await settlesOn(fleet, [secondary, primary]);
   await fleet.world.run(5_000);
+  expect((await copiesOf(fleet)).problem).not.toContain("could not take over");
   fleet.world.powerOff(primary);
   await fleet.write("second");
+});
+
+test("a drain does not move the replica to a cordoned secondary", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "cordoned"));
+  await fleet.world.run(2_000);
+  await drain(fleet, primary);
+  await settlesOn(fleet, [third, primary]);
 });
 
 test("a taint moves the replica and its copy off a machine", async () => {
@@ -182,6 +194,7 @@ test("a machine does not leave with the only current copy", async () => {
       60_000,
     );
   expect(await leave()).toContain("no other running machine is known to have a current copy");
+  expect((await fleet.view())?.voters).toHaveLength(3);
   await world.startAgent(secondary);
   await settlesOn(fleet, [primary, secondary]);
   expect(await leave()).toBe("left");

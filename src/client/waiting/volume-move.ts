@@ -154,6 +154,9 @@ async function movedDeployments(
 async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
   return (await movedDeployments(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
     const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
+    // A swap of roles may have stopped the replica already, so its readiness before the move is unknown.
+    if (spec.template.copies !== undefined)
+      return moving.filter((replica) => replica < spec.replicas).map((replica) => ({ name, replica }));
     const serving = replicas.filter(({ replica, ready }) => ready && moving.includes(replica));
     return spec.template.restart === "always" && workloadOf(spec).kind !== "job"
       ? serving.map(({ replica }) => ({ name, replica }))

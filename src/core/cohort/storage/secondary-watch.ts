@@ -76,7 +76,7 @@ export class SecondaryWatch {
     const { state, fleet, now, options } = step;
     const node = fleet.alive.get(record.secondary ?? "");
     if (node === undefined) return;
-    const question = [state.specVersion, node.life, node.isClosed, node.isLeaving, maySwap].join();
+    const question = [state.specVersion, node.life, maySwap].join();
     if (question !== this.#question)
       [this.#question, this.#response, this.#askedAt] = [question, undefined, -Infinity];
     const { kind = "pulling" } = this.#response ?? {};
@@ -124,7 +124,8 @@ export class SecondaryWatch {
     if (site?.isLeaving === true || hasLeft === true || isForgotten === true) return 0;
     if (site !== undefined && specMisfit(state.spec, site) !== undefined) return options.unfitGraceMs;
     const kind = this.#response?.kind;
-    if (moveReason !== undefined && (kind === "refusal" || isLost(secondary))) return 0;
+    if (moveReason !== undefined && (kind === "refusal" || site?.isClosed === true || isLost(secondary)))
+      return 0;
     // No other node could pull a faulty image either, so that only ends a move.
     if (record.moveTo !== undefined && kind === "fault") return 0;
     const refuses = this.#response?.kind === "refusal" && lacksRoom(this.#response.refusal);
@@ -133,9 +134,9 @@ export class SecondaryWatch {
   }
 }
 
-/** A node accepts the replica of its own data although it is cordoned, or has to preempt other replicas. */
-function acceptsAward({ isClosed, displaces }: Refusal): boolean {
-  return isClosed === true || displaces !== undefined;
+/** A node accepts the replica of its own data even if it has to preempt other replicas. */
+function acceptsAward({ displaces }: Refusal): boolean {
+  return displaces !== undefined;
 }
 
 /** Excludes `policy`, which includes a registry that is down. That is no reason to give up a current copy. */

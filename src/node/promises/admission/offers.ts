@@ -107,7 +107,9 @@ export class Offers {
     const summary = await this.#summary({ deployment, ...needs }, old && endpointIdOf(old));
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
-    const isClosed = summary.isClosed === true && lines.length === summary.lines.length;
+    // A cordoned secondary still takes over in a failover.
+    const isClosed =
+      summary.isClosed === true && storage === undefined && lines.length === summary.lines.length;
     const request = { deployment, count: 1, ...needs, ...omitUndefined({ name, place, storage }) };
     const result = await withStorage(
       this.#ports.disks,

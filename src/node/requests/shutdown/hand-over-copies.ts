@@ -20,17 +20,22 @@ export interface CopyHandoverPorts {
 const handoverMs = 20_000;
 const pollIntervalMs = 200;
 
-/** Waits for the leaders to move the primaries away. Returns a problem if the node is still needed. */
+/**
+ * Waits until other nodes have current copies and, for `moved`, until they also run the replicas. Returns a
+ * problem if this node's copies are still needed.
+ */
 export async function handOverCopies(
   ports: CopyHandoverPorts,
   nodeName: string,
+  goal: "copied" | "moved",
 ): Promise<Problem | undefined> {
   const { clock } = ports;
   const end = clock.now() + handoverMs;
   const copies = await localCopies(ports.disks);
   for (;;) {
     const roles = await Promise.all(copies.map((copy) => roleOf(ports, copy)));
-    if (roles.every((role) => role === "dispensable")) return undefined;
+    if (roles.every((role) => role === "dispensable" || (role === "running" && goal === "copied")))
+      return undefined;
     if (clock.now() >= end) {
       const needed = copies[roles.findIndex((role) => role === "only" || role === "unknown")];
       if (needed === undefined) return undefined;

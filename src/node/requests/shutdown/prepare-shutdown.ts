@@ -60,11 +60,14 @@ async function handWorkOver(
   { name, isForced }: { readonly name: string; readonly isForced: boolean },
 ): Promise<void> {
   const { membership, condition, peers } = ports;
-  condition.leaving(true);
   const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
+  // Check before the announcement too, which moves other replicas and voters in vain if the node stays.
+  const needed = isOther && !isForced ? await handOverCopies(ports, name, "copied") : undefined;
+  if (needed !== undefined) throw new ProblemError(needed);
+  condition.leaving(true);
   if (!isOther) return;
   if (!isForced) await waitForDrain(ports);
-  const problem = isForced ? undefined : await handOverCopies(ports, name);
+  const problem = isForced ? undefined : await handOverCopies(ports, name, "moved");
   if (problem !== undefined) {
     condition.leaving(false);
     throw new ProblemError(problem);
