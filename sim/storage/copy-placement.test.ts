@@ -1,12 +1,10 @@
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, test } from "bun:test";
 import { heldOn } from "../../src/client/waiting/drained.ts";
 import { assert, defined } from "../../src/model/assert.ts";
 import { isOver } from "../../src/model/storage/volume-move.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { ask, copiesOf, rolesOf, settlesOn } from "./copy-commands.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
-
-setDefaultTimeout(120_000);
 
 async function drain(fleet: OneVolume, { id, name }: SimulatedNode): Promise<readonly unknown[]> {
   await fleet.request((agent) => agent.fleet.availabilities.set(name, "draining"));

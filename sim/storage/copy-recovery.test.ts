@@ -1,10 +1,8 @@
-import { expect, setDefaultTimeout, test } from "bun:test";
+import { expect, test } from "bun:test";
 import type { SimulatedNode } from "../world/world.ts";
 import { ask, rolesOf, settlesOn } from "./copy-commands.ts";
 import { key, OneVolume, replicatedSpec } from "./one-volume.ts";
 import { isLong } from "../../test/rounds.ts";
-
-setDefaultTimeout(120_000);
 
 const recover = async (fleet: OneVolume, mayRunTwice = true): Promise<string> =>
   JSON.stringify(await ask(fleet, (agent) => agent.deployments.recover(key, mayRunTwice)));
