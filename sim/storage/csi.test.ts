@@ -27,10 +27,11 @@ test("a replica waits for its driver, and says so", async () => {
   await using fleet = new CsiFleet(1);
   await fleet.world.boot();
   await fleet.declare(dbSpec());
-  await fleet.world.run(3_000);
+  await fleet.world.run(70_000);
   expect(await fleet.status()).toContain("3 nodes: the CSI driver disks does not run on the node");
   await fleet.declare(driverSpec(true));
-  await fleet.holder();
+  await fleet.world.run(7_000);
+  expect(fleet.holders.length).toBe(1);
 });
 
 test("with fencing, a volume follows a power loss within 20 s", async () => {

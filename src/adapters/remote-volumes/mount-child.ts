@@ -22,8 +22,7 @@ const explanations: Readonly<Record<string, string>> = {
   EACCES: denied,
   EPERM: denied,
   EINVAL: "the kernel rejected an option: dmesg on this machine may name it",
-  ECONNREFUSED:
-    "the connection was refused: check that the server runs, and offers this protocol version",
+  ECONNREFUSED: "the connection was refused: check that the server runs, and offers this protocol version",
   EPROTONOSUPPORT: wrongVersion,
   ENOTSUP: wrongVersion,
   EOPNOTSUPP: wrongVersion,

@@ -32,7 +32,7 @@ import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, withSlots } from "./slot-offers.ts";
+import { matchSlots, pauseLimitMs, withSlots } from "./slot-offers.ts";
 
 interface Spare {
   readonly callId: number;
@@ -302,7 +302,7 @@ export class Scheduler {
     const refusals = [...round.refusals()];
     const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
     const pauseMs = isSilence ? this.#options.silenceRetryMs : this.#pauseMs(attempt);
-    this.#retry = { at: step.now + pauseMs, attempt };
+    this.#retry = { at: step.now + Math.min(pauseMs, pauseLimitMs(round.request)), attempt };
     if (isSilence) return;
     for (const [node, backoff] of this.#backoffs) {
       if (backoff.until <= step.now) continue;

@@ -4,6 +4,11 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Offer, PlacementRequest } from "../../../model/scheduling/offers.ts";
 import type { BoundSlot } from "./data-nodes.ts";
 
+/** Returns the longest pause between rounds. No gossip announces that a CSI driver has become ready. */
+export function pauseLimitMs({ csi }: PlacementRequest): number {
+  return csi === undefined ? Infinity : 5_000;
+}
+
 export function withSlots(request: PlacementRequest, replicas: readonly number[]): PlacementRequest {
   return request.csi?.some(({ perReplica }) => perReplica) === true ? { ...request, replicas } : request;
 }

@@ -29,7 +29,8 @@ export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass
   const { parts, entry } = instance;
   // A promise behind a live one has never mounted. Behind a released one it may have, because a stopped
   // promise is `stopping` again if a new agent finds a leftover of it.
-  if (pass.blocker?.entry.desired === "running" && mounts.inFlight === undefined && !parts.some(usesMounts)) mounts.state = "none";
+  if (pass.blocker?.entry.desired === "running" && mounts.inFlight === undefined && !parts.some(usesMounts))
+    mounts.state = "none";
   if (mounts.state === "none") return;
   abortIfStalled(instance, mounts, pass);
   const cause = mounts.brokenBy;
