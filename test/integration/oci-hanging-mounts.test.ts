@@ -82,6 +82,16 @@ describe.if(canRun("volumes that may hang", containerPrograms))("a volume that m
     }
   });
 
+  test("gets a new subpath although root may not change its owner, as with root_squash", async () => {
+    chownSync(source, 70, 70);
+    await runtime.close();
+    runtime = rig.open({
+      bundleCommand: ["setpriv", "--bounding-set=-chown", "--inh-caps=-chown", ...rig.options.bundleCommand],
+    });
+    await run("true", { mounts: [volume({ target: "/part", subpath: "new" })] });
+    expect(statSync(join(source, "new")).uid).toBe(0);
+  });
+
   test("reports an unsafe subpath with the same error code as a plain volume", async () => {
     symlinkSync("other", join(source, "link"));
     const failure = await run("true", { mounts: [volume({ subpath: "link" })] }).catch(

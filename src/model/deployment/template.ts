@@ -196,12 +196,9 @@ export function allVolumeMountsOf({ initContainers, containers }: ReplicaTemplat
   return [...initContainers, ...containers].flatMap(volumeMountsOf);
 }
 
-/** The fields of a mount whose data is on a file server, in a storage system or with another deployment. */
-const externalSources = ["remote", "csi", "from"] as const;
-
 /** Returns whether the replica's node stores the volume. Other volumes have no local directory or data node. */
-export function isLocalVolume(mount: VolumeMount): boolean {
-  return externalSources.every((field) => Reflect.get(mount, field) === undefined);
+export function isLocalVolume({ remote, csi, from }: VolumeMount): boolean {
+  return (remote ?? csi ?? from) === undefined;
 }
 
 export function localVolumeMountsOf(template: ReplicaTemplate): readonly VolumeMount[] {

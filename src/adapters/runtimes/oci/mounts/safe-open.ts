@@ -106,7 +106,12 @@ function openStep(path: string, isDirectory: boolean): { readonly fd: number; re
 function inherit(fd: number, { uid, gid, mode }: Stats): void {
   const path = heldPath(fd);
   if (!fstatSync(fd).isDirectory() || readdirSync(path).length > 0) return;
-  chownSync(path, uid, gid);
+  try {
+    chownSync(path, uid, gid);
+  } catch (error) {
+    // An NFS server with root_squash refuses the owner, but accepts the mode.
+    if (!isErrno(error, "EPERM")) throw error;
+  }
   chmodSync(path, mode & ~constants.S_IFMT);
 }
 
