@@ -1,6 +1,7 @@
 /** Sequences that once lost data or stopped a replica for good, and that are too rare for a few storms. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
+import type { SimulatedNode } from "../world/world.ts";
 import { converge } from "./convergence.ts";
 import { powerOff } from "./faults.ts";
 import { Fleet } from "./fleet.ts";
@@ -25,7 +26,7 @@ async function start(fleet: Fleet) {
     fleet.world.nodes.find((node) => node !== primary && node !== secondary),
     "a third node",
   );
-  return { user, primary, secondary, third };
+  return { user, secondary, third };
 }
 
 async function deleteDeployment(fleet: Fleet, user: User): Promise<void> {
@@ -70,5 +71,25 @@ test("an outdated copy with a later timestamp does not replace volumes that were
   await deleteDeployment(fleet, user);
   fleet.restarts.clear();
   await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+});
+
+test("a new copy counts although the node's clock is behind the removal of its earlier copy", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, secondary, third } = await start(fleet);
+  const moveTo = async ({ name }: SimulatedNode): Promise<void> => {
+    await user.request((agent) => agent.moves.begin({ ...key, to: name }, {}));
+    expect(await fleet.run(60_000, () => fleet.world.running()[0]?.node.name === name)).toBe(true);
+    await expectConverged(fleet);
+  };
+  await moveTo(third);
+  expect(secondary.disks.copies.size).toBe(0);
+  secondary.skewMs = 0;
+  await moveTo(secondary);
+  powerOff(fleet, third, 8_000);
+  await fleet.run(7_000);
+  powerOff(fleet, secondary, 45_000);
+  await fleet.run(5_000);
+  await user.actions["delete and create"]();
   await expectConverged(fleet);
 });

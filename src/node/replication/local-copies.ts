@@ -1,7 +1,7 @@
 /** This node's copies: their metadata, their entries in the fleet's directory, and who may change them. */
 import type { DeploymentId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { CopyMetadata } from "../../model/storage/replication.ts";
+import { isSameGeneration, type CopyMetadata } from "../../model/storage/replication.ts";
 import type { CopyId, StoredCopy, VolumeDirectories } from "../../ports/replicated-disks.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
@@ -79,7 +79,7 @@ export class LocalCopies {
   ): Promise<CopyMetadata> {
     const metadata = { ...fields, writtenMs: Math.round(this.#ports.clock.wallMs()) };
     await this.#ports.disks.create(copyIdOf(metadata), metadata, sizeBytes, content);
-    void this.register(metadata);
+    void this.#registerAsNew(metadata);
     return metadata;
   }
 
@@ -90,7 +90,7 @@ export class LocalCopies {
     const { checkpoint, peer, conversion, sharedSources, ...required } = merged;
     const metadata = { ...required, ...omitUndefined({ checkpoint, peer, conversion, sharedSources }) };
     await disks.writeMetadata(id, metadata);
-    if (change.generation !== undefined) void this.register(metadata);
+    if (change.generation !== undefined) void this.#registerAsNew(metadata);
     return metadata;
   }
 
@@ -98,6 +98,19 @@ export class LocalCopies {
   register({ deployment, replica, writtenMs }: CopyMetadata): Promise<void> {
     const { dataPlaces, peers } = this.#ports;
     return dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs, isCopy: true });
+  }
+
+  /** Also overrides the tombstone of an earlier copy, which a faster clock may have dated. Never rejects. */
+  async #registerAsNew(metadata: CopyMetadata): Promise<void> {
+    const { dataPlaces, peers } = this.#ports;
+    const { deployment, replica, generation } = metadata;
+    await this.register(metadata);
+    const entries = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
+    const tombstone = entries.find(({ node, isGone }) => isGone && node === peers.self);
+    if (tombstone === undefined) return;
+    const copy = await this.find(copyIdOf(metadata)).catch(() => undefined);
+    if (isSameGeneration(copy?.metadata.generation, generation))
+      await this.register({ ...metadata, writtenMs: tombstone.atMs + 1 });
   }
 
   /** Keeps a copy as an old copy, on which no replica starts. An inconsistent copy is of no use, and is removed. */
