@@ -3,6 +3,7 @@
  *
  * Every run has the seeds 1 to 40, the regression seeds, and the checks of determinism and coverage.
  * `LONG=1` adds 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
+ * Replicated volumes get 18 fleets of their own, and half as many additional ones.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
@@ -36,17 +37,22 @@ async function agreesWithSources(seed: number): Promise<boolean> {
 }
 
 /** Divides the additional seeds among the processors. */
-function shards(): readonly (readonly string[])[] {
-  const count = Math.min(availableParallelism(), moreSeeds);
+function shards(seeds: number): readonly (readonly string[])[] {
+  const count = Math.min(availableParallelism(), seeds);
   return Array.from({ length: count }, (_, index) => [
     `--from=${fixedSeeds + runSeed + index}`,
     `--step=${count}`,
-    `--seeds=${Math.ceil((moreSeeds - index) / count)}`,
+    `--seeds=${Math.ceil((seeds - index) / count)}`,
   ]);
 }
 
 const build = [process.execPath, "build", "--compile", "--aot", "sim/main.ts", "--outfile", compiled];
 if (!(await succeeds(...build)) || !(await agreesWithSources(1))) process.exit(1);
-const runs = [[`--seeds=${fixedSeeds}`, "--regressions"], ...shards()];
+const replicationRuns = [["--seeds=18", "--regressions"], ...shards(Math.floor(moreSeeds / 2))];
+const runs = [
+  [`--seeds=${fixedSeeds}`, "--regressions"],
+  ...shards(moreSeeds),
+  ...replicationRuns.map((flags) => ["--replication", ...flags]),
+];
 const outcomes = await Promise.all(runs.map((flags) => succeeds(compiled, ...flags)));
 process.exit(outcomes.every(Boolean) ? 0 : 1);

@@ -16,7 +16,7 @@ export interface Profile {
   /** Overrides the random `Fleet.lateCalls`. */
   readonly lateCalls?: number;
   /** A permanent loss, which occurs once, in a fleet that has converged. */
-  readonly loss?: (fleet: Fleet, user: User) => Promise<void>;
+  readonly loss?: (fleet: Fleet, user: User, injector: FaultInjector) => Promise<void>;
 }
 
 const anyFault: readonly FaultName[] = [...faultNames, "power cut", "power cut", "power cut", "agent kill"];
@@ -89,7 +89,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     if (loss !== undefined) {
       await injector.finish();
       if (!(await converge(fleet))) break;
-      await loss(fleet, user);
+      await loss(fleet, user, injector);
     }
     fleet.lateCalls = profile.lateCalls ?? fleet.pick([0, 0, 0.5]);
     if (rng.int(3) > 0) injector.injectInNextPhase();
@@ -143,7 +143,7 @@ async function loseCopy(fleet: Fleet): Promise<void> {
 }
 
 /** Loses the primary, often after it has continued alone, and continues without it. The node then returns. */
-async function giveUpPrimary(fleet: Fleet, user: User): Promise<void> {
+async function giveUpPrimary(fleet: Fleet, user: User, injector: FaultInjector): Promise<void> {
   const { world, rng, checker } = fleet;
   const primary = fleet.pick(fleet.primaries);
   const others = world.nodes.filter((node) => node !== primary);
@@ -163,7 +163,8 @@ async function giveUpPrimary(fleet: Fleet, user: User): Promise<void> {
       (agent, requestId) => agent.deployments.forgetData(key, primary.name, { requestId }),
       others,
     );
-  if (rng.int(3) > 0 && !(await fleet.run(90_000, runsElsewhere)))
+  injector.injectInNextPhase();
+  if (rng.int(3) > 0 && !(await fleet.run(180_000, runsElsewhere)))
     checker.violations.push("R6: the replica does not start after the user gave up its primary");
   await fleet.run(rng.int(3_000));
   world.net.healAll();
