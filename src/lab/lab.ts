@@ -287,7 +287,7 @@ export class Lab {
     await Promise.all(victims.map(({ one }) => unplug(this.#switch, one.index)));
     await Promise.all(
       victims.map(async ({ one, pid, disk }) => {
-        await disk?.dropUnsyncedWrites(pid);
+        disk?.dropUnsyncedWrites(pid);
         await powerOff(pid, this.#cgroupOf(one));
         removePid(this.#directory, one.name);
         await this.#removeNetwork(one);

@@ -4,7 +4,16 @@
  * The disk is mounted only inside its machine. A mount on the host would be copied into every later mount
  * namespace, and each copy would keep the file system alive.
  */
-import { closeSync, existsSync, fstatSync, openSync, statSync } from "node:fs";
+import {
+  closeSync,
+  existsSync,
+  fstatSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  statSync,
+} from "node:fs";
 import { chmod, rm, truncate, writeFile } from "node:fs/promises";
 import { openLibc, SystemCallError } from "../linux/libc.ts";
 import { attachLoopDevice, detachLoopDevice } from "../linux/loop-device.ts";
@@ -58,13 +67,12 @@ export class LossyDisk {
   }
 
   /** Discards the page cache and the uncommitted journal. All later I/O fails until the next mount. */
-  async dropUnsyncedWrites(pid: number): Promise<void> {
-    const devices = await this.#devices();
+  dropUnsyncedWrites(pid: number): void {
     const root = openSync(pathInMachine(pid, this.#mountPoint), "r");
     const libc = openLibc({ ioctl: { args: ["i32", "u64", "ptr"], returns: "i32" } });
     try {
       // After an interrupted boot, the directory is on the host's file system, which must never be shut down.
-      if (!devices.some(({ path }) => statSync(path).rdev === fstatSync(root).dev)) return;
+      if (!this.#devices().some((device) => statSync(`/dev/${device}`).rdev === fstatSync(root).dev)) return;
       if (libc.symbols.ioctl(root, shutdownRequest, Uint32Array.of(noLogFlush)) !== 0)
         throw new SystemCallError(`EXT4_IOC_SHUTDOWN of ${this.#image}`, libc.errno());
     } finally {
@@ -77,24 +85,28 @@ export class LossyDisk {
   async release(): Promise<void> {
     const options = { timeoutMs: releaseTimeoutMs, signal: new AbortController().signal };
     await until(`${this.#image} is unmounted`, options, async () => {
-      const [device] = await this.#devices();
+      const [device] = this.#devices();
       if (device === undefined) return undefined;
       // An interrupted `mount` leaves a device that the kernel does not free by itself.
-      if (!device.isAutoclear) await detachLoopDevice(device.path);
-      return `a process still uses ${device.path}`;
+      if (loopAttribute(device, "autoclear") === "0" && this.#devices().includes(device))
+        await detachLoopDevice(`/dev/${device}`);
+      return `a process still uses /dev/${device}`;
     });
   }
 
-  async #devices(): Promise<readonly { readonly path: string; readonly isAutoclear: boolean }[]> {
-    if (!existsSync(this.#image) || Bun.which("losetup") === null) return [];
-    const listed = await command([
-      "losetup",
-      "--raw",
-      "--output=NAME,AUTOCLEAR",
-      "--associated",
-      this.#image,
-    ]);
-    const rows = [...listed.matchAll(/^(\/dev\/loop\d+) ([01])$/gm)];
-    return rows.map(([, path = "", flag]) => ({ path, isAutoclear: flag === "1" }));
+  /** Reads sysfs, because `losetup --associated` queries every loop device's file, and hangs on a suspended FUSE server. */
+  #devices(): readonly string[] {
+    if (!existsSync(this.#image)) return [];
+    const image = realpathSync(this.#image);
+    return readdirSync("/sys/block").filter((name) => loopAttribute(name, "backing_file") === image);
+  }
+}
+
+/** Returns undefined unless the device is an attached loop device. */
+function loopAttribute(device: string, attribute: string): string | undefined {
+  try {
+    return readFileSync(`/sys/block/${device}/loop/${attribute}`, "utf8").trimEnd();
+  } catch {
+    return undefined;
   }
 }
