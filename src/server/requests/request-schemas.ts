@@ -127,12 +127,10 @@ export const storedSpecSchema = v.pipe(
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;
     if (conflict !== undefined) addIssue({ message: `scale ${conflict}` });
     for (const message of dataset.typed ? sleepValidationErrors(dataset.value) : []) addIssue({ message });
-    const csi = dataset.typed ? csiConflict(dataset.value) : undefined;
-    if (csi !== undefined) addIssue({ message: csi });
+    for (const message of dataset.typed ? [csiConflict(dataset.value), guestConflict(dataset.value)] : [])
+      if (message !== undefined) addIssue({ message });
     const warm = dataset.typed ? warmConflict(dataset.value) : undefined;
     if (warm !== undefined) addIssue({ message: `template.warm ${warm}` });
-    const guest = dataset.typed ? guestConflict(dataset.value) : undefined;
-    if (guest !== undefined) addIssue({ message: guest });
     for (const message of dataset.typed ? copiesValidationErrors(dataset.value) : []) addIssue({ message });
   }),
   v.transform(({ private: isPrivate, update = {}, guarantee, ...spec }) =>
