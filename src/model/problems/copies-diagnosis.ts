@@ -75,7 +75,8 @@ function helpsFor({ lacksNode }: CopiesView, second: CopyView | undefined): read
   return second === undefined || lacksNode === true ? [{ kind: "add-copy-node" }] : [];
 }
 
-/** Returns the names of the nodes whose loss alone would stop a replica that has copies. */
+/** Returns the names of the nodes whose loss alone would stop a replica that has an available copy. */
 export function criticalNodes(view: ViewWithCopies): readonly string[] {
-  return [...new Set(activeCopies(view).flatMap(({ stopsWithout }) => stopsWithout))].toSorted();
+  const available = activeCopies(view).filter((slot) => availableCopies(slot).length > 0);
+  return [...new Set(available.flatMap(({ stopsWithout }) => stopsWithout))].toSorted();
 }

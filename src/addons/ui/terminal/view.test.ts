@@ -366,3 +366,29 @@ test("a replica that ended without an exit code is shown as failed", () => {
   expect(harness.text).toContain("needs attention");
   expect(harness.text).not.toContain("completed");
 });
+
+test("the dashboard shows each copy, and the node whose loss would stop the replica", () => {
+  const withSecondary = (state: string, stopsWithout: readonly string[]): Partial<WatchedDeployment> => {
+    const copy = (node: string) => ({
+      node,
+      nodeName: node,
+      isPrimary: node === "n2",
+      isNodeUp: true,
+      state,
+    });
+    return {
+      copies: [{ replica: 0, copies: [{ ...copy("n2"), state: "current" }, copy("n3")], stopsWithout }],
+    };
+  };
+  const { state, size } = new Harness([
+    ...three,
+    deployment("db", ["n2"], {}, withSecondary("syncing", ["n2"])),
+    deployment("wiki", ["n2"], {}, withSecondary("current", [])),
+  ]);
+  const screen = frameOf(state, size).lines.map(textOf).join("\n");
+  expect(screen).toMatch(/! db .*one current copy/);
+  expect(screen).toMatch(/wiki .*\[=\]/);
+  const { rows, machines } = state.fleet.viewModel;
+  expect(rows[0]?.dataText).toEndWith("n3 (secondary, syncing); the replica stops if n2 is lost");
+  expect(machines.map(({ criticalText }) => criticalText)).toEqual(["", "its loss stops db", ""]);
+});
