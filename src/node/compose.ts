@@ -73,6 +73,7 @@ import { runtimeDetector } from "../adapters/runtimes/detect-runtimes.ts";
 import { KernelRemoteVolumes } from "../adapters/remote-volumes/kernel-remote-volumes.ts";
 import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
 
+export { missingForCopies } from "../adapters/replicated-disks/qemu/requirements.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
 
 export interface RunningNode {

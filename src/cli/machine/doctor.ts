@@ -14,7 +14,8 @@ import { formatTable } from "../terminal/table.ts";
 import { settingsOf } from "./agent/up.ts";
 import { nodeOptions } from "./agent/up-settings.ts";
 import { runtimeFindings } from "../../doctor/runtime-findings.ts";
-import { missingByRuntime } from "../../node/compose.ts";
+import { copiesFinding } from "../../doctor/copies-finding.ts";
+import { missingByRuntime, missingForCopies } from "../../node/compose.ts";
 
 /** The output of `--json`. */
 interface Examination {
@@ -73,6 +74,7 @@ async function examineHere(
     ...examine(facts),
     ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes),
     ...(await dockerFindings(options)),
+    copiesFinding(missingForCopies(), options.dataDirectory),
   ];
   const ok = findings.every(({ status }) => status !== "failed");
   return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
