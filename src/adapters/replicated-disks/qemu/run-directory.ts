@@ -17,10 +17,10 @@ const PR_SET_IO_FLUSHER = 57;
 
 /**
  * Records the process before its program runs, even if the agent dies. The priorities need capabilities that
- * an agent in a container may lack.
+ * an agent in a container may lack. With autogroups, a nice value counts only within a session (sched(7)).
  */
 const launcher = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || exit
-{ echo -1000 >/proc/self/oom_score_adj; renice -n -10 -p $$; } >/dev/null 2>&1
+{ echo -1000 >/proc/self/oom_score_adj; renice -n -15 -p $$; echo -15 >/proc/self/autogroup; } >/dev/null 2>&1
 exec "$@"`;
 
 export class RunDirectory {
