@@ -68,7 +68,10 @@ export interface CopyFiles {
 }
 
 export interface PrimaryDisks {
-  /** Mounts the copy without a link. `checkpoint` starts before the first write to the image. */
+  /**
+   * Mounts the copy without a link. `checkpoint` starts before the first write to the image. A half-done mount
+   * has a `failure`, and needs `unmount` and then a new checkpoint.
+   */
   mount(id: CopyId, checkpoint: string): Promise<void>;
   /** Returns the directory of a volume in the mounted image, which is created on first use. */
   directory(id: CopyId, volume: string): Promise<string>;

@@ -36,6 +36,7 @@ export async function qemuPair(): Promise<DiskPair<QemuMachine>> {
 
 export class QemuMachine implements DiskMachine {
   readonly #directory = realpathSync(mkdtempSync(join(tmpdir(), "muster-disks-")));
+  readonly #file = join(this.#directory, "disk");
   /** Too long for a socket's address, and with the separators of QEMU, socat and mountinfo. */
   readonly disk = join(this.#directory, `a, b:c${"-".repeat(100)}`);
   readonly root = join(this.disk, "copies");
@@ -46,10 +47,28 @@ export class QemuMachine implements DiskMachine {
   #device = "";
 
   async mountDisk(): Promise<void> {
-    const file = join(this.#directory, "disk");
-    await programOutput(["mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_journal_init=1", file, "400M"]);
+    await programOutput(["mkfs.ext4", "-q", "-b", "4096", "-E", "lazy_journal_init=1", this.#file, "400M"]);
     mkdirSync(this.disk);
-    this.#device = await attachLoopDevice(file);
+    await this.#mount();
+  }
+
+  /** Loses the writes that were not flushed to this machine's disk. */
+  async cyclePower(): Promise<void> {
+    await this.failDisk();
+    await this.#stop();
+    await programOutput(["umount", this.disk]);
+    await this.#mount();
+    this.restartAgent();
+  }
+
+  async #stop(): Promise<void> {
+    await this.disks.abort(id);
+    await this.disks.unmount(id);
+    await this.disks.stopServing(id);
+  }
+
+  async #mount(): Promise<void> {
+    this.#device = await attachLoopDevice(this.#file);
     // Without barriers, a flush does not wait for the host's disk.
     await programOutput(["mount", "-o", "nobarrier", this.#device, this.disk]).finally(() =>
       detachLoopDevice(this.#device),
@@ -73,6 +92,10 @@ export class QemuMachine implements DiskMachine {
       "iflag=direct",
     ]);
     return exitCode === 0 ? stdout : undefined;
+  }
+
+  async settle(directory: string): Promise<void> {
+    await programOutput(["sync", "--file-system", directory]);
   }
 
   makePlain(files: Files): string {
@@ -118,9 +141,7 @@ export class QemuMachine implements DiskMachine {
 
   async [Symbol.asyncDispose](): Promise<void> {
     try {
-      await this.disks.abort(id);
-      await this.disks.unmount(id);
-      await this.disks.stopServing(id);
+      await this.#stop();
     } finally {
       await programOutput(["umount", "--lazy", this.disk]);
       rmSync(this.#directory, { recursive: true });

@@ -19,6 +19,8 @@ export interface DiskMachine extends AsyncDisposable {
   write(directory: string, name: string, text: string): Promise<boolean>;
   /** Reads a file in a mounted volume, past the page cache. Returns undefined after an I/O error. */
   read(directory: string, name: string): Promise<string | undefined>;
+  /** Completes the background writes of a mounted volume, behind which a read would wait. */
+  settle(directory: string): Promise<void>;
   makePlain(files: Files): string;
   readPlain(directory: string): Files;
   /** Makes the secondary's server silent, or lets it continue. */
@@ -256,6 +258,7 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       async (pair, a, b) => {
         await pair.start();
         await pair.write("early");
+        await a.settle(pair.data);
         b.pauseServer(true);
         expect(await a.read(pair.data, "early")).toBe("early");
         const held = await pair.holdWrite();

@@ -25,6 +25,7 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
       const at = host.volumeAt(directory);
       return at?.mount.failure === undefined ? at?.mount.image.read(`${at.volume}/${file}`) : undefined;
     },
+    settle: async () => {},
     makePlain: (files) => {
       const path = `/plain/${plain.size}`;
       plain.set(path, new Map(Object.entries(files)));

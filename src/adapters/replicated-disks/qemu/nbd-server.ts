@@ -1,7 +1,11 @@
 /** NBD servers with a pre-shared key: the secondary's, and the sink that ends a link. */
+import { isErrno } from "../../../linux/files.ts";
 import { openLibc, SystemCallError } from "../../../linux/libc.ts";
 import type { LinkTarget } from "../../../ports/replicated-disks.ts";
 import type { RunDirectory } from "./run-directory.ts";
+
+/** A fixed range, so that a firewall can allow it. The first is the registered port of NBD. */
+const ports = { first: 10_809, last: 11_808 } as const;
 
 const IPPROTO_TCP = 6;
 const TCP_NODELAY = 1;
@@ -47,7 +51,7 @@ export async function startServer(
 ): Promise<number> {
   await run.create();
   writeKey(run, key);
-  const listener = Bun.listen({ hostname: address, port: 0, socket: { data: () => {} } });
+  const listener = listenOnFreePort(address);
   const { port } = listener;
   try {
     const socket = Number(Reflect.get(listener, "fd"));
@@ -56,6 +60,7 @@ export async function startServer(
       .start("server", serverCommand("server", disk, "addr.type=fd,addr.str=3"), { socket })
       .then(() => port);
   } finally {
+    // Only QEMU may accept, so the agent closes its descriptor before the event loop runs.
     listener.stop(true);
   }
 }
@@ -63,6 +68,17 @@ export async function startServer(
 export async function stopServer(run: RunDirectory): Promise<void> {
   await run.kill("server");
   await run.destroy();
+}
+
+function listenOnFreePort(hostname: string): Bun.TCPSocketListener {
+  for (let port: number = ports.first; port <= ports.last; port++) {
+    try {
+      return Bun.listen({ hostname, port, socket: { data: () => {} } });
+    } catch (error) {
+      if (!isErrno(error, "EADDRINUSE")) throw error;
+    }
+  }
+  throw new Error(`no TCP port from ${ports.first} to ${ports.last} is free on ${hostname}`);
 }
 
 /** Accepted connections inherit the option, so that a small reply does not wait for a delayed ACK. */

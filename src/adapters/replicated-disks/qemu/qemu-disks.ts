@@ -25,7 +25,7 @@ import { checkListener, startServer, stopServer } from "./nbd-server.ts";
 import { PrimaryMount } from "./primary/primary-mount.ts";
 import { capacityAt } from "./requirements.ts";
 import { RunDirectory } from "./run-directory.ts";
-import { detachMount } from "./tools.ts";
+import { detachMount, removeMountPoint } from "./tools.ts";
 
 export interface QemuDisksOptions extends CacheMode {
   /** Has one directory for each copy. */
@@ -265,8 +265,8 @@ export class QemuDisks implements ReplicatedDisks {
 /** Rejects if the copy is mounted or served. Removes the mounts that a dead agent or server has left. */
 async function ensureUnused({ files, primary, secondary }: Copy): Promise<void> {
   if (primary.run.exists || secondary.isRunning("server")) throw new Error("the copy is in use");
-  for (const path of [primary.run.path, secondary.path, join(files.path, contentMountName)])
-    await detachMount(path);
+  for (const path of [primary.run.path, secondary.path]) await detachMount(path);
+  await removeMountPoint(join(files.path, contentMountName));
 }
 
 async function readConsistent({ files }: Copy): Promise<StoredCopy> {

@@ -1,6 +1,10 @@
 /** Short-lived system programs. They make all calls that can wait for a link, so the agent never blocks. */
+import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { programOutput } from "../../../linux/run-program.ts";
+
+const releaseWaitMs = 3_000;
+const releasePollMs = 50;
 
 /** Returns a command that dies with the agent, so that it cannot interfere with the next agent's retry. */
 export function toolCommand(...argv: readonly string[]): readonly string[] {
@@ -24,4 +28,20 @@ export async function isMountPoint(path: string): Promise<boolean> {
 /** Unmounts `path` and the mounts below it. A file system that is in use elsewhere stays alive there. */
 export async function detachMount(path: string): Promise<void> {
   if (await isMountPoint(path)) await runTool("umount", "--lazy", "--no-canonicalize", path);
+}
+
+/** Unmounts and deletes a mount point, which also unmounts it in every namespace that has inherited it. */
+export async function removeMountPoint(path: string): Promise<void> {
+  await detachMount(path);
+  // If this is the last unmount, it waits as a write does.
+  if (existsSync(path)) await runTool("rmdir", path);
+}
+
+/** Returns whether a loop device is freed within a few seconds. Other programs open devices briefly. */
+export async function waitForRelease(isReleased: () => boolean | Promise<boolean>): Promise<boolean> {
+  for (let waitedMs = 0; !(await isReleased()); waitedMs += releasePollMs) {
+    if (waitedMs >= releaseWaitMs) return false;
+    await Bun.sleep(releasePollMs);
+  }
+  return true;
 }

@@ -28,6 +28,8 @@ const recordSchema = v.object({
     state: v.picklist(["inconsistent", "consistent", "closed"]),
     checkpoint: v.exactOptional(textSchema),
     peer: v.exactOptional(idSchema),
+    conversion: v.exactOptional(v.picklist(["importing", "exporting", "exported"])),
+    sharedSources: v.exactOptional(v.array(textSchema)),
     writtenMs: millisSchema,
   }),
 });
@@ -61,7 +63,7 @@ export class CopyDirectory {
     const image = join(partial, imageName);
     await this.removePartial();
     try {
-      for (const name of ["primary", "secondary", contentMountName])
+      for (const name of ["primary", "secondary"])
         await mkdir(join(partial, name), { recursive: true, mode: 0o700 });
       await syncDirectory(dirname(dirname(partial)));
       await writeFile(image, "", { mode: 0o600 });
@@ -94,7 +96,7 @@ export class CopyDirectory {
     if (metadata.state !== "closed") {
       // No checkpoint on the other node records the blocks that the journal's replay writes here.
       if (checkpoint !== undefined) await this.update({ metadata });
-      await checkFileSystem(this.image);
+      await checkFileSystem(this.image, this.path);
     }
     await exportVolumes(this.path, into);
   }

@@ -1,5 +1,8 @@
 /** Creates, checks and grows the file system in an image. */
-import { readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
+import { rm } from "node:fs/promises";
+import { join } from "node:path";
+import { syncDirectory, writeDurably } from "../../../../linux/durable-file.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import { runTool, toolCommand } from "../tools.ts";
 
@@ -7,6 +10,8 @@ const blockBytes = 4_096;
 const groupBytes = 128 * 2 ** 20;
 /** The tools leave out a last block group that is too short for its own metadata. */
 const shortGroupBytesMax = 16 * 2 ** 20;
+/** Exists in the copy's directory while an unmounted file system grows. */
+const growthMarker = "growing";
 const CAP_SYS_RESOURCE = 24n;
 
 /** A fixed list, because the other node may have an older kernel and older tools. */
@@ -25,8 +30,27 @@ export async function makeFileSystem(image: string, sizeBytes: number): Promise<
 }
 
 /** Replays the journal, as at a boot. After a recorded error, makes the repairs that are safe. */
-export async function checkFileSystem(device: string, ...flags: readonly string[]): Promise<void> {
-  const { exitCode, stdout, stderr } = await runProgram(toolCommand("e2fsck", "-p", ...flags, device));
+export async function checkFileSystem(device: string, copy: string): Promise<void> {
+  if (!existsSync(join(copy, growthMarker))) return runCheck(device, "-p");
+  // The file system was intact before the growth, whose half-written metadata `-p` refuses to rebuild.
+  await runCheck(device, "-fy");
+  await removeGrowthMarker(copy);
+}
+
+export async function growUnmounted(device: string, sizeBytes: number, copy: string): Promise<void> {
+  await runCheck(device, "-fp");
+  await writeDurably(join(copy, growthMarker), "");
+  await growFileSystem(device, sizeBytes);
+  await removeGrowthMarker(copy);
+}
+
+async function removeGrowthMarker(copy: string): Promise<void> {
+  await rm(join(copy, growthMarker));
+  await syncDirectory(copy);
+}
+
+async function runCheck(device: string, flags: string): Promise<void> {
+  const { exitCode, stdout, stderr } = await runProgram(toolCommand("e2fsck", flags, device));
   if (exitCode < 4) return;
   const detail = `${stderr} ${stdout}`.trim().replaceAll(/\s+/g, " ").slice(0, 300);
   throw new Error(`the image's file system is missing, unreadable or needs a manual e2fsck: ${detail}`);

@@ -5,7 +5,7 @@ import { isErrno } from "../../../../linux/files.ts";
 import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { VolumeDirectories } from "../../../../ports/replicated-disks.ts";
-import { detachMount, runTool, toolCommand } from "../tools.ts";
+import { removeMountPoint, runTool, toolCommand, waitForRelease } from "../tools.ts";
 import { imageName, mebibytes } from "./image-file.ts";
 
 /** The mount point in a copy's directory. A killed agent can leave it mounted. */
@@ -58,14 +58,19 @@ async function withContent(
   use: (root: string) => Promise<void>,
 ): Promise<void> {
   const root = join(copy, contentMountName);
+  const image = join(copy, imageName);
+  // mount would reuse an earlier loop device of the image, whose cache lacks the daemon's writes.
+  if (!(await waitForRelease(async () => (await runTool("losetup", "--associated", image)) === "")))
+    throw new Error(`${image} is still attached to a loop device; stop the process that uses the device`);
+  await mkdir(root);
   const options = `loop,${mode},noatime,nosuid,nodev,noexec`;
-  await runWithFreeDevice(toolCommand("mount", "-t", "ext4", "-o", options, join(copy, imageName), root));
+  await runWithFreeDevice(toolCommand("mount", "-t", "ext4", "-o", options, image, root));
   try {
     await use(root);
-    // Another mount namespace may have inherited the mount, and must not write to the image later.
+    // A process that keeps the file system open must not write to the image later.
     if (mode === "rw") await runTool("mount", "-o", "remount,ro", root);
   } finally {
-    await detachMount(root);
+    await removeMountPoint(root);
   }
 }
 

@@ -14,6 +14,12 @@ import { runTool, toolCommand } from "../tools.ts";
  */
 const withoutFallocate = ["-o", "modules=subdir", "-o", "subdir=/"];
 
+/**
+ * mkfs, e2fsck and mount query every loop device, which reads its file's attributes. Waiting writes can occupy
+ * all threads of nbdfuse, and would then block those programs for every other copy on the machine.
+ */
+const cachedAttributes = ["-o", "attr_timeout=1000000000"];
+
 export class BlockDevice {
   readonly #run: RunDirectory;
   #lastName: string | undefined;
@@ -37,8 +43,9 @@ export class BlockDevice {
     const { name } = this;
     const fields = (name && readSysfs(`block/${name}/stat`))?.split(/\s+/) ?? [];
     const field = (index: number): number => Number(fields[index] ?? 0);
-    // Completed reads, writes and flushes: see Documentation/block/stat.rst in Linux.
-    return { inFlight: field(8), completed: field(0) + field(4) + field(15) };
+    // See Documentation/block/stat.rst in Linux.
+    const [reads, writes, inFlight, flushes] = [field(0), field(4), field(8), field(15)];
+    return { inFlight, completed: reads + writes + flushes };
   }
 
   /** The number of errors that ext4 has recorded, or undefined if the device is not mounted anywhere. */
@@ -62,14 +69,8 @@ export class BlockDevice {
     run.makeDirectory("fuse");
     run.write("backing-file", crypto.randomUUID());
     await run.start("nbdfuse", [
-      "nbdfuse",
-      ...withoutFallocate,
-      "-C",
-      "1",
-      "-P",
-      "nbdfuse.ready",
-      this.#file,
-      "nbd+unix:///copy?socket=top",
+      ...["nbdfuse", ...withoutFallocate, ...cachedAttributes],
+      ...["-C", "1", "-P", "nbdfuse.ready", this.#file, "nbd+unix:///copy?socket=top"],
     ]);
     const file = run.at(this.#file);
     // ext4 does not use the first sector.

@@ -1,19 +1,28 @@
-/** A mounted copy: ext4 on the block device of a storage daemon. Only child processes touch the file system. */
+/**
+ * A mounted copy: ext4 on the block device of a storage daemon. Only child processes touch the file system.
+ *
+ * The marker `running` exists while the daemon and nbdfuse should run. `mounted` exists while the file system
+ * is ready for use, and has the error count of ext4 at the start. `size` has the file system's size.
+ */
+import { dirname } from "node:path";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
-import { canGrowMounted, checkFileSystem, growFileSystem, isSmallerThan } from "../image/ext4.ts";
+import {
+  canGrowMounted,
+  checkFileSystem,
+  growFileSystem,
+  growUnmounted,
+  isSmallerThan,
+} from "../image/ext4.ts";
 import { spanOf } from "../image/image-file.ts";
 import { childPath } from "../image/volume-content.ts";
 import { RunDirectory } from "../run-directory.ts";
-import { detachMount, isMountPoint, runTool } from "../tools.ts";
+import { isMountPoint, removeMountPoint, runTool, waitForRelease } from "../tools.ts";
 import { BlockDevice } from "./block-device.ts";
 import { Link } from "./link.ts";
 import { StorageDaemon } from "./storage-daemon.ts";
 
 const usageTimeoutMs = 5_000;
-/** A starting container has all mounts of the host in its namespace for a moment. */
-const releaseWaitMs = 3_000;
-const releasePollMs = 20;
 
 export interface MountRequest {
   /** The options of the image's block node. */
@@ -132,13 +141,13 @@ export class PrimaryMount {
     await this.daemon.start(disk, spanOf(sizeBytes));
     await this.daemon.addCheckpoint(checkpoint);
     const device = await this.#device.attach();
-    await checkFileSystem(device);
+    run.write("running");
+    const copy = dirname(run.path);
+    await checkFileSystem(device, copy);
     // Growth while mounted is preferred, because the journal protects it.
     const growsMounted = canGrowMounted();
-    if (!growsMounted && (await isSmallerThan(device, sizeBytes))) {
-      await checkFileSystem(device, "-f");
-      await growFileSystem(device, sizeBytes);
-    }
+    if (!growsMounted && (await isSmallerThan(device, sizeBytes)))
+      await growUnmounted(device, sizeBytes, copy);
     run.makeDirectory("volumes");
     await runTool("mount", "-t", "ext4", "-o", "noatime,errors=remount-ro", device, this.#root);
     await this.#device.detachWhenUnused();
@@ -150,24 +159,23 @@ export class PrimaryMount {
 
   async #unmountCleanly(): Promise<boolean> {
     this.checkUsable();
-    // If another namespace keeps the file system alive, unmounting writes nothing.
+    // If a container's bind mount keeps the file system alive, unmounting writes nothing.
     await runTool("sync", "--file-system", this.#root);
     this.checkUsable();
     this.run.delete("mounted");
-    await detachMount(this.#root);
-    for (let waitedMs = 0; this.#device.name !== undefined; waitedMs += releasePollMs) {
-      if (waitedMs >= releaseWaitMs) return false;
-      await Bun.sleep(releasePollMs);
-    }
+    await removeMountPoint(this.#root);
+    if (!(await waitForRelease(() => this.#device.name === undefined))) return false;
     await this.#device.flush();
     return this.#ioFailure() === undefined && this.link.state === "connected";
   }
 
   /** Processes die first, so that nothing waits for the link and a remaining user cannot write to the image. */
   async #tearDown(): Promise<void> {
-    this.run.delete("mounted");
+    this.run.delete("mounted", "running");
     await this.#killProcesses();
     await this.#device.detachWhenUnused();
+    // This only frees the loop device sooner, so a failure must not keep the copy in use.
+    if (this.run.exists) await removeMountPoint(this.#root).catch(() => undefined);
     await this.run.destroy();
   }
 
@@ -183,7 +191,7 @@ export class PrimaryMount {
     const diskError = this.daemon.diskError();
     if (diskError !== undefined) return { source: "disk", detail: `the disk has failed: ${diskError}` };
     if (this.run.has("aborted")) return otherFailure("the mount was aborted");
-    if (this.run.has("mounted")) {
+    if (this.run.has("running")) {
       if (!this.run.isRunning("daemon")) return otherFailure("qemu-storage-daemon has exited");
       if (!this.run.isRunning("nbdfuse")) return otherFailure("nbdfuse has exited");
     }
