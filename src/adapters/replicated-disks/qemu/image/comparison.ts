@@ -26,8 +26,12 @@ const blocksPerRead = 16;
 const blocksPerCall = 512;
 const zeros = Buffer.alloc(blockBytes);
 const SEEK_DATA = 3;
+const POSIX_FADV_RANDOM = 1;
 
-const libc = openLibc({ lseek: { args: ["i32", "i64", "i32"], returns: "i64" } });
+const libc = openLibc({
+  lseek: { args: ["i32", "i64", "i32"], returns: "i64" },
+  posix_fadvise: { args: ["i32", "i64", "i64", "i32"], returns: "i32" },
+});
 
 type Block = readonly [index: number, content: Buffer];
 
@@ -105,6 +109,8 @@ function parseEntries(
 async function* dataBlocks(file: FileHandle, start: number, end: number): AsyncIterable<Block> {
   const last = Math.min(end, Math.ceil((await file.stat()).size / blockBytes));
   const buffer = alignedBuffer(blocksPerRead * blockBytes);
+  // Cached pages of reserved space count as data. Without O_DIRECT, readahead would thus lead through the whole image.
+  libc.symbols.posix_fadvise(file.fd, 0n, 0n, POSIX_FADV_RANDOM);
   for (let index = nextData(file, start); index < last; index = nextData(file, index)) {
     const length = Math.min(blocksPerRead, last - index) * blockBytes;
     const { bytesRead } = await file.read(buffer, 0, length, index * blockBytes);
