@@ -128,6 +128,7 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     to: "src/node/compose.ts",
     why: "it inspects the network with the agent's adapters",
   },
+  { from: "src/lab/lossy-disk.ts", to: "src/linux/", why: "it attaches loop devices, and calls ioctl" },
   { from: "src/cli/version.ts", to: "package.json", why: "the version is written there, once" },
   { from: "src/cli/program.ts", to: "src/lab/", why: "the command table includes the lab's commands" },
 ];
