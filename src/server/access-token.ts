@@ -20,7 +20,7 @@ export function accessToken(path: string): string {
   const token = Buffer.from(crypto.getRandomValues(new Uint8Array(32))).toString("base64url");
   const temporaryPath = `${path}.new`;
   rmSync(temporaryPath, { force: true });
-  writeFileSync(temporaryPath, `${token}\n`, { mode: 0o600, flag: "wx" });
+  writeFileSync(temporaryPath, `${token}\n`, { mode: 0o600, flag: "wx", flush: true });
   renameSync(temporaryPath, path);
   return token;
 }

@@ -191,7 +191,7 @@ export class LocalVolumes implements VolumeStore {
     try {
       await mkdir(parent, { recursive: true, mode: privateMode });
       const { users } = (await readOwnerRecord(from)) ?? { users: {} };
-      await writeFile(join(parent, ownerFile), JSON.stringify({ namespace: owner.namespace, users }));
+      await writeDurably(join(parent, ownerFile), JSON.stringify({ namespace: owner.namespace, users }));
       await rename(join(from, volume), path);
       // Leave a symlink at the old path, so that replicas that still run the previous spec find their data
       // when they restart.

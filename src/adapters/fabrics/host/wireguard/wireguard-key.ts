@@ -1,6 +1,6 @@
 /** A node's WireGuard key pair (Curve25519). The private key is stored only in a file with mode 0600. */
 import { generateKeyPairSync, createPrivateKey, createPublicKey, type KeyObject } from "node:crypto";
-import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { defaultWireguardPort } from "./wireguard-port.ts";
 
@@ -16,11 +16,12 @@ export interface WireguardKey {
 
 /** Loads the key at `path`, generating it first if the file is missing. */
 export function loadOrCreateWireguardKey(path: string): WireguardKey {
-  if (!existsSync(path)) {
+  // Earlier releases could leave an empty file at a power loss.
+  if (!existsSync(path) || statSync(path).size === 0) {
     const { privateKey } = generateKeyPairSync("x25519");
     mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
-    // Write atomically, so that a crash cannot leave a partial key.
-    writeFileSync(`${path}.new`, `${halfOf(privateKey, "d")}\n`, { mode: 0o600 });
+    // Write atomically, so that a power loss cannot leave a partial key.
+    writeFileSync(`${path}.new`, `${halfOf(privateKey, "d")}\n`, { mode: 0o600, flush: true });
     renameSync(`${path}.new`, path);
   }
   const bytes = Buffer.from(readFileSync(path, "utf8").trim(), "base64");

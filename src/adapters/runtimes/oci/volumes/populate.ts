@@ -17,7 +17,7 @@ import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
 import type { KeyedLock } from "../../../../linux/keyed-lock.ts";
-import { runProgram } from "../../../../linux/run-program.ts";
+import { programOutput, runProgram } from "../../../../linux/run-program.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
 import type { BundlePaths } from "../../monitored/bundle/layout.ts";
 import { followInside } from "../../monitored/bundle/resolve-in-root.ts";
@@ -148,16 +148,23 @@ async function fill(
   copy: string,
 ): Promise<void> {
   await copyTree(id, from, copy);
-  if (tryRename(copy, completedCopy)) return moveIn(completedCopy, volume);
+  if (await complete(copy, completedCopy)) return moveIn(completedCopy, volume);
   // The rename failed because the volume is on another filesystem, so copy again, next to the volume. If the
   // agent crashes here, the next volume removal deletes any directory with the prefix `.removed-`.
   const tempCopy = join(dirname(completedCopy), `.removed-${Bun.randomUUIDv7()}`);
   try {
     await copyTree(id, from, tempCopy);
-    if (tryRename(tempCopy, completedCopy)) await moveIn(completedCopy, volume);
+    if (await complete(tempCopy, completedCopy)) await moveIn(completedCopy, volume);
   } finally {
     await rm(tempCopy, { recursive: true, force: true });
   }
+}
+
+/** Syncs before the rename, because a power loss would leave empty files in a volume that counts as populated. */
+async function complete(copy: string, completedCopy: string): Promise<boolean> {
+  if (readdirSync(copy).length > 0 && statSync(copy).dev === statSync(dirname(completedCopy)).dev)
+    await programOutput(["sync", "-f", copy]);
+  return tryRename(copy, completedCopy);
 }
 
 function completedCopyOf({ source, subpath }: Volume): string {
