@@ -9,7 +9,8 @@ env:
 # Use a secret file for the password: it is stored encrypted, while `muster inspect` shows all environment variables.
 files:
   - { path: /run/secrets/password, secret: true, content: change-me, owner: postgres }
-# A volume is local to one machine, so the database always restarts on that machine.
+# Two machines keep the volume. In a fleet of three or more, the database survives the loss of any one machine.
+copies: 2
 mounts: [data:/var/lib/postgresql/data]
 ports: [5432]
 probes:
