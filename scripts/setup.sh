@@ -90,6 +90,30 @@ download_vm_kernel() {
   ) || fail "the guest kernel could not be fetched from Debian"
 }
 
+# Extracts PostgreSQL and MariaDB for test/e2e/database-image.ts, and installs only their libraries.
+# Installing the servers would create accounts, databases and services.
+unpack_databases() {
+  [ ! -d "$tools/databases" ] || return 0
+  has apt-get || fail "there is no apt-get; extract Debian's PostgreSQL and MariaDB into $tools/databases yourself"
+  say "unpacking PostgreSQL and MariaDB into .tools"
+  refresh_apt
+  local work major packages
+  major=$(LC_ALL=C apt-cache depends postgresql | sed -n 's/^ *Depends: postgresql-\([0-9]*\)$/\1/p')
+  packages=("postgresql-$major" "postgresql-client-$major" mariadb-server-core mariadb-client-core)
+  # The images need neither PostgreSQL's JIT compiler nor MariaDB's client plugins.
+  # shellcheck disable=SC2046
+  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" |
+    sed -n '/libllvm\|libmariadb/d; s/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download "${packages[@]}" && rm -rf "$tools/databases.new" && mkdir -p "$tools" &&
+      for file in ./*.deb; do dpkg-deb --extract "$file" "$tools/databases.new" || exit; done &&
+      mv -T "$tools/databases.new" "$tools/databases"
+  ) || fail "PostgreSQL and MariaDB could not be fetched from Debian"
+}
+
 # Installs the Bun binary from the npm package for this architecture, without running install scripts.
 install_bun() {
   local package
@@ -124,12 +148,6 @@ need nsenter util-linux
 need umoci umoci
 need skopeo skopeo
 need curl curl
-# Replicated volumes. The daemon's package depends on the Debian release.
-has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
-need nbdfuse libnbd-bin
-need fusermount3 fuse3
-need socat socat
-need mkfs.ext4 e2fsprogs
 has_static_busybox || missing+=(busybox-static)
 # Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
 if [ "${with_tests:-no}" = yes ]; then
@@ -192,8 +210,21 @@ if [ "${with_tests:-no}" = yes ]; then
 fi
 [ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
 if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
+
+# Installs the programs for replicated volumes. The daemon's package depends on the Debian release.
+install_replication() {
+  local missing=()
+  has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
+  need nbdfuse libnbd-bin
+  need fusermount3 fuse3
+  need socat socat
+  need mkfs.ext4 e2fsprogs
+  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+}
+[ "${with_tests:-no}" = no ] || install_replication
 has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
+[ "${with_tests:-no}" = no ] || unpack_databases
 [ "${with_tests:-no}" = no ] || has promtool || unpack_program prometheus promtool
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
 [ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter

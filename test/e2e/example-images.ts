@@ -5,12 +5,14 @@ import { buildBusyboxImage } from "../integration/registry.ts";
 import { mustRun } from "./binary.ts";
 import type { Fleet } from "./fleet.ts";
 
-interface Image {
+export interface Image {
   /** Programs of this machine, by their names in the image's `/bin`. */
   readonly programs?: Readonly<Record<string, string>>;
   /** Directories of this machine, copied to the same path. */
   readonly trees?: readonly string[];
-  /** Programs that a test mounts: the image has only their libraries. */
+  /** Files and directories of this machine, by their paths in the image. */
+  readonly files?: Readonly<Record<string, string>>;
+  /** Programs that a test mounts, or that are among `files`. The image gets their libraries. */
   readonly mounted?: readonly string[];
   /** Shell scripts in `/bin`. */
   readonly scripts?: Readonly<Record<string, string>>;
@@ -75,9 +77,24 @@ export const examplePrograms: readonly string[] = Object.values(exampleImages).f
 /** Pushes the given images, by default all. The registry must mirror docker.io for their names to resolve. */
 export async function pushExampleImages(fleet: Fleet, images = exampleImages): Promise<void> {
   const directory = await mkdtemp(join(fleet.directory, "example-images-"));
+  const built = await buildImages(directory, images);
+  await Promise.all(built.map(({ layout, tag, name }) => fleet.push(layout, tag, name)));
+}
+
+interface BuiltImage {
+  readonly layout: string;
+  readonly name: string;
+  readonly tag: string;
+}
+
+/** Builds an OCI layout for each image in an empty directory. */
+export async function buildImages(
+  directory: string,
+  images: Readonly<Record<string, Image>>,
+): Promise<readonly BuiltImage[]> {
   const base = join(directory, "base");
   await buildBusyboxImage(directory, base, "base");
-  const push = async ([reference, image]: [string, Image], index: number): Promise<void> => {
+  const build = async ([reference, image]: [string, Image], index: number): Promise<BuiltImage> => {
     const [name = "", tag = ""] = reference.split(":");
     const [layout, files] = [join(directory, `layout-${index}`), join(directory, `files-${index}`)];
     await cp(base, layout, { recursive: true });
@@ -85,9 +102,9 @@ export async function pushExampleImages(fleet: Fleet, images = exampleImages): P
     await mustRun(["umoci", "insert", "--image", `${layout}:base`, files, "/"]);
     const flags = ["env=PATH=/bin", ...image.settings].map((setting) => `--config.${setting}`);
     await mustRun(["umoci", "config", "--image", `${layout}:base`, "--tag", tag, ...flags]);
-    await fleet.push(layout, tag, name);
+    return { layout, name, tag };
   };
-  await Promise.all(Object.entries(images).map(push));
+  return Promise.all(Object.entries(images).map(build));
 }
 
 async function writeFiles(files: string, image: Image): Promise<void> {
@@ -111,6 +128,8 @@ async function writeFiles(files: string, image: Image): Promise<void> {
     await writeFile(await place(`bin/${name}`), `#!/bin/sh -e\n${text}\n`, { mode: 0o755 });
   for (const tree of image.trees ?? [])
     await cp(tree, await place(tree), { recursive: true, dereference: true });
+  for (const [path, source] of Object.entries(image.files ?? {}))
+    await cp(source, await place(path), { recursive: true, dereference: true });
   const programs = Object.entries(image.programs ?? {}).map(
     ([name, one]) => [name, Bun.which(one) ?? one] as const,
   );

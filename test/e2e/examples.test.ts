@@ -14,6 +14,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { examplePrograms, pushExampleImages } from "./example-images.ts";
 import { Fleet } from "./fleet.ts";
+import { canReplicate } from "./replicated-lab.ts";
 
 const missing = [...missingTools(), ...examplePrograms.filter((program) => Bun.which(program) === null)];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -115,10 +116,11 @@ test("every manifest of examples/ has a check here", () => {
   expect(manifests.toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });
 
-describe.skipIf(missing.length > 0)("the examples", () => {
+describe.skipIf(missing.length > 0 || !canReplicate("the examples"))("the examples", () => {
   const applied = new Map<string, Promise<string>>();
   beforeAll(async () => {
-    fleet = await Fleet.up("ex", 3, { flags: ["--metrics-listen", "[::]:9440"] });
+    // On lossy disks, the space that the wiki reserves costs the host nothing.
+    fleet = await Fleet.up("ex", 3, { flags: ["--lossy-disks", "--metrics-listen", "[::]:9440"] });
     await pushExampleImages(fleet);
     // Apply all files at once to save time. Each file's test reports its failure.
     for (const file of Object.keys(checks)) applied.set(file, apply(file));

@@ -1,0 +1,175 @@
+/** Operations on the replicated volume of a database under constant writes, in labs with lossy disks. */
+import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
+import { readFileSync } from "node:fs";
+import { defined } from "../../src/model/assert.ts";
+import { isLong } from "../rounds.ts";
+import { waitFor } from "../wait-for.ts";
+import { DatabaseWriters } from "./database-writers.ts";
+import { Fleet } from "./fleet.ts";
+import { canReplicate, labOf, untilCurrent } from "./replicated-lab.ts";
+
+const isPossible = canReplicate("changes of replicated volumes");
+const replicated = { copies: 2, storage: "64Mi" };
+let fleet: Fleet;
+let writers: DatabaseWriters;
+
+async function startLab(machines: number, flags: readonly string[] = ["--lossy-disks"]): Promise<void> {
+  fleet = await Fleet.up("rchg", machines, { flags });
+  writers = await DatabaseWriters.prepare(fleet, ["sqlite"]);
+}
+
+async function expectAllRows(machine = "n1"): Promise<void> {
+  await writers.untilWritten();
+  expect(await writers.problems(machine)).toEqual([]);
+}
+
+describe.skipIf(!isPossible)("in a fleet of three", () => {
+  beforeAll(() => startLab(3));
+  afterEach(() => expectAllRows());
+  afterAll(async () => fleet?.down());
+
+  test("adding copies keeps the data of a plain volume", async () => {
+    await writers.apply("n1", {});
+    const [home] = writers.machines;
+    await writers.apply("n1", replicated);
+    expect(await untilCurrent(fleet)).toMatchObject({ primary: home });
+  });
+
+  test("a move to the secondary swaps the roles", async () => {
+    const { primary, secondary } = await untilCurrent(fleet);
+    await fleet.text("n1", "volume", "move", "db", "--to", secondary);
+    await writers.untilWritten();
+    expect(await untilCurrent(fleet)).toEqual({ primary: secondary, secondary: primary });
+  });
+
+  test.if(isLong)("a move to the third machine makes that machine the primary", async () => {
+    const used = Object.values(await untilCurrent(fleet));
+    const third = defined(
+      fleet.machines.find((one) => !used.includes(one)),
+      "a third machine",
+    );
+    await fleet.text("n1", "volume", "move", "db", "--to", third);
+    await writers.untilWritten();
+    expect(await untilCurrent(fleet)).toMatchObject({ primary: third });
+  });
+
+  test.if(isLong)("a grown volume has its new size on the secondary too", async () => {
+    await writers.apply("n1", { ...replicated, storage: "192Mi" });
+    // Without CAP_SYS_RESOURCE, the file system grows only at its next mount.
+    await fleet.text("n1", "restart", "db", "--wait");
+    await fleet.text(
+      "n1",
+      "exec",
+      "db",
+      "--",
+      "sh",
+      "-ec",
+      "head -c 100000000 /dev/urandom >/data/big; md5sum /data/big >/data/sum; sync -f /data",
+    );
+    const { primary, secondary } = await untilCurrent(fleet);
+    await fleet.lab("kill", primary);
+    await expectAllRows(secondary);
+    await fleet.text(secondary, "exec", "db", "--", "sh", "-ec", "md5sum -c /data/sum; rm /data/big");
+    await fleet.lab("start", primary);
+    await fleet.untilAllAlive();
+  });
+
+  for (const role of ["primary", "secondary"] as const)
+    test.if(isLong)(`draining the ${role} puts both copies on the other machines`, async () => {
+      const drained = (await untilCurrent(fleet))[role];
+      await fleet.text("n1", "node", "drain", drained, "--move-data");
+      await waitFor(
+        `${drained} has no current copy`,
+        async () => !Object.values(await untilCurrent(fleet)).includes(drained),
+      );
+      await fleet.text("n1", "node", "uncordon", drained);
+    });
+
+  test.if(isLong)("a deployment that is deleted and created again finds its data", async () => {
+    await fleet.text("n1", "delete", "db", "--wait");
+    await writers.apply("n1", { ...replicated, storage: "192Mi" });
+    await untilCurrent(fleet);
+  });
+
+  test("removing copies keeps the data in a plain volume, also after a power loss", async () => {
+    await writers.apply("n1", {});
+    expect((await fleet.inspect("n1", "db")).copies).toBeUndefined();
+    const home = defined(writers.machines[0], "the database's machine");
+    await fleet.lab("kill", home);
+    await fleet.lab("start", home);
+  });
+});
+
+describe.skipIf(!isPossible || !isLong)("in a fleet of two", () => {
+  beforeAll(async () => {
+    await startLab(2);
+    await writers.apply("n1", replicated);
+  });
+  afterAll(async () => fleet?.down());
+
+  test("writes continue without the secondary", async () => {
+    const { primary, secondary } = await untilCurrent(fleet);
+    await fleet.lab("kill", secondary);
+    await expectAllRows(primary);
+    await fleet.lab("start", secondary);
+  });
+
+  test("the replica waits for its primary until recover, and the old primary returns as the secondary", async () => {
+    const { primary, secondary } = await untilCurrent(fleet);
+    await fleet.lab("kill", primary);
+    await fleet.untilDead(secondary, primary);
+    expect(writers.machines).toEqual([]);
+    await fleet.text(secondary, "recover", "db", "--may-run-twice");
+    await expectAllRows(secondary);
+    await fleet.lab("start", primary);
+    await waitFor("the roles are swapped", async () => (await untilCurrent(fleet)).primary === secondary);
+    await expectAllRows(primary);
+  });
+});
+
+describe.skipIf(!isPossible || !isLong)("a lab machine whose writes wait for the secondary", () => {
+  afterEach(async () => fleet?.down());
+
+  for (const flags of [[], ["--lossy-disks"]])
+    for (const command of ["kill", "down"])
+      test(`is ended by lab ${command}, and leaves no loop device (${flags[0] ?? "ordinary disks"})`, async () => {
+        await startLab(2, flags);
+        await writers.apply("n1", replicated);
+        const { primary, secondary } = await untilCurrent(fleet);
+        const device = /loop\d+/.exec(
+          await fleet.text(primary, "exec", "db", "--", "grep", " /data ", "/proc/mounts"),
+        )?.[0];
+        const read = (file: string): string => readFileSync(`/sys/block/${device}/${file}`, "utf8");
+        // The kernel gives a loop device a new sequence number when it detaches the file.
+        const attachment = read("diskseq");
+        await fleet.lab("kill-agent", primary);
+        await fleet.lab("kill", secondary);
+        await waitFor("a write waits", () => Number(read("stat").trim().split(/ +/)[8]) > 0);
+        await (command === "kill" ? fleet.lab("kill", primary) : fleet.lab("down"));
+        await waitFor(`${device} is detached`, () => read("diskseq") !== attachment);
+      });
+});
+
+describe.skipIf(!isPossible)("with flushes dropped on purpose", () => {
+  afterAll(async () => {
+    delete process.env["MUSTER_LAB_DROP_FLUSHES"];
+    await fleet?.down();
+  });
+
+  test("a power loss of both copies loses acknowledged rows", async () => {
+    process.env["MUSTER_LAB_DROP_FLUSHES"] = "1";
+    await startLab(2);
+    await writers.apply("n1", replicated);
+    const lab = labOf(fleet);
+    // The kernel's own writeback can save the last rows by chance.
+    await waitFor("rows are lost", async () => {
+      await untilCurrent(fleet);
+      const rows = writers.rowCount;
+      await waitFor("ten more rows are acknowledged", () => writers.rowCount >= rows + 10);
+      await lab.kill(...fleet.machines);
+      await Promise.all(fleet.machines.map((machine) => lab.start(machine)));
+      await writers.untilWritten();
+      return /lost \d+ acknowledged rows/.test((await writers.problems("n1")).join());
+    });
+  });
+});
