@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Demonstrates Muster on a single machine: three equal nodes, service discovery by name, and the time to recover
-# when machines lose power, ending with two of the three at once.
+# when machines lose power, including two of the three at once. A database then survives the loss of its machine.
 # The demo cleans up after itself. With --stay, the fleet keeps running so that you can explore it.
 set -euo pipefail
 
@@ -31,7 +31,11 @@ trap 'exit 130' INT TERM
 
 # Prints a command, and then runs it.
 show() {
-  printf '%s$ %s%s\n' "$cyan" "$*" "$plain"
+  local word line=
+  for word in "$@"; do
+    if [[ $word == *' '* ]]; then line+=" '$word'"; else line+=" $word"; fi
+  done
+  printf '%s$%s%s\n' "$cyan" "$line" "$plain"
   "$@"
 }
 # Prints a command, and then runs it on a lab machine.
@@ -41,13 +45,23 @@ on() {
   show muster lab exec "$machine" -- muster "$@"
 }
 
+# Installs the packages for the database. If this machine cannot run it, sets `lacking` to the reason.
+prepare_database() {
+  [ -c /dev/fuse ] && (: <>/dev/fuse) 2>/dev/null || { lacking="FUSE" && return; }
+  losetup --find >/dev/null 2>&1 || { lacking="loop devices" && return; }
+  (install_replication && unpack_databases) || lacking="the packages for replicated volumes or PostgreSQL"
+}
+lacking= disks=()
+prepare_database
+[ -n "$lacking" ] || disks=(--lossy-disks)
+
 say "building the binary"
 bun run --silent build
 started=$SECONDS
 muster lab down >/dev/null
 
 say "starting three machines: the first creates the fleet, and the others join with an invite"
-show muster lab up 3 --plain-http-registry "$registry"
+show muster lab up 3 "${disks[@]}" --plain-http-registry "$registry"
 on n2 nodes
 mkdir "$work"
 
@@ -161,11 +175,57 @@ on n1 ps
 say "showing the deployment's events since the recovery"
 muster lab exec n1 -- muster events web | sed -n '/after quorum loss/,$p'
 
-say "done in $((SECONDS - started)) s; times until all three replicas ran again"
+# Repeats a command until it succeeds. The first argument describes the awaited state.
+wait_until() {
+  local state=$1 deadline=$((SECONDS + 120))
+  shift
+  until "$@" >/dev/null 2>&1; do
+    [ "$SECONDS" -lt "$deadline" ] || fail "waited two minutes in vain until $state"
+    sleep 0.3
+  done
+}
+sql() { muster lab exec "$1" -- muster exec db -- psql -qAt -c "$2"; }
+# Sets `primary` and `secondary` to the machines of the database's copies. Fails unless both are current.
+find_copies() {
+  read -r primary secondary < <(muster lab exec n1 -- muster inspect db --json | bun --print '
+    (await Bun.stdin.json()).copies[0].copies.filter((copy) => copy.state === "current")
+      .sort((a, b) => b.isPrimary - a.isPrimary).map((copy) => copy.nodeName).join(" ")') && [ -n "$secondary" ]
+}
+if [ -n "$lacking" ]; then
+  database="skipped the database with a replicated volume: this machine lacks $lacking"
+  say "$database"
+else
+  say "running Debian's PostgreSQL with its volume on two machines"
+  mkdir "$work/postgres"
+  image=$(bun scripts/postgres-image.ts "$work/postgres")
+  muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "$image" "docker://$registry/postgres:1"
+  on n1 run "$registry/postgres:1" --name db --volume data:/data --copies 2 --storage 256Mi --wait -- postgresql-serve
+  wait_until "PostgreSQL accepts queries" sql n1 "SELECT 1"
+  wait_until "both copies are current" find_copies
+  on n1 volume ls
+
+  say "committing 1000 rows, and cutting the power of the database's machine, which loses all unsynced writes"
+  on n1 exec db -- psql -c "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id"
+  lost_at=$(microseconds)
+  show muster lab kill "$primary"
+  wait_until "PostgreSQL runs on $secondary" sql "$secondary" "SELECT 1"
+  database="$primary without power: PostgreSQL runs on $secondary with all 1000 rows after $((($(microseconds) - lost_at) / 1000)) ms"
+  on "$secondary" exec db -- psql -c "SELECT count(*) FROM orders"
+  [ "$(sql "$secondary" "SELECT count(*) FROM orders")" = 1000 ] || fail "the database has lost rows"
+  on "$secondary" ps
+
+  say "powering $primary on, whose copy catches up"
+  show muster lab start "$primary"
+  wait_until "both copies are current" find_copies
+  on n1 volume ls
+fi
+
+say "done in $((SECONDS - started)) s; times until all replicas ran again"
 for what in replica holder leader; do
   grep ': recovered after' "$work/$what" | sed 's/^/  /'
 done
 echo "  $alone"
+echo "  $database"
 if [ "$stay" = yes ]; then
   trap - EXIT INT TERM
   # Print absolute paths without variables, so that the lines work in any shell. The dashboard runs on the host, where a browser can reach it.
