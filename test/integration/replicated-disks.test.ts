@@ -1,5 +1,7 @@
 /** The properties of the real replicated disks that the fake does not model. */
-import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { connect } from "node:net";
+import { existsSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { expect, test } from "bun:test";
 import { diskOptions, spanOf } from "../../src/adapters/replicated-disks/qemu/image/image-file.ts";
@@ -184,6 +186,33 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     expect(await rejection(a.disks.extract(id, new Map([["data", small]])))).toContain(
       "volume data does not fit",
     );
+  });
+
+  test("reservations leave space for the agent, also when they are concurrent", async () => {
+    await using pair = await qemuPair();
+    const { disks, disk } = pair.a;
+    const { bavail, bsize } = statfsSync(disk);
+    const half = Math.floor((bavail * bsize) / 2 ** 21 - 1) * 2 ** 20;
+    const results = await Promise.allSettled([id, "other"].map((one) => disks.create(one, metadata, half)));
+    expect(results.map(({ status }) => status).toSorted()).toEqual(["fulfilled", "rejected"]);
+  });
+
+  test("connections without the key neither prevent nor end a link", async () => {
+    await using pair = await qemuPair();
+    const { a, b } = pair;
+    await pair.mount();
+    await pair.compare();
+    const target = await b.disks.serve(id, listener);
+    const sockets = Array.from({ length: 5 }, () => connect(target.port, target.address));
+    try {
+      await Promise.all(sockets.map((socket) => once(socket, "data")));
+      await a.disks.link(id, target);
+      await a.disks.resync(id, "first");
+    } finally {
+      for (const socket of sockets) socket.destroy();
+    }
+    await pair.write("after");
+    await pair.expectEqualAfterUnmount();
   });
 
   test("writes, unlink and a link over IPv6 work on full disks", async () => {

@@ -15,6 +15,9 @@ const programs = {
 
 const devices = ["/dev/fuse", "/dev/loop-control"];
 
+const headroomShare = 0.1;
+const headroomBytesMax = 2 * 2 ** 30;
+
 /** Returns the missing programs and devices. A device has no packages. */
 export function missingForCopies(): readonly {
   readonly what: string;
@@ -38,7 +41,8 @@ export async function capacityAt(directory: string): ReturnType<CopyFiles["capac
   );
 }
 
+/** Returns the space that copies may take. The rest is for the agent's database, images and logs. */
 export async function freeBytesAt(directory: string): Promise<number> {
-  const { bavail, bsize } = await statfs(directory);
-  return bavail * bsize;
+  const { bavail, blocks, bsize } = await statfs(directory);
+  return Math.max(0, bavail * bsize - Math.min(Math.floor(blocks * headroomShare) * bsize, headroomBytesMax));
 }

@@ -2,6 +2,7 @@
 import { constants } from "node:fs";
 import { type FileHandle, open, stat, truncate } from "node:fs/promises";
 import { isErrno } from "../../../../linux/files.ts";
+import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { freeBytesAt } from "../requirements.ts";
 import { runTool } from "../tools.ts";
 
@@ -11,6 +12,8 @@ const mebibyte = 2 ** 20;
 const growthFactor = 16;
 /** A file on ext4 must be shorter than 16 TiB. */
 const spareSpanBytesMax = 8 * 2 ** 40;
+/** Concurrent reservations would count the same free space. */
+const reservations = new KeyedLock();
 
 /** Switches for tests. */
 export interface CacheMode {
@@ -30,7 +33,11 @@ export function spanOf(sizeBytes: number): number {
 }
 
 /** Allocates the first `sizeBytes` of an existing file, and extends the file to its span. */
-export async function reserveImage(image: string, sizeBytes: number): Promise<void> {
+export function reserveImage(image: string, sizeBytes: number): Promise<void> {
+  return reservations.run("disk", () => allocate(image, sizeBytes));
+}
+
+async function allocate(image: string, sizeBytes: number): Promise<void> {
   if (!Number.isSafeInteger(sizeBytes) || sizeBytes <= 0) throw new Error(`${sizeBytes} is not a valid size`);
   const { size, blocks } = await stat(image);
   const neededBytes = sizeBytes - blocks * 512;
@@ -38,7 +45,7 @@ export async function reserveImage(image: string, sizeBytes: number): Promise<vo
   const freeBytes = await freeBytesAt(image);
   if (neededBytes > freeBytes)
     throw new Error(
-      `the copy needs ${mebibytes(neededBytes)}, but the disk has ${mebibytes(freeBytes)} of free space`,
+      `the copy needs ${mebibytes(neededBytes)}, but the disk has ${mebibytes(freeBytes)} of free space for copies`,
     );
   if (size < spanOf(sizeBytes)) await truncate(image, spanOf(sizeBytes));
   await runTool("fallocate", "--length", String(sizeBytes), image);
