@@ -1,6 +1,7 @@
 /** The input of one apply: the declarations, and the applications that they define completely. */
 import type { Declaration } from "../model/deployment/declaration.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
+import type { DeploymentName } from "../model/ids.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
@@ -26,6 +27,8 @@ export interface Declared {
    * from several Compose projects.
    */
   readonly routed?: Composed["routed"];
+  /** The names of all Compose services, when they come from several projects. */
+  readonly services?: readonly DeploymentName[];
   /**
    * The files that were read and the paths that were skipped. A deployment that a skipped file may declare is
    * never pruned.

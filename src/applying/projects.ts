@@ -24,6 +24,8 @@ export interface Projects {
   readonly off: readonly Key[];
   /** Services whose hosts, if any, come from labels for Traefik. */
   readonly routed: readonly DeploymentName[];
+  /** The deployments that come from Compose files. */
+  readonly services: readonly DeploymentName[];
   readonly notes: readonly string[];
   readonly coverage: Coverage;
 }
@@ -45,6 +47,7 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
     specs: all.flatMap(({ declarations }) => deploymentsIn(declarations)),
     off: all.flatMap(({ composed }) => composed?.off ?? []),
     routed: all.flatMap(({ composed }) => composed?.routed ?? []),
+    services: all.flatMap(({ composed }) => composed?.specs.map(deploymentName) ?? []),
     notes: all
       .flatMap(({ composed }) => composed?.notes ?? [])
       .map(({ message, ...place }) => `${formatPlace(place)}: ${message}`),

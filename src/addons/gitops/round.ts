@@ -89,7 +89,7 @@ async function applyCommit(
     before.outcome === "refused";
   try {
     const projects = await withHostPorts(client, await readCommit(running, checkout.folder), isNew);
-    const { specs, off, routed, coverage } = projects;
+    const { specs, off, routed, services, coverage } = projects;
     const views = (await client.deployments(self.namespace))
       .filter(isKnown)
       .filter(({ status }) => status === "active");
@@ -134,7 +134,7 @@ async function applyCommit(
       const fullyDeclared = new Set([deploymentName(self)]);
       const { writes, refusals } = await apply(
         client,
-        { declarations, fullyDeclared, kept: [self, ...specs, ...off], routed, coverage },
+        { declarations, fullyDeclared, kept: [self, ...specs, ...off], routed, services, coverage },
         { prune, areRunning: async () => starting.length === 0 },
       );
       const isUntouched = isNew && !writes.some(({ response }) => response.changed);

@@ -24,6 +24,7 @@ import { sequenceOf, type Sequence } from "./sequence.ts";
 import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
+import { refuseChangedOwners } from "./volume-owners.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -55,6 +56,12 @@ export async function survey(
   const left = await findOrphans(client, declared, options.prune === true);
   await refuseForbidden(client, [...specs, ...(options.prune === true ? left.map(({ spec }) => spec) : [])]);
   const there = await readExistingSpecs(client, specs);
+  const services = declared.services ?? declared.composed?.specs.map(deploymentName) ?? [];
+  await refuseChangedOwners(
+    client,
+    specs.filter((spec) => services.includes(deploymentName(spec))),
+    there,
+  );
   const sequence = await sequenceOf(client, specs);
   const tagsOf = await tagsOfSpecs(client, specs, options);
   const toPrune = options.prune === true ? left : [];
