@@ -56,7 +56,7 @@ test("a replica waits when an added volume has plain data", async () => {
   await fleet.apply(replicatedSpec([{ ...data, volume: "other" }]));
   await fleet.world.run(15_000);
   await fleet.declare(replicatedSpec());
-  await fleet.shows("volume data has data that is not replicated");
+  await fleet.shows("that is not replicated");
 });
 
 /** Deletes the deployment after a write that only the primary has. The secondary's clock makes it look newer. */

@@ -5,6 +5,7 @@ import { singleContainer, type VolumeMount } from "../../src/model/deployment/te
 import type { DeploymentView } from "../../src/model/views.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import { lanLink, World, type SimulatedNode, type WorldOptions } from "../world/world.ts";
 
 export const key = { namespace: "default", name: "db" };
@@ -17,6 +18,21 @@ export function plainSpec(mounts: readonly VolumeMount[] = [data]): DeploymentSp
 export function replicatedSpec(mounts?: readonly VolumeMount[]): DeploymentSpec {
   const spec = plainSpec(mounts);
   return { ...spec, guarantee: "exclusive", template: { ...spec.template, copies: 2 } };
+}
+
+/** Returns the options of a fleet whose agents await `hook` before each call of one method of their disks. */
+export function withDiskHook<Name extends "create" | "mount" | "resync">(
+  name: Name,
+  hook: (node: SimulatedNode, args: Parameters<ReplicatedDisks[Name]>) => Promise<void>,
+): Partial<WorldOptions> {
+  const disks = (inner: ReplicatedDisks, node: SimulatedNode): ReplicatedDisks => {
+    const method = inner[name];
+    return Object.assign(inner, {
+      [name]: (...args: Parameters<ReplicatedDisks[Name]>) =>
+        hook(node, args).then((): unknown => Reflect.apply(method, inner, args)),
+    });
+  };
+  return { doubles: { disks } };
 }
 
 export class OneVolume {
@@ -110,14 +126,14 @@ export class OneVolume {
     return clock.now() - since;
   }
 
-  async view(): Promise<DeploymentView | undefined> {
+  async view(of = key): Promise<DeploymentView | undefined> {
     const agent = defined(this.world.live[0]?.agent, "an agent");
-    const view = await this.world.settle(agent.deployments.inspect(key), 20_000);
+    const view = await this.world.settle(agent.deployments.inspect(of), 20_000);
     return view?.ok === true ? view.value : undefined;
   }
 
-  shows(text: string): Promise<number> {
-    return this.until(text, async () => JSON.stringify((await this.view()) ?? {}).includes(text));
+  shows(text: string, of = key): Promise<number> {
+    return this.until(text, async () => JSON.stringify((await this.view(of)) ?? {}).includes(text));
   }
 
   hasCurrent(count: number, limitMs?: number): Promise<number> {

@@ -19,6 +19,7 @@ export class MemoryDiskHost implements LinkEnd {
   readonly servers = new Map<CopyId, MemoryServer>();
   isPowered = true;
   isPaused = false;
+  flushMs = 0;
   /** Set by `failDisk`. Clear it to repair the disk. */
   isDiskFailing = false;
   capacityBytes = 2 ** 40;

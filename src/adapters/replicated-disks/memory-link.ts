@@ -10,6 +10,8 @@ export interface LinkEnd {
   readonly isPowered: boolean;
   /** The machine's storage daemons do not run. */
   readonly isPaused: boolean;
+  /** The extra time that each flush of a mounted copy takes. */
+  readonly flushMs: number;
 }
 
 export interface MemoryServer {

@@ -89,7 +89,7 @@ export class MemoryMount {
   async #request(apply: (image: MemoryImage) => void, block?: string): Promise<boolean> {
     this.#inFlight += 1;
     const { clock, rng } = this.#network;
-    await pause(clock, rng.next());
+    await pause(clock, rng.next() + (block === undefined ? this.#host.flushMs : 0));
     while (this.#host.isPaused && this.failure === undefined) await pause(clock, 200);
     if (this.failure === undefined) {
       apply(this.image);

@@ -65,6 +65,9 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #completed = 0;
   #hasNewWrites = true;
   #stalledSince: Instant | undefined;
+  /** The limit of a stall during which the secondary responds. */
+  #slowDiskMs: number = timing.stallMs;
+  #servingAt: Instant = -Infinity;
   #silentSince: Instant | undefined;
   #failures = 0;
   #prefersOverlay = true;
@@ -263,11 +266,20 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     this.#hasNewWrites ||= hasProgressed;
     if (status.inFlight === 0 || !this.#isBetween("link", "synced")) this.#stalledSince = undefined;
     else if (hasProgressed || this.#stalledSince === undefined) this.#stalledSince = this.#now;
-    else if (this.#now >= this.#stalledSince + timing.stallMs)
-      this.#lose(`no write completed for ${timing.stallMs / 1_000} s`);
+    else this.#checkStall(this.#now - this.#stalledSince);
+  }
+
+  #checkStall(stalledMs: number): void {
+    const isResponding = this.#now < this.#servingAt + timing.stallMs;
+    const limitMs = isResponding ? this.#slowDiskMs : timing.stallMs;
+    if (stalledMs < limitMs) return;
+    if (isResponding) this.#slowDiskMs = Math.min(2 * limitMs, timing.stallMaxMs);
+    const hint = isResponding ? "; a disk of either node is slow, or the link is blocked" : "";
+    this.#lose(`no write completed for ${limitMs / 1_000} s${hint}`);
   }
 
   #heartbeatEnded(result: "serving" | "refused" | "silent"): void {
+    if (result === "serving") this.#servingAt = this.#now;
     this.#silentSince = result === "silent" ? (this.#silentSince ?? this.#now) : undefined;
     if (result === "refused" && this.#stage !== "prepare") this.#lose("the secondary has ended the link");
     else if (this.#now >= (this.#silentSince ?? Infinity) + timing.silenceMs)

@@ -6,6 +6,8 @@ export const timing = {
   observeMs: 250,
   /** The link is given up when requests have waited this long and none has completed. */
   stallMs: 3_000,
+  /** A stall while the secondary responds may be a slow disk, so each one doubles the limit for the next. */
+  stallMaxMs: 24_000,
   heartbeatMs: 1_000,
   /** The link is given up when the secondary's agent is silent this long, which exceeds its restart. */
   silenceMs: 15_000,

@@ -6,6 +6,9 @@ export function isSolePrimary({ primary, current }: SlotCopies, node: NodeId): b
   return primary === node && current.length === 1 && current[0] === node;
 }
 
+/** The only cause for which an unusable copy can still be mounted. */
+export const olderCopyCause = "the copy is older than the deployment's record of it";
+
 export interface CopyFault {
   readonly cause: string;
   /** False if the other copy may be even older, and so must not take over. */
@@ -21,9 +24,7 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
   if (copy.state === "inconsistent")
     return { cause: "a resync of the copy did not finish", isUnusable: true };
   const isExpected = [record.generation, record.stored].some((one) => isSameGeneration(one, copy.generation));
-  return isForced || isExpected
-    ? undefined
-    : { cause: "the copy is older than the deployment's record of it", isUnusable: true };
+  return isForced || isExpected ? undefined : { cause: olderCopyCause, isUnusable: true };
 }
 
 /** Another node that may have data of a slot. */

@@ -194,6 +194,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return applySleepInput(this.#table.instances.get(input.promise), input, now, this.#options);
       case "mount-step-done":
       case "mount-step-failed":
+      case "mount-copying":
       case "mount-broken":
         return this.#mountInput(input, now);
       case "client-held": {

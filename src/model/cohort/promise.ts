@@ -224,3 +224,6 @@ export interface CohortRef {
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }
+
+/** Starts the message of a replica that waits after a failed mount. */
+export const mountFailurePrefix = "cannot mount the volumes: ";

@@ -14,10 +14,12 @@ import type {
 } from "../../ports/volume-store.ts";
 import { DataLocations, type DataLocationsPorts } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import { ImageOwners, type ImageOwnersPorts } from "../fleet/directory/image-owners.ts";
 import { VolumeHomes, type VolumeHomesPorts } from "../fleet/directory/volume-homes.ts";
 
-export interface DataPorts extends DataLocationsPorts, VolumeHomesPorts {
+export interface DataPorts extends DataLocationsPorts, Omit<VolumeHomesPorts, "imageOwners"> {
   readonly directory: Directory;
+  readonly membership: VolumeHomesPorts["membership"] & ImageOwnersPorts["membership"];
   /** The local volume store. */
   readonly volumes: VolumeStore;
 }
@@ -34,11 +36,13 @@ export function openData(
   readonly volumes: RegisteredVolumes;
   readonly dataPlaces: DataLocations;
   readonly volumeHomes: VolumeHomes;
+  readonly imageOwners: ImageOwners;
 } {
   const dataPlaces = new DataLocations(ports);
-  const volumeHomes = new VolumeHomes(ports, self);
+  const imageOwners = new ImageOwners({ ...ports, dataPlaces });
+  const volumeHomes = new VolumeHomes({ ...ports, imageOwners }, self);
   const parts = { ...ports, store: ports.volumes, places: dataPlaces, homes: volumeHomes };
-  return { dataPlaces, volumeHomes, volumes: new RegisteredVolumes(parts, self) };
+  return { dataPlaces, volumeHomes, imageOwners, volumes: new RegisteredVolumes(parts, self) };
 }
 
 interface RegisteredVolumesPorts {
@@ -149,7 +153,10 @@ export class RegisteredVolumes implements VolumeStore {
   async share(deployment: DeploymentId, volume: string, owner: VolumeOwner): Promise<boolean> {
     const own = (await this.#store.owners()).find((one) => one.owner.deployment === deployment);
     const shared = `${owner.namespace}/${volume}`;
-    if (own?.volumes.includes(volume) !== true || (await this.#homes.claim([shared])) !== undefined)
+    if (
+      own?.volumes.includes(volume) !== true ||
+      (await this.#homes.claim([shared], deployment)) !== undefined
+    )
       return false;
     await this.#homes.beforeCreate(shared);
     return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));

@@ -22,6 +22,8 @@ type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
 };
 
 export class LocalCopies {
+  /** The copies that are being created. */
+  readonly pending = new Set<CopyMetadata>();
   readonly #ports: ReplicationPorts;
   readonly #mutex = new KeyedMutex();
   readonly #claimed = new Set<CopyId>();
@@ -78,7 +80,10 @@ export class LocalCopies {
     content?: VolumeDirectories,
   ): Promise<CopyMetadata> {
     const metadata = { ...fields, writtenMs: Math.round(this.#ports.clock.wallMs()) };
-    await this.#ports.disks.create(copyIdOf(metadata), metadata, sizeBytes, content);
+    this.pending.add(metadata);
+    await this.#ports.disks
+      .create(copyIdOf(metadata), metadata, sizeBytes, content)
+      .finally(() => this.pending.delete(metadata));
     void this.#registerAsNew(metadata);
     return metadata;
   }
@@ -95,9 +100,13 @@ export class LocalCopies {
   }
 
   /** Never rejects. */
-  register({ deployment, replica, writtenMs }: CopyMetadata): Promise<void> {
-    const { dataPlaces, peers } = this.#ports;
-    return dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs, isCopy: true });
+  async register(metadata: CopyMetadata): Promise<void> {
+    const { dataPlaces, imageOwners, peers } = this.#ports;
+    const { deployment, replica, writtenMs } = metadata;
+    await Promise.allSettled([
+      dataPlaces.register(deployment, { node: peers.self, replica, atMs: writtenMs, isCopy: true }),
+      imageOwners.register(metadata),
+    ]);
   }
 
   /** Also overrides the tombstone of an earlier copy, which a faster clock may have dated. Never rejects. */

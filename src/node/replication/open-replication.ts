@@ -13,7 +13,15 @@ import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
 import { Guests, type GuestPorts } from "./guests.ts";
 
-type Derived = "disks" | "request" | "cohortOf" | "mountFailed" | "activePromises" | "nameOf" | "addresses";
+type Derived =
+  | "disks"
+  | "request"
+  | "cohortOf"
+  | "mountFailed"
+  | "mountCopying"
+  | "activePromises"
+  | "nameOf"
+  | "addresses";
 
 export type ReplicationParts = Omit<ReplicationPorts, Derived> &
   StewardRoutePorts & {
@@ -42,6 +50,7 @@ export function openReplication(
     },
     cohortOf: (promise) => mounts.cohortOf(promise),
     mountFailed: (promise, cause) => mounts.mountFailed(promise, cause),
+    mountCopying: (promise) => mounts.mountCopying(promise),
     activePromises: () =>
       promiseTable
         .entries()

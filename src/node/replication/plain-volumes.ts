@@ -86,23 +86,11 @@ export class PlainVolumes {
     return { own, shared };
   }
 
-  /** Rejects if a volume that is new to the image has data elsewhere, which an empty directory would hide. */
-  async checkAdded(metadata: CopyMetadata): Promise<void> {
-    const added = volumeNamesOf(this.#terms).filter((volume) => !metadata.volumes.includes(volume));
-    const { own, shared } = await this.sources(added);
-    const volume = own[0] ?? shared[0]?.volume;
-    if (volume !== undefined)
-      throw new Error(
-        `volume ${volume} has data that is not replicated; to include the data, apply the deployment once without copies and then with copies again, or else give the volume another name`,
-      );
-  }
-
   /** Creates the first copy of a new lineage from the sources, which must all be on this node. */
   async import(sources: Sources, lineage: string, sizeBytes: number): Promise<CopyMetadata> {
     const { deployment, namespace, name, replica } = this.#terms;
     const sharedSources = sources.shared.map(({ volume }) => volume);
     const places = this.#placesOf(sources.own, sharedSources);
-    await this.#checkUnused(sources.own, sharedSources);
     const content = new Map<string, string>();
     for (const { owner, volume } of places) content.set(volume, await this.#directory(owner, volume));
     const fields = {
@@ -112,6 +100,9 @@ export class PlainVolumes {
       state: "consistent" as const,
       ...(content.size === 0 ? {} : { conversion: "importing" as const, sharedSources }),
     };
+    // From `create` on, `checkBorrowed` keeps new replicas away.
+    await this.#checkUnused(sources.own, sharedSources);
+    this.#ports.mountCopying(this.#terms.id);
     return this.settle(await this.#copies.create(fields, sizeBytes, content));
   }
 
@@ -120,6 +111,8 @@ export class PlainVolumes {
     const { conversion, volumes, sharedSources = [], namespace, writtenMs } = metadata;
     if (conversion !== "importing" && conversion !== "exporting") return metadata;
     const { volumeHomes, peers } = this.#ports;
+    // Other deployments must find the image before they can miss the plain volumes.
+    await this.#copies.register(metadata);
     await this.#setAside(await this.own(volumes), sharedSources);
     for (const volume of sharedSources) await volumeHomes.abandon(`${namespace}/${volume}`, peers.self);
     const change = { conversion: undefined, sharedSources: undefined, writtenMs };
@@ -138,6 +131,7 @@ export class PlainVolumes {
       await store.remove(metadata.deployment, volume);
       into.set(volume, await this.#directory(this.#owner, volume));
     }
+    this.#ports.mountCopying(this.#terms.id);
     await disks.extract(id, into);
   }
 
@@ -158,7 +152,12 @@ export class PlainVolumes {
     const { activePromises, deploymentsOf } = this.#ports;
     const { id, namespace, name } = this.#terms;
     const listed = shared.length === 0 ? [] : await deploymentsOf(namespace);
-    for (const { spec, status } of allKnown(listed, "it is not known whether it mounts the same volumes")) {
+    for (const { spec, status, heldUpdate } of allKnown(
+      listed,
+      "it is not known whether it mounts the same volumes",
+    )) {
+      // A held update may be waiting for this replica, and a one-off run matters only while it runs.
+      if (heldUpdate !== undefined || spec.template.oneOff !== undefined) continue;
       const volume = shared.find((one) => sharedVolumesOf(spec).includes(`${namespace}/${one}`));
       if (volume !== undefined && status === "active" && spec.name !== name)
         throw new Error(
@@ -174,7 +173,7 @@ export class PlainVolumes {
       );
       if (other.id !== id && mount !== undefined)
         throw new Error(
-          `waiting for a replica of ${deploymentName(other)} to stop using volume ${mount.volume}`,
+          `waiting for a replica of ${deploymentName(other)} to stop using volume ${mount.volume}; stop that deployment if the replica does not end by itself`,
         );
     }
   }

@@ -24,6 +24,7 @@ import {
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
+import { checkAdded, checkPerReplica, otherNameOf } from "./hidden-data.ts";
 import { discardCopies, newCheckpoint, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
@@ -64,14 +65,17 @@ export class Promotion {
     const { copies: record, storageBytes } = await this.#claim();
     const found = record === undefined ? await this.#adoptOrCreate(storageBytes) : await this.#verify(record);
     const before = await this.#plain.settle(found);
-    await this.#plain.checkAdded(before);
+    checkPerReplica(this.#terms, before.volumes);
+    await checkAdded(this.#ports, this.#plain, this.#terms, before.volumes);
     const volumes = [...new Set([...before.volumes, ...volumeNamesOf(this.#terms)])];
     const { generation } = await this.#begin(record, { ...before, volumes });
     // The running primary retries, and reports a failure.
     await disks.reserve(this.#id, storageBytes).catch(() => {});
     const closed = before.state === "closed" ? checkpointOf(before) : undefined;
     this.#signal.throwIfAborted();
-    await disks.mount(this.#id, closed ?? newCheckpoint(this.#ports));
+    await disks
+      .mount(this.#id, closed ?? newCheckpoint(this.#ports))
+      .catch((error: unknown) => this.#unusable(error));
     return { generation, waitsForSecondary: closed !== undefined || before.generation.number === 0 };
   }
 
@@ -80,6 +84,7 @@ export class Promotion {
     const { copies: record } = await this.#claim();
     const found = record === undefined ? await this.#adopt() : await this.#verify(record);
     if (found === undefined) return;
+    checkPerReplica(this.#terms, found.volumes);
     const before = found.conversion === "importing" ? await this.#plain.settle(found) : found;
     const metadata = await this.#beginExport(record, before);
     await this.#plain.extract(metadata);
@@ -114,11 +119,8 @@ export class Promotion {
 
   /** Returns the metadata of a copy that matches the record. */
   async #verify(record: SlotCopies): Promise<CopyMetadata> {
-    const unusable = async (error: unknown): Promise<never> => {
-      await this.reportUnusable(errorMessage(error));
-      throw new Error(`this node's copy is unusable: ${errorMessage(error)}`, { cause: error });
-    };
-    const found = (await this.#copies.find(this.#id).catch(unusable))?.metadata;
+    const found = (await this.#copies.find(this.#id).catch((error: unknown) => this.#unusable(error)))
+      ?.metadata;
     const fault = copyFault(record, found);
     if (fault?.isUnusable === false) {
       await this.#request({ kind: "stale", basis: record.generation });
@@ -131,8 +133,13 @@ export class Promotion {
       if (record.current.length > 1) await this.#ports.disks.writeMetadata(this.#id, found);
       return found;
     } catch (error) {
-      return unusable(error);
+      return this.#unusable(error);
     }
+  }
+
+  async #unusable(error: unknown): Promise<never> {
+    await this.reportUnusable(errorMessage(error));
+    throw new Error(`this node's copy is unusable: ${errorMessage(error)}`, { cause: error });
   }
 
   async #checkMachine(): Promise<void> {
@@ -163,7 +170,12 @@ export class Promotion {
     const { peers, nameOf } = this.#ports;
     const adopted = await this.#adopt();
     if (adopted !== undefined) return adopted;
-    const sources = await this.#plain.sources(volumeNamesOf(this.#terms));
+    const volumes = volumeNamesOf(this.#terms);
+    const sources = await this.#plain.sources(volumes);
+    const others = await this.#plain.sources(volumes.map((one) => otherNameOf(one, this.#terms.replica)));
+    // The shared volumes of other nodes were not this replica's.
+    const shared = [...sources.shared, ...others.shared.filter(({ node }) => node === peers.self)];
+    checkPerReplica(this.#terms, [...sources.own, ...others.own, ...shared.map(({ volume }) => volume)]);
     const away = sources.shared.find(({ node }) => node !== peers.self);
     if (away !== undefined) {
       if (sources.own.length === 0 && sources.shared.every(({ node }) => node === away.node))

@@ -11,6 +11,7 @@ import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
+import type { ImageOwners } from "../fleet/directory/image-owners.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -21,6 +22,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "setAside">;
   readonly dataPlaces: DataLocations;
+  readonly imageOwners: ImageOwners;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly peers: Peers;
@@ -29,6 +31,8 @@ export interface ReplicationPorts extends MounterHost {
   readonly logger: Logger;
   /** Returns undefined if no leader responds. Never rejects. */
   readonly request: (promise: PromiseId, request: CopiesRequest) => Promise<CopiesResponse | undefined>;
+  /** Tells the supervisor that an import or export begins. */
+  readonly mountCopying: (promise: PromiseId) => void;
   /** Returns this node's promises whose containers may run. */
   readonly activePromises: () => readonly PromiseTerms[];
   readonly deploymentsOf: (namespace: string) => Promise<readonly ListedDeployment[]>;

@@ -10,6 +10,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
 import { oldCopyKeptMs } from "../containers/volume-copies.ts";
 import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
+import { checkBorrowed } from "./hidden-data.ts";
 import { discardCopies } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
@@ -53,9 +54,15 @@ export class Replication implements VolumeMounter {
   }
 
   async mount(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
+    if (terms.template.copies !== undefined || (await this.#needsExport(terms)))
+      await this.#promote(terms, signal);
+    await checkBorrowed(this.#ports, this.#copies, terms);
+  }
+
+  /** Mounts the copy, or exports it for a template without `copies`. */
+  async #promote(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
     const id = copyIdOf(terms);
     const isReplicated = terms.template.copies !== undefined;
-    if (!isReplicated && !(await this.#needsExport(terms))) return;
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
     if (running?.terms.id === terms.id) return running.ready(signal);
     if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");

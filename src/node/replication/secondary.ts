@@ -94,9 +94,11 @@ export class Secondary {
     const copy = metadata && {
       generation: metadata.generation,
       state: metadata.state,
+      volumes: metadata.volumes,
       ...omitUndefined({ peer: metadata.peer }),
     };
-    return { token, isPrimary, ...omitUndefined({ copy, plainSinceMs: sinceMs }) };
+    const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;
+    return { token, isPrimary, plainVolumes, ...omitUndefined({ copy, plainSinceMs: sinceMs }) };
   }
 
   /**

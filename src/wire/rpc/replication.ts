@@ -45,10 +45,13 @@ export const replicationMethods = {
       token: idSchema,
       isPrimary: v.boolean(),
       plainSinceMs: v.exactOptional(millisSchema),
+      /** The requested volumes that are plain volumes of the deployment itself. */
+      plainVolumes: volumesSchema,
       copy: v.exactOptional(
         v.object({
           generation: generationSchema,
           state: v.picklist(["inconsistent", "consistent", "closed"]),
+          volumes: volumesSchema,
           peer: v.exactOptional(idSchema),
         }),
       ),

@@ -5,7 +5,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";
-import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { mountFailurePrefix, type InstanceReport } from "../../../model/cohort/promise.ts";
 import { areSameProblems } from "../../../model/problems/reported-problems.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
@@ -160,6 +160,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
   if (report.phase === "stopped" || promise.stage === "awarded") return true;
   if (promise.stage !== "promised") return false;
   if (report.sleep !== promise.sleep || !areSameProblems(report.problems, promise.problems)) return true;
+  if (mountFailureKey(report) !== mountFailureKey(promise)) return true;
   const isSame =
     report.phase === promise.phase &&
     report.ready === promise.ready &&
@@ -171,6 +172,11 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
     ({ limitHits }, at) => !areSameCounts(limitHits, promise.containers[at]?.limitHits),
   );
   return !isSame || isExplained || isLimited || isMoved || isPinned || report.restarts !== promise.restarts;
+}
+
+/** The reason for a failed mount names its remedy, so it must be current. Amounts in it may change all the time. */
+function mountFailureKey({ message = "" }: Pick<InstanceReport, "message">): string {
+  return message.startsWith(mountFailurePrefix) ? message.replaceAll(/\b\d+/g, "") : "";
 }
 
 function networkKey({ network }: Pick<InstanceReport, "network">): string {

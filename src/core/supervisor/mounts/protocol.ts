@@ -29,5 +29,7 @@ export type MountInput =
       /** True if another node may succeed. */
       readonly isMachineFault: boolean;
     }
+  /** The `mount` in flight begins to copy data, which can take long. */
+  | { readonly kind: "mount-copying"; readonly promise: PromiseId }
   /** A mount has become unusable. */
   | { readonly kind: "mount-broken"; readonly promise: PromiseId; readonly cause: string };

@@ -16,6 +16,8 @@ export interface Mounts {
   isClosing: boolean;
   /** The reason why the mounts are unusable. */
   brokenBy: string | undefined;
+  /** True once a `mount` has begun to copy data. */
+  hasCopied: boolean;
   /** The last failed step, until a step succeeds. */
   failure:
     | {
@@ -37,6 +39,7 @@ export function createMounts({ terms }: PromiseEntry): Mounts | undefined {
     inFlight: undefined,
     isClosing: false,
     brokenBy: undefined,
+    hasCopied: false,
     failure: undefined,
     stall: undefined,
   };

@@ -1,4 +1,5 @@
 /** Decides when a replica's volumes are mounted and unmounted, and when their waiting I/O is aborted. */
+import { mountFailurePrefix } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
 import type { Part } from "../containers/part.ts";
@@ -22,7 +23,8 @@ export interface MountPass {
 }
 
 const slowMessage = "waiting for its volumes to be mounted";
-const failurePrefix = (step: MountStepName): string => `cannot ${step} the volumes: `;
+const failurePrefix = (step: MountStepName): string =>
+  step === "mount" ? mountFailurePrefix : "cannot unmount the volumes: ";
 
 /** Decides whether the volumes must be unmounted. Runs before the containers' next steps are chosen. */
 export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
@@ -156,6 +158,7 @@ export function applyMountInput(
   const { mounts } = instance;
   if (mounts === undefined || mounts.state === "none") return undefined;
   instance.needsVisit = true;
+  if (input.kind === "mount-copying") return void beginCopying(instance, mounts);
   if (input.kind === "mount-broken") mounts.brokenBy ??= input.cause;
   const { inFlight } = mounts;
   if (input.kind === "mount-broken" || inFlight === undefined) return undefined;
@@ -168,6 +171,14 @@ export function applyMountInput(
   if (input.kind === "mount-step-done") stepDone(instance, mounts, step, input.isPlain === true);
   else if (!inFlight.isCancelled) return stepFailed(instance, mounts, { ...input, step }, pass);
   return undefined;
+}
+
+/** An earlier failure would roll the update back in mid-copy. A copy that fails itself must still do that. */
+function beginCopying(instance: Instance, mounts: Mounts): void {
+  if (mounts.hasCopied) return;
+  mounts.hasCopied = true;
+  mounts.failure = undefined;
+  clearMessage(instance);
 }
 
 function stepFailed(

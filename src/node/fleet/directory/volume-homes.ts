@@ -17,7 +17,7 @@
  */
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -29,9 +29,11 @@ import { volumeIdOf } from "../../../wire/encoding/digest.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Directory } from "./directory.ts";
+import type { ImageOwners } from "./image-owners.ts";
 
 export interface VolumeHomesPorts {
   readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
+  readonly imageOwners: Pick<ImageOwners, "of">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly keyring: Pick<Keyring, "isForgotten">;
@@ -58,14 +60,16 @@ export class VolumeHomes {
     return home === undefined || (await this.#isVoid(home)) ? undefined : home;
   }
 
-  /** Returns a refusal if one of the volumes is on another node. */
-  async elsewhere(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
-    return this.#firstElsewhere(volumes, (volume) => this.of(volume));
+  /** Returns a refusal if one of the volumes is on another node, or in another deployment's image. */
+  async elsewhere(volumes: readonly SharedVolume[], deployment: DeploymentId): Promise<Refusal | undefined> {
+    return this.#firstElsewhere(volumes, deployment, async (_volume, known) => known);
   }
 
   /** Like `elsewhere`, but first claims the unassigned volumes for this node. */
-  async claim(volumes: readonly SharedVolume[]): Promise<Refusal | undefined> {
-    return this.#firstElsewhere(volumes, (volume) => this.#claim(volume));
+  async claim(volumes: readonly SharedVolume[], deployment: DeploymentId): Promise<Refusal | undefined> {
+    return this.#firstElsewhere(volumes, deployment, async (volume, known) =>
+      known?.isMade === true ? this.#noted(known) : this.#claim(volume),
+    );
   }
 
   /**
@@ -112,7 +116,8 @@ export class VolumeHomes {
 
   async #firstElsewhere(
     volumes: readonly SharedVolume[],
-    resolveHome: (volume: SharedVolume) => Promise<VolumeHome | undefined>,
+    deployment: DeploymentId,
+    resolveHome: (volume: SharedVolume, known: VolumeHome | undefined) => Promise<VolumeHome | undefined>,
   ): Promise<Refusal | undefined> {
     for (const volume of volumes) {
       const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
@@ -121,7 +126,13 @@ export class VolumeHomes {
         detail,
       });
       try {
-        const home = await resolveHome(volume);
+        const known = await this.of(volume);
+        const [namespace = "", name = ""] = volume.split("/");
+        const owners = known?.isMade === true ? [] : await this.#ports.imageOwners.of(namespace, name);
+        // Only an owner may claim the volume, because its export creates the volume on the primary's node.
+        if (owners[0] !== undefined && !owners.some((owner) => owner.deployment === deployment))
+          return refuse("path", owners[0].reason);
+        const home = await resolveHome(volume, known);
         if (home === undefined || home.node === this.#self) continue;
         const refusal = refuse("policy", `${volume} is on ${this.#nameOf(home.node)}`);
         return home.isMade ? { ...refusal, home: home.node } : refusal;

@@ -111,7 +111,7 @@ export class Awards {
       const refusal =
         (await forwarded(terms)) ??
         (await this.#ports.csiRefusal(terms)) ??
-        (await volumeHomes.claim(sharedVolumesOf(terms)));
+        (await volumeHomes.claim(sharedVolumesOf(terms), terms.deployment));
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;

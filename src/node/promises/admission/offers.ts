@@ -97,7 +97,7 @@ export class Offers {
     readonly place?: Place;
     readonly storage?: StorageNeed;
   }): Promise<PreparationResponse> {
-    const unfit = await this.#missingMount({ volumes, paths: boundPathsOf(template) });
+    const unfit = await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) });
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     const needs = needsOf(template);
@@ -126,10 +126,13 @@ export class Offers {
 
   /** Returns a refusal if this node lacks a host path or another owner's volume that the replica mounts. */
   async #missingMount({
+    deployment,
     volumes = [],
     guestVolumes = [],
     paths = [],
-  }: Pick<PlacementRequest, "volumes" | "guestVolumes" | "paths">): Promise<Refusal | undefined> {
+  }: Pick<PlacementRequest, "deployment" | "volumes" | "guestVolumes" | "paths">): Promise<
+    Refusal | undefined
+  > {
     const { promiseTable, volumeHomes, volumes: store } = this.#ports;
     const missing = guestVolumes.find(
       (volume) =>
@@ -140,7 +143,7 @@ export class Offers {
     if (missing !== undefined)
       return { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
-    if (path === undefined) return volumeHomes.elsewhere(volumes);
+    if (path === undefined) return volumeHomes.elsewhere(volumes, deployment);
     return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
   }
 

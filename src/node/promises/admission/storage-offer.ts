@@ -19,7 +19,7 @@ export async function withStorage(
   if (disks === undefined) return refuse("policy", "cannot keep replicated volumes");
   const capacity = await disks.capacity();
   if ("missing" in capacity) return refuse("policy", `cannot keep replicated volumes: ${capacity.missing}`);
-  const copy = (await disks.list()).find(
+  const copy = (await disks.list(deployment)).find(
     ({ metadata, setAsideMs }) =>
       setAsideMs === undefined &&
       metadata.deployment === deployment &&

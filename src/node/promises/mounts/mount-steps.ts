@@ -41,6 +41,10 @@ export class MountSteps implements MounterHost {
     this.#ports.feed({ kind: "mount-broken", promise, cause });
   }
 
+  mountCopying(promise: PromiseId): void {
+    this.#ports.feed({ kind: "mount-copying", promise });
+  }
+
   /** Removes the mounts that belong to none of these promises, in the background. */
   start(promises: readonly PromiseTerms[]): void {
     const warn = (error: unknown): void =>

@@ -1,5 +1,6 @@
 /** Works out what forgetting a machine means for each replica with replicated volumes. */
 import type { CopyFallback } from "../../../core/cohort/storage/forget-copies.ts";
+import { olderCopyCause } from "../../../core/replication/start.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import { isSameName } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -99,7 +100,7 @@ function lossOf(
   replica: number,
 ): SlotLoss | undefined {
   const nameOf = (node: NodeId): string => nodeNameOf(ports.view, node);
-  const { copies = [] } = deployment.copies?.find((one) => one.replica === replica) ?? {};
+  const { copies = [], problem = "" } = deployment.copies?.find((one) => one.replica === replica) ?? {};
   const places = locations.filter((place) => (place.replica ?? replica) === replica);
   const obsolete = places.filter(({ node }) => node === lost);
   const other = copies.find(({ node, state }) => node !== lost && state === "current");
@@ -109,7 +110,11 @@ function lossOf(
       ? { obsolete, note: `replica ${replica} loses no data: the copy on ${other.nodeName} is current` }
       : undefined;
   }
-  const latest = latestCopy(found, replica);
+  const isOnlyOlder = problem.includes(olderCopyCause);
+  const latest = latestCopy(
+    found.filter(({ node }) => node !== lost || isOnlyOlder),
+    replica,
+  );
   const home = deployment.homes?.find((one) => one.replica === replica)?.node;
   const awaitsPeer = latest?.peer === lost && latest.node === (home ?? latest.node);
   if (home !== lost && !awaitsPeer)

@@ -1,0 +1,84 @@
+/**
+ * Finds the deployments whose replicated volumes include a volume of some name, so that no empty plain volume
+ * takes its place. For each name, the directory lists the deployments that have ever replicated such a volume.
+ * Their nodes are asked whether they still have it.
+ */
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import { commandOf, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
+import type { CopyMetadata } from "../../../model/storage/replication.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { indexRefOf } from "./charter-records.ts";
+import type { DataLocations } from "./data-locations.ts";
+import type { Directory } from "./directory.ts";
+
+export interface ImageOwnersPorts {
+  readonly directory: Pick<Directory, "get" | "put">;
+  readonly dataPlaces: Pick<DataLocations, "ofReplica">;
+  readonly membership: { member(id: NodeId): MemberRecord | undefined };
+  readonly peers: Peers;
+}
+
+export interface ImageOwner {
+  readonly deployment: DeploymentId;
+  /** Why no plain volume of this name can be created, with the remedies. */
+  readonly reason: string;
+}
+
+const requestTimeoutMs = 1_000;
+
+export class ImageOwners {
+  readonly #ports: ImageOwnersPorts;
+
+  constructor(ports: ImageOwnersPorts) {
+    this.#ports = ports;
+  }
+
+  async register({ deployment, namespace, name, volumes }: CopyMetadata): Promise<void> {
+    const entry = { name, id: deployment, epoch: 0, version: 0, lineage: "", isPresent: true };
+    await Promise.all(volumes.map((volume) => this.#ports.directory.put(refOf(namespace, volume), entry)));
+  }
+
+  /** Includes a deployment that has exported the volume without sharing it, and one whose node is silent. */
+  async of(namespace: string, volume: string): Promise<readonly ImageOwner[]> {
+    const { entries } = await this.#ports.directory.get(refOf(namespace, volume));
+    const owners = entries.map(async ({ id: deployment, name }) => {
+      const remedy = await this.#discardRemedy({ deployment, namespace, name }, volume);
+      if (remedy === undefined) return [];
+      const reason = `volume ${volume} belongs to ${namespace}/${name}, which has replicated it; to use its data, first run ${name} without copies and with the volume shared; to start empty, give the volume another name, or ${remedy}`;
+      return [{ deployment, reason }];
+    });
+    return (await Promise.all(owners)).flat();
+  }
+
+  /** Returns how to discard the deployment's volume on one node, or undefined if no node can have it. */
+  async #discardRemedy(
+    owner: Pick<CopyMetadata, "deployment" | "namespace" | "name">,
+    volume: string,
+  ): Promise<string | undefined> {
+    const { dataPlaces, membership, peers } = this.#ports;
+    const { deployment, namespace, name } = owner;
+    const replica = Number(volume.split(".")[1] ?? 0);
+    const call = { deployment, namespace, replica, volumes: [volume] };
+    for (const { node, isGone } of await dataPlaces.ofReplica(deployment, replica)) {
+      if (isGone) continue;
+      const member = membership.member(node);
+      const nodeName = member?.name ?? node;
+      const response =
+        member?.status === "alive"
+          ? await peers.call(node, methods.inspectCopy, call, requestTimeoutMs).catch(() => undefined)
+          : undefined;
+      if (response?.ok !== true)
+        return `run ${commandOf({ kind: "forget-data", deployment: `${namespace}/${name}`, nodeName })} if ${nodeName} is lost for good`;
+      const { copy, plainVolumes } = response.value;
+      if ([...(copy?.volumes ?? []), ...plainVolumes].includes(volume))
+        return `run ${removeVolumeCommand(owner, volume)} on ${nodeName}`;
+    }
+    return undefined;
+  }
+}
+
+function refOf(namespace: string, volume: string): ReturnType<typeof indexRefOf> {
+  return indexRefOf(`image:${namespace}/${volume}`);
+}
