@@ -96,10 +96,15 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${node} has released ${replica}`;
     case "unplaceable":
       return `cannot schedule${why}`;
+    case "copies":
+      if (event.node === undefined) return formatCause(event);
+      return `${event.replica === undefined ? node : `${replica} on ${node}`}${why}`;
     case "moving":
     case "moved":
-    case "stayed":
-      return `${formatCause(event)}${event.by === undefined ? "" : `, requested by ${event.by}`}`;
+    case "stayed": {
+      const cause = formatCause(event).replace("moves here once this", () => `moves to ${node} once that`);
+      return `${cause}${event.by === undefined ? "" : `, requested by ${event.by}`}`;
+    }
     case "founded":
     case "placeable":
     case "failed":
