@@ -41,11 +41,13 @@ function sourcesOn({ machine }: SimulatedNode): readonly string[] {
     .flatMap((mount) => (mount.kind === "bind" && mount.target === data.target ? mount.source : []));
 }
 
+async function inspectGuest({ world }: OneVolume): Promise<string> {
+  const { deployments } = defined(world.live[0]?.agent, "an agent");
+  return JSON.stringify((await world.settle(deployments.inspect(backupKey), 5_000)) ?? {});
+}
+
 function shows(fleet: OneVolume, text: string): Promise<number> {
-  const { world } = fleet;
-  const inspect = () =>
-    world.settle(defined(world.live[0]?.agent, "an agent").deployments.inspect(backupKey), 5_000);
-  return fleet.until(text, async () => JSON.stringify((await inspect()) ?? {}).includes(text));
+  return fleet.until(text, async () => (await inspectGuest(fleet)).includes(text));
 }
 
 test.each(["job", "one-off run"])("a %s uses the primary's directory", async (kind) => {
@@ -78,6 +80,15 @@ test("a job outlives an agent restart, ends before the unmount, and follows the 
 
   await fleet.failOver();
   await runsOn(fleet, primary);
+});
+
+test("during a failover, a job waits for the owner instead of the lost machine", async () => {
+  await using fleet = await OneVolume.start();
+  await fleet.declare(backup);
+  await runsOn(fleet, fleet.primary);
+  fleet.world.powerOff(fleet.primary);
+  await shows(fleet, "does not run db");
+  expect(await inspectGuest(fleet)).not.toContain("where it ran");
 });
 
 test("while the owner is stopped, a job waits and a one-off run is refused", async () => {

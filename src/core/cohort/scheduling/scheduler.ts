@@ -334,7 +334,8 @@ export class Scheduler {
     const helps = refusals
       .filter(({ isClosed }) => isClosed)
       .map(({ node }): Advice => ({ kind: "uncordon", nodeName: nodeName(step.fleet, node) }));
-    const lacksPath = refusals.some(({ reason }) => reason === "path");
+    // A guest follows the volume's owner, so it does not wait for a lost node.
+    const lacksPath = !isGuest(step.state.spec.template) && refusals.some(({ reason }) => reason === "path");
     this.#refused = noPlace(
       step,
       joined(lacksPath ? awaited(step) : noReasons, { ...noReasons, ...explained, helps }),
