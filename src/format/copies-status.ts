@@ -3,6 +3,7 @@ import {
   activeCopies,
   availableCopies,
   type CopyView,
+  growthProblems,
   type OneCopySymptom,
   type ViewWithCopies,
 } from "../model/problems/copies-diagnosis.ts";
@@ -40,7 +41,8 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
     const which = slots.length === 1 ? "" : `replica ${slot.replica}: `;
     const copies = slot.copies.map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
     // With one available copy, the diagnosis reports the problem. With none, the problem may be stale.
-    const problem = availableCopies(slot).length > 1 || slot.isUnusable === true ? (slot.problem ?? []) : [];
+    const isUndiagnosed = availableCopies(slot).length > 1 && growthProblems(slot).length === 0;
+    const problem = isUndiagnosed || slot.isUnusable === true ? (slot.problem ?? []) : [];
     return [
       `${which}${copies.join(", ")}`,
       ...(active.includes(slot) ? [formatDependence(slot), problem] : []),

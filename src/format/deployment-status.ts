@@ -176,6 +176,8 @@ export function formatSymptom(symptom: Symptom): string {
       return "updates are paused";
     case "overloaded":
       return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
+    case "cannot-grow":
+      return `${symptom.message} (replica ${symptom.replica} on ${symptom.nodeName})`;
     case "one-copy":
       return formatOneCopy(symptom);
     case "reported":

@@ -148,6 +148,8 @@ const cause: Table = {
 
 /** Nodes that lack CPU or memory. */
 const shortages: Table = {
+  "1 node: not enough disk space {*amounts}": "not enough disk space on 1 node {*amounts}",
+  "{count} nodes: not enough disk space {*amounts}": "not enough disk space on {count} nodes {*amounts}",
   "1 node: not enough {resource} {*amounts}": "not enough {resource} on 1 node {*amounts}",
   "{count} nodes: not enough {resource} {*amounts}": "not enough {resource} on {count} nodes {*amounts}",
 };

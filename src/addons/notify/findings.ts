@@ -110,7 +110,8 @@ function markOf(problem: DeploymentProblem): string {
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
   if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
-  if (problem.kind === "one-copy") return `${backgroundMark}${problem.kind}`;
+  if (problem.kind === "one-copy" || problem.kind === "cannot-grow")
+    return `${backgroundMark}${problem.kind}`;
   return problem.needs;
 }
 

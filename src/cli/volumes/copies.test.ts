@@ -93,3 +93,24 @@ test("ps and volume ls follow the loss of each copy, and volume rm removes the l
   expect([await remove(3), await remove(2)]).toEqual([undefined, undefined]);
   expect(JSON.parse(await output("volume ls --json"))).toEqual([]);
 });
+
+test("a volume that has not grown keeps its size in volume ls, and ps gives the reason", async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  for (const { disks } of node.world.live) disks.canGrowMounted = false;
+  await output("apply -f - --wait", db("copies: 2, storage: 64Mi"));
+  await output("apply -f - --wait", db("copies: 2, storage: 128Mi"));
+  await until("inspect db", "the volume cannot grow");
+  expect(await output("ps")).toMatch(/the volume cannot grow: .*restart the deployment/);
+  expect(await output("volume ls")).toContain("of 64Mi now primary");
+  expect((await output("inspect db")).match(/cannot grow/g)).toHaveLength(1);
+  expect(await node.muster("restart db --wait")).toMatchObject({ code: 0 });
+  await until("volume ls", "of 128Mi now primary");
+  await until("ps", " ok\n");
+});
+
+test("a volume that fits on no disk is refused", async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  expect(await output("apply -f -", db("copies: 2, storage: 4Ti"))).toContain(
+    "not enough disk space on 2 nodes (needs 4Ti, ",
+  );
+});

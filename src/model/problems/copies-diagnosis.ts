@@ -1,6 +1,6 @@
-/** The diagnosis of replicated volumes that lack a second current copy. */
+/** The diagnosis of replicated volumes that lack a second current copy, or cannot grow. */
 import { omitUndefined } from "../omit-undefined.ts";
-import type { CopiesView } from "../storage/replication.ts";
+import { growthProblemPrefix, type CopiesView } from "../storage/replication.ts";
 import type { DeploymentView } from "../views.ts";
 import type { DeploymentProblem, Help } from "./diagnosis.ts";
 
@@ -15,6 +15,14 @@ export interface OneCopySymptom {
   /** The copy that is most likely to become current next. */
   readonly second?: CopyView;
   readonly cause?: string;
+}
+
+export interface GrowthSymptom {
+  readonly kind: "cannot-grow";
+  readonly replica: number;
+  /** The primary's node. */
+  readonly nodeName: string;
+  readonly message: string;
 }
 
 /** Every start of a replica includes a resync, so a resync needs attention only after this time. */
@@ -47,7 +55,8 @@ export function outdatedNodes(
 export function copiesProblems(view: ViewWithCopies, nowMs: number): readonly DeploymentProblem[] {
   return activeCopies(view).flatMap((slot): readonly DeploymentProblem[] => {
     const [only, another] = availableCopies(slot);
-    if (only === undefined || another !== undefined) return [];
+    if (only === undefined) return [];
+    if (another !== undefined) return growthProblems(slot);
     const { replica, copies, problem: cause } = slot;
     const second = copies.find(({ state }) => state === "syncing") ?? copies.find((one) => one !== only);
     const outdatedMs = copies.flatMap(({ outdatedSinceMs }) => outdatedSinceMs ?? []);
@@ -68,6 +77,16 @@ export function copiesProblems(view: ViewWithCopies, nowMs: number): readonly De
       },
     ];
   });
+}
+
+export function growthProblems({
+  replica,
+  copies,
+  problem: message,
+}: CopiesView): readonly DeploymentProblem[] {
+  const nodeName = copies.find(({ isPrimary }) => isPrimary)?.nodeName;
+  if (nodeName === undefined || message?.startsWith(growthProblemPrefix) !== true) return [];
+  return [{ kind: "cannot-grow", replica, nodeName, message, needs: "attention", helps: [] }];
 }
 
 function helpsFor({ lacksNode }: CopiesView, second: CopyView | undefined): readonly Help[] {

@@ -20,7 +20,12 @@ import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import { copiesProblems, type OneCopySymptom, outdatedNodes } from "./copies-diagnosis.ts";
+import {
+  copiesProblems,
+  type GrowthSymptom,
+  type OneCopySymptom,
+  outdatedNodes,
+} from "./copies-diagnosis.ts";
 
 /**
  * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
@@ -74,6 +79,7 @@ export type Symptom =
   | OpenRun
   | ReportedSymptom
   | OneCopySymptom
+  | GrowthSymptom
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "overloaded"; readonly max: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }

@@ -125,6 +125,9 @@ export interface CopyMetadata {
   readonly writtenMs: number;
 }
 
+/** The start of a `CopiesView.problem` that says why the file system is smaller than `storage`. */
+export const growthProblemPrefix = "the volume cannot grow: ";
+
 /** One replica's copies, for clients. */
 export interface CopiesView {
   readonly replica: number;

@@ -12,7 +12,7 @@ export interface VolumeCopyView {
   readonly generation: Generation;
   /** The node of the other copy. */
   readonly peer?: NodeId;
-  /** The space that is reserved for all volumes of the replica together. */
+  /** The space for all volumes of the replica: the size of a mounted file system, or else the reservation. */
   readonly sizeBytes: number;
   /** The space that those volumes use. Only a mounted primary knows it. */
   readonly usedBytes?: number;

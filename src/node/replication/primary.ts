@@ -5,7 +5,7 @@ import { defined } from "../../model/assert.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { isSameGeneration, type Generation } from "../../model/storage/replication.ts";
+import { growthProblemPrefix, isSameGeneration, type Generation } from "../../model/storage/replication.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { Link } from "./link.ts";
@@ -171,7 +171,7 @@ export class Primary {
       this.#logger.info("grew a replicated volume", { sizeBytes });
       this.#grownBytes = sizeBytes;
     } catch (error) {
-      throw new Error(`the volume cannot grow: ${errorMessage(error)}`, { cause: error });
+      throw new Error(`${growthProblemPrefix}${errorMessage(error)}`, { cause: error });
     }
   }
 

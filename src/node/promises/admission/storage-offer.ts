@@ -1,5 +1,5 @@
 /** Limits a node's offer to the copies of replicated volumes that its disk has room for. */
-import { formatMemory } from "../../../format/bytes.ts";
+import { formatBytes } from "../../../format/bytes.ts";
 import type { OfferResponse, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { CopyFiles } from "../../../ports/replicated-disks.ts";
 
@@ -30,7 +30,7 @@ export async function withStorage(
   if (fitting < 1)
     return refuse(
       "busy",
-      `not enough disk space (needs ${formatMemory(storage.bytes)}, ${formatMemory(capacity.freeBytes)} free)`,
+      `not enough disk space (needs ${formatBytes(storage.bytes)}, ${formatBytes(capacity.freeBytes)} free)`,
     );
   if (response.kind === "refusal") return response;
   const slots = Math.min(response.offer.slots, fitting);

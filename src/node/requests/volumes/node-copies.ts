@@ -161,7 +161,7 @@ function viewOf({ metadata, sizeBytes, role, usage }: ListedCopy): VolumeCopyVie
     replica,
     isConsistent: state !== "inconsistent",
     generation,
-    sizeBytes,
+    sizeBytes: usage?.sizeBytes ?? sizeBytes,
     ...omitUndefined({ role, peer, usedBytes: usage?.usedBytes }),
   };
 }
