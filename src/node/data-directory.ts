@@ -10,6 +10,7 @@ const knownNames: ReadonlySet<string> = new Set([
   "api-token",
   "cni",
   "containers",
+  "copies",
   "csi",
   "identity",
   "images",
