@@ -7,6 +7,7 @@ import { formatPath, type PathKey } from "./field-path.ts";
 import { writtenMode } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
+import { writtenCsiSource } from "./schemas/csi-schema.ts";
 
 export interface Difference {
   readonly path: string;
@@ -104,7 +105,11 @@ function addContainer(
   add(fields, path, rest);
   for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
   for (const mount of container.mounts) {
-    if (mount.kind !== "volume" || mount.remote === undefined) continue;
+    if (mount.kind !== "volume") continue;
+    add(fields, [...path, "mounts", mount.target, "from"], mount.from);
+    if (mount.csi !== undefined)
+      add(fields, [...path, "mounts", mount.target, "csi"], writtenCsiSource(mount.csi));
+    if (mount.remote === undefined) continue;
     const { options, ...source } = mount.remote;
     const at = [...path, "mounts", mount.target, "remote"];
     add(fields, at, source);

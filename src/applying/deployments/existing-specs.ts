@@ -1,7 +1,7 @@
 /** Reads the existing deployments that affect the volumes and bind mounts of an apply. */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { boundPathsOf, sharedVolumesOf, keepsData } from "../../model/deployment/template.ts";
+import { boundPathsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -10,12 +10,17 @@ import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts
 /** The current specs, by deployment name. */
 export type ExistingSpecs = ReadonlyMap<DeploymentName, DeploymentSpec>;
 
-/** Queries only namespaces in which a spec has a data volume or a bind mount. */
+/** Queries only namespaces in which a spec has a shared or replicated volume, or a bind mount. */
 export async function readExistingSpecs(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
 ): Promise<ExistingSpecs> {
-  const mounting = specs.filter((spec) => keepsData(spec.template) || boundPathsOf(spec.template).length > 0);
+  const mounting = specs.filter(
+    (spec) =>
+      spec.template.copies !== undefined ||
+      sharedVolumesOf(spec).length > 0 ||
+      boundPathsOf(spec.template).length > 0,
+  );
   const namespaces = [...new Set(mounting.map(({ namespace }) => namespace))];
   // The current state of a deployment with a shared volume must be known, because that state determines the
   // order of the writes (see `dataFirst`). The wrong order would leave the volume empty.

@@ -27,20 +27,15 @@ export interface MovedTags {
   readonly notes: readonly Note[];
 }
 
-/** Resolves the tags of specs for `plan` and `apply`. */
+/** Resolves the tags of specs for `plan` and `apply`. `views` has the existing deployments by name. */
 export async function tagsOfSpecs(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
+  views: ReadonlyMap<string, DeploymentView>,
   options: PullOptions,
 ): Promise<(spec: DeploymentSpec) => MovedTags> {
   const tagged = specs.filter(({ template }) => tagsToResolve(template, false).length > 0);
-  const views = await Promise.all(tagged.map((spec) => client.inspect(spec).catch(undefinedIfRefused)));
-  const held = new Map(
-    views.flatMap((view) =>
-      view?.status === "active" ? [[deploymentName(view), view.pins ?? []] as const] : [],
-    ),
-  );
-  const currentPinsOf = (spec: DeploymentSpec): readonly Pin[] => held.get(deploymentName(spec)) ?? [];
+  const currentPinsOf = (spec: DeploymentSpec): readonly Pin[] => views.get(deploymentName(spec))?.pins ?? [];
   // Returns the tags that the deployment has pinned from a registry. Excludes images that were loaded from an
   // archive, which are never looked up.
   const running = (spec: DeploymentSpec): readonly string[] =>
@@ -148,7 +143,7 @@ function compareDigests(
   return { pins, moved, notes };
 }
 
-function undefinedIfRefused(error: unknown): undefined {
+export function undefinedIfRefused(error: unknown): undefined {
   if (error instanceof ProblemError) return undefined;
   throw error;
 }

@@ -14,7 +14,7 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
-import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
+import { tagsOfSpecs, undefinedIfRefused, type MovedTags } from "./moved-tags.ts";
 import { networkFor, portNotes } from "./notes/ports.ts";
 import { scrapeNotes } from "./notes/scraping.ts";
 import { portsFreedFirst } from "./port-conflicts.ts";
@@ -25,6 +25,8 @@ import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
+import { tagsToResolve } from "../../model/images/pin.ts";
+import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -63,7 +65,9 @@ export async function survey(
     there,
   );
   const sequence = await sequenceOf(client, specs);
-  const tagsOf = await tagsOfSpecs(client, specs, options);
+  const views = await currentViews(client, specs);
+  const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
+  const tagsOf = await tagsOfSpecs(client, specs, views, options);
   const toPrune = options.prune === true ? left : [];
   const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), toPrune);
   const csiDrivers = await csiDriversFor(client, specs);
@@ -72,13 +76,27 @@ export async function survey(
   const nodes = await nodesForCopies(client, specs);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
-    ...csiNotes(spec, there.get(deploymentName(spec)), csiDrivers),
+    ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),
-    ...networkVolumeNotes(spec, there.get(deploymentName(spec))),
-    ...copiesNotes(spec, there.get(deploymentName(spec)), nodes),
+    ...networkVolumeNotes(spec, before(spec)),
+    ...copiesNotes(spec, before(spec), nodes),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
   return { specs, left, there, quota, sequence, hosts, tagsOf, notesOf };
+}
+
+/** Reads the active deployments whose image tags or volumes are compared with those of `specs`. */
+async function currentViews(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+): Promise<ReadonlyMap<string, DeploymentView>> {
+  const compared = specs.filter(
+    ({ template }) => tagsToResolve(template, false).length + allVolumeMountsOf(template).length > 0,
+  );
+  const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(undefinedIfRefused)));
+  return new Map(
+    views.flatMap((view) => (view?.status === "active" ? [[deploymentName(view), view] as const] : [])),
+  );
 }

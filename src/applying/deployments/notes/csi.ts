@@ -1,6 +1,6 @@
 /** Builds the notes on a deployment's CSI volumes. */
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { dataVolumesOf } from "../../../model/deployment/template.ts";
+import { allVolumeMountsOf, dataVolumesOf } from "../../../model/deployment/template.ts";
 import { csiVolumesOf, type CsiDriverSpec, type CsiMount } from "../../../model/storage/csi.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
@@ -33,7 +33,9 @@ export function csiNotes(
     cause,
   });
   const notes = earlier
-    .filter(({ volume }) => dataVolumesOf(template).includes(volume))
+    .filter(({ volume }) =>
+      allVolumeMountsOf(template).some((one) => one.volume === volume && one.csi === undefined),
+    )
     .map((mount) => noteOf(mount, "other-data"));
   for (const mount of csiVolumesOf(template)) {
     const { volume, csi, perReplica } = mount;

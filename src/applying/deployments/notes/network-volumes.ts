@@ -10,7 +10,7 @@ export function networkVolumeNotes(
   const mounts = allVolumeMountsOf(spec.template);
   const replaced = (before === undefined ? [] : allVolumeMountsOf(before.template)).filter(
     (old) =>
-      old.cache !== true &&
+      (old.cache ?? old.csi) === undefined &&
       mounts.some(
         ({ volume, target, remote }) =>
           (volume === old.volume || target === old.target) && !remote !== !old.remote,
