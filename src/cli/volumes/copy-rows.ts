@@ -25,14 +25,11 @@ export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
 
 type Listed = VolumeView & { readonly copy: VolumeCopyView; readonly node: NodeId };
 
-export async function copyRows(
-  client: MusterClient,
-  { nodes, unreachable }: VolumesView,
-): Promise<readonly CopyRow[]> {
+export async function copyRows(client: MusterClient, { nodes }: VolumesView): Promise<readonly CopyRow[]> {
   const listed = nodes.flatMap(({ node, volumes }) =>
     volumes.flatMap(({ copy, ...volume }) => (copy === undefined ? [] : { ...volume, copy, node })),
   );
-  if (listed.length === 0 && unreachable.length === 0) return [];
+  if (listed.length === 0) return [];
   const [deployments, members] = await Promise.all([client.deployments(undefined), client.nodes()]);
   const isUp = (node: NodeId): boolean => nodes.some((one) => one.node === node);
   // A member without a leader may not know that its copy has become outdated.
