@@ -4,8 +4,12 @@ import { singleContainer } from "../../model/deployment/template.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { restoreFleet } from "./restore-fleet.ts";
+import { ok } from "../../model/outcome.ts";
+import { csiStoreName } from "../../model/storage/csi.ts";
 
 const key = { namespace: "shop", name: "web" };
+const quiet = (): void => {};
+const logger: Logger = { error: quiet, warn: quiet, info: quiet, debug: quiet, child: () => logger };
 
 test("a deployment from a backup is created once, in the next epoch, and is not restored again after its deletion", async () => {
   const node = await createMemoryNode();
@@ -40,8 +44,6 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
   const node = await createMemoryNode();
   try {
     const { deployments, access, quotas, namespaces } = node.agent;
-    const quiet = (): void => {};
-    const logger: Logger = { error: quiet, warn: quiet, info: quiet, debug: quiet, child: () => logger };
     const ports = { clock: node.world.clock, logger, access, quotas, addSearchAddresses: async () => {} };
     const saved = {
       deployments: [{ epoch: 1, spec: { ...key, replicas: 2, template: singleContainer({ image: "web" }) } }],
@@ -61,6 +63,38 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
       { name: "shop", isOpen: true, quota: { replicas: 1 }, use: { replicas: 2 } },
     ]);
     expect(await namespaces.set("blog", true)).toMatchObject({ ok: true });
+  } finally {
+    await node.close();
+  }
+});
+
+test("a CSI driver is restored after the records of its volumes, and before the stores of its namespace", async () => {
+  const node = await createMemoryNode();
+  try {
+    const order: string[] = [];
+    const restore = async ({ name }: { readonly name: string }) => ok(order.push(name));
+    const { access, quotas } = node.agent;
+    const ports = { clock: node.world.clock, logger, access, quotas, addSearchAddresses: async () => {} };
+    const store = { epoch: 1, version: 1, values: [] };
+    const driver = singleContainer({ image: "web" }, { csi: { name: "disks" } });
+    const saved = {
+      deployments: [
+        { epoch: 1, spec: { namespace: "storage", name: "disks", replicas: 1, template: driver } },
+        { epoch: 1, spec: { ...key, replicas: 1, template: singleContainer({ image: "web" }) } },
+      ],
+      stores: [
+        { ...store, namespace: "storage", name: "settings" },
+        { ...store, ...key, name: csiStoreName },
+      ],
+      missing: [],
+      addresses: [],
+    };
+    await restoreFleet(
+      { ...ports, stores: { restore }, restore: ({ spec }) => restore(spec) },
+      saved,
+      node.directory,
+    );
+    expect(order).toEqual(["web", csiStoreName, "disks", "settings"]);
   } finally {
     await node.close();
   }

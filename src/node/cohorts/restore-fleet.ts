@@ -43,14 +43,21 @@ export async function restoreFleet(
   { deployments, missing, addresses, people: users, quotas, stores = [] }: Restored,
   dataDirectory: string,
 ): Promise<void> {
-  const rest = deployments.values();
-  const work = async (): Promise<void> => {
-    for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
-  };
-  await Promise.all(Array.from({ length: concurrency }, work));
-  // Restore stores after the deployments. The first cohort in a namespace determines whether the namespace is
-  // open to other namespaces, and that must be a deployment.
-  for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
+  // CSI drivers come last, because a replica that mounted before its volume's record was restored could get
+  // an empty volume, or a second attachment.
+  const drivers = deployments.filter(({ spec }) => spec.template.csi !== undefined);
+  const others = deployments.filter((one) => !drivers.includes(one));
+  const namespaces = new Set(others.map(({ spec }) => spec.namespace));
+  await restoreCohorts(
+    ports,
+    others,
+    stores.filter(({ namespace }) => namespaces.has(namespace)),
+  );
+  await restoreCohorts(
+    ports,
+    drivers,
+    stores.filter(({ namespace }) => !namespaces.has(namespace)),
+  );
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)
     await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
@@ -61,6 +68,21 @@ export async function restoreFleet(
     ports.logger.warn("the backup is missing some of the fleet's deployments", {
       deployments: missing.join(", "),
     });
+}
+
+async function restoreCohorts(
+  ports: RestoringPorts,
+  deployments: readonly SavedDeployment[],
+  stores: readonly SavedStore[],
+): Promise<void> {
+  const rest = deployments.values();
+  const work = async (): Promise<void> => {
+    for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
+  };
+  await Promise.all(Array.from({ length: concurrency }, work));
+  // Restore stores after the deployments. The first cohort in a namespace determines whether the namespace is
+  // open to other namespaces, and that must be a deployment.
+  for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
 }
 
 async function retryUntilCreated(
