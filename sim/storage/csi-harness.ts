@@ -9,7 +9,7 @@ import type { CsiMount } from "../../src/model/storage/csi.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
-import { CsiError, type CsiDriver } from "../../src/ports/csi.ts";
+import { CsiError, type CsiDriver, type CsiDriverInfo } from "../../src/ports/csi.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 export const db = { namespace: "default", name: "db" };
@@ -41,6 +41,8 @@ export class CsiFleet {
   readonly world: World;
   /** Called before and after each call takes effect. */
   onCall: (node: SimulatedNode, call: keyof CsiDriver, when: "before" | "after") => void = () => {};
+  /** Overrides the driver's capabilities, if set before the boot. */
+  capabilities: Partial<CsiDriverInfo> = {};
   readonly #mounts = new Map<SimulatedNode, Set<string>>();
   #requests = 0;
 
@@ -144,8 +146,34 @@ export class CsiFleet {
     return {
       storage: this.storage,
       mounts,
-      info: { nodeId: node.name, ...(zone === undefined ? {} : { topology: { zone } }) },
+      info: {
+        ...this.capabilities,
+        nodeId: node.name,
+        ...(zone === undefined ? {} : { topology: { zone } }),
+      },
       around: (call, perform) => life.within(serve(call, perform)),
     };
   }
 }
+
+export async function started(
+  fences: boolean,
+  spec = dbSpec(),
+  zones?: readonly string[],
+): Promise<CsiFleet> {
+  const fleet = new CsiFleet(1, zones);
+  await fleet.boot({ fences });
+  await fleet.declare(spec);
+  await fleet.until("the replicas run", () => fleet.holders.length === spec.replicas);
+  await fleet.world.run(2_000);
+  return fleet;
+}
+
+export async function deleteDb(fleet: CsiFleet, key = db): Promise<void> {
+  const outcome = await fleet.call((agent, options) => agent.deployments.delete(key, options));
+  assert(outcome.ok, JSON.stringify(outcome));
+  await fleet.world.run(20_000);
+}
+
+export const remove = (fleet: CsiFleet, volume = "data@disks"): Promise<string> =>
+  fleet.call((agent) => agent.volumes.remove(db, volume)).then(() => "removed", String);

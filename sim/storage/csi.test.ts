@@ -1,26 +1,8 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { CsiError } from "../../src/ports/csi.ts";
-import { CsiFleet, db, dbSpec, driverSpec } from "./csi-harness.ts";
+import { CsiFleet, db, dbSpec, deleteDb, driverSpec, remove, started } from "./csi-harness.ts";
 
-async function started(fences: boolean, spec = dbSpec(), zones?: readonly string[]): Promise<CsiFleet> {
-  const fleet = new CsiFleet(1, zones);
-  await fleet.boot({ fences });
-  await fleet.declare(spec);
-  await fleet.until("the replicas run", () => fleet.holders.length === spec.replicas);
-  await fleet.world.run(2_000);
-  return fleet;
-}
-
-async function deleteDb(fleet: CsiFleet, key = db): Promise<void> {
-  expect(await fleet.call((agent, options) => agent.deployments.delete(key, options))).toMatchObject({
-    ok: true,
-  });
-  await fleet.world.run(20_000);
-}
-
-const remove = (fleet: CsiFleet): Promise<string> =>
-  fleet.call((agent) => agent.volumes.remove(db, "data")).then(() => "removed", String);
 const listed = async (fleet: CsiFleet) => (await fleet.call((agent) => agent.volumes.listAll())).csi;
 
 test("a replica waits for its driver, and says so", async () => {
@@ -201,4 +183,23 @@ test("each replica returns to the topology of its own volume, and waits if that 
   fleet.powerOff(fleet.world.node(3));
   await fleet.world.run(25_000);
   expect(await fleet.status()).toContain("volume data: accessible only from zone=c");
+});
+
+test("a driver without attach and stage never fences, even with fences: true", async () => {
+  await using fleet = new CsiFleet(1);
+  fleet.capabilities = { attaches: false, stages: false };
+  const calls = new Set<string>();
+  fleet.onCall = (_node, call) => calls.add(call);
+  await fleet.boot({ fences: true });
+  await fleet.declare(dbSpec());
+  const first = await fleet.holder();
+  fleet.powerOff(first);
+  await fleet.world.run(25_000);
+  expect(await fleet.status()).toContain(`attached to ${first.name}, which is down`);
+  await fleet.world.startAgent(first);
+  await fleet.holder();
+  expect([[...calls], fleet.storage.state.violations]).toEqual([
+    ["info", "create", "publish", "unpublish"],
+    [],
+  ]);
 });

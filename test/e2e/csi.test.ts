@@ -104,13 +104,15 @@ describe.skipIf(missing.length > 0)("a lab of three with a CSI driver", () => {
   });
 
   test("a new deployment of the same name finds the volume, and only volume rm deletes it", async () => {
-    expect((await fleet.on("n1", "volume", "rm", "db/data")).errors).toContain("cannot remove volume data");
+    expect((await fleet.on("n1", "volume", "rm", "db/data@disks")).errors).toContain(
+      "cannot remove volume data",
+    );
     await fleet.text("n1", "delete", "db", "--wait");
     await applyDb();
     expect(await inDb("cat /data/row")).toBe("kept\n");
     await fleet.text("n1", "delete", "db", "--wait");
     expect(await fleet.text("n2", "volume", "ls")).toMatch(/db +data .* CSI driver disks: detached/);
-    await fleet.text("n2", "volume", "rm", "db/data");
+    await fleet.text("n2", "volume", "rm", "db/data@disks");
     expect([state().volumes, state().violations]).toEqual([{}, []]);
     for (const { log } of await fleet.status()) expect(readFileSync(log, "utf8")).not.toContain(key);
   });

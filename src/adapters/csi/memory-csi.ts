@@ -18,6 +18,8 @@ export function memoryCsiHost({
   around = async (_call, perform) => perform(),
 }: MemoryCsiOptions): CsiHost {
   const self = info.nodeId;
+  // Such a driver does all its work in `publish`.
+  const onlyPublishes = info.attaches === false && info.stages === false;
   const driver: CsiDriver = {
     info: () =>
       around("info", () => ({ volumesMax: 0, creates: true, attaches: true, stages: true, ...info })),
@@ -37,12 +39,17 @@ export function memoryCsiHost({
       }),
     publish: ({ id, path }, stagingPath) =>
       around("publish", () => {
-        storage.publish(id, self, path, stagingPath);
+        if (onlyPublishes) storage.stage(id, self, path, storage.attach(id, self));
+        storage.publish(id, self, path, onlyPublishes ? path : stagingPath);
         mounts.add(path);
       }),
     unpublish: (id, path) =>
       around("unpublish", () => {
         storage.unpublish(id, self, path);
+        if (onlyPublishes) {
+          storage.unstage(id, self);
+          storage.detach(id, self, self);
+        }
         mounts.delete(path);
       }),
   };

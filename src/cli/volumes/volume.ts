@@ -92,7 +92,7 @@ export function registerVolume(program: Program, context: CliContext): void {
     .description("remove unused volumes on this node or of a CSI driver, including all their data")
     .argument(
       "<volume...>",
-      "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs",
+      "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs, and a CSI volume with its driver, as in db/data@disks",
     )
     .option("--old", "remove only the old copies of these volumes on this node")
     .action(async (names, options, command) => {

@@ -8,6 +8,8 @@ export type CsiValues = Readonly<Record<string, string>>;
 
 /** The store that holds a namespace's `CsiRecord`s. */
 export const csiStoreName = "muster-csi";
+/** Starts the key of each record. Other keys belong to a user who has a store of the same name. */
+export const csiKeyPrefix = "muster.csi.";
 
 export const csiParameterPattern = /^[A-Za-z0-9][\w./:-]{0,127}$/;
 

@@ -8,7 +8,7 @@ import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
 import { isForgotten, requireDetachable, type AttachmentPorts } from "./attachments.ts";
 import type { LocalDriver } from "./drivers.ts";
 import { topologyProblem } from "./placement.ts";
-import { digestOf, volumeNameOf, type CsiRecords, type RecordKey } from "./records.ts";
+import { digestOf, recordKeyOfId, volumeNameOf, type CsiRecords, type RecordKey } from "./records.ts";
 
 export interface ClaimPorts extends AttachmentPorts {
   readonly records: CsiRecords;
@@ -44,7 +44,7 @@ export async function claimVolume(
   const fences = driver.spec.fences === true && driver.info.attaches && leasedBy !== undefined;
   let stale: readonly CsiAttachment[] = [];
   const record = await ports.records.update(at, async (before) => {
-    if (before !== undefined) checkRecord(ports, before, driver);
+    if (before !== undefined) checkRecord(ports, before, claim);
     const others = (before?.attachments ?? []).filter(
       ({ node, nodeId }) => node !== own.node || nodeId !== own.nodeId,
     );
@@ -61,12 +61,36 @@ export async function claimVolume(
   return { record, stale };
 }
 
-function checkRecord(ports: ClaimPorts, record: CsiRecord, { spec, info }: LocalDriver): void {
+/**
+ * A volume that Muster created gets a second record when a mount names its ID. Rejects if a node may write under
+ * the other record (S7). Follows the claim, so that of two concurrent mounts at least one sees the other.
+ */
+export async function requireAliasesUnused(
+  ports: ClaimPorts,
+  { at, mount: { csi } }: Claim,
+  id: string,
+): Promise<void> {
+  const { records, peers } = ports;
+  const byId = recordKeyOfId(at.namespace, csi.driver, id);
+  const candidates =
+    csi.id === undefined ? [{ ...byId, ...(await records.read(byId)) }] : await records.list(at.namespace);
+  for (const { record, ...alias } of candidates) {
+    if (alias.key === at.key || record?.driver !== csi.driver || record.volume?.id !== id) continue;
+    for (const other of record.attachments)
+      if (other.node !== peers.self && (other.access !== "many" || csi.access !== "many"))
+        await requireDetachable(ports, alias, other, { owner: record.owner, mayFence: false });
+  }
+}
+
+function checkRecord(ports: ClaimPorts, record: CsiRecord, { mount, driver: { spec, info } }: Claim): void {
   if (record.driver !== spec.name)
     throw new Error(
       `its data is with the CSI driver ${record.driver}: use that driver, or another volume name`,
     );
   if (record.isDeleting === true) throw new Error("its removal has begun: remove it again to finish");
+  // Not every driver checks this, and a file system for one machine does not survive two.
+  if (mount.csi.access === "many" && record.volume && record.creation && record.creation.access !== "many")
+    throw new Error("it was created for one writer: remove access: many, or use another volume name");
   const unreachable = topologyProblem(record, info);
   if (unreachable !== undefined) throw new MachineMountError(unreachable);
   const namesake = record.attachments.find(

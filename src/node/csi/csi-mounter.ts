@@ -18,7 +18,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError, type VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { detach } from "./attachments.ts";
-import { claimVolume, type Claim, type ClaimPorts } from "./claim.ts";
+import { claimVolume, requireAliasesUnused, type Claim, type ClaimPorts } from "./claim.ts";
 import { openDriver, secretOf } from "./drivers.ts";
 import type { LocalMount } from "./local-mounts.ts";
 import { topologyProblem, type CsiPlacementPorts } from "./placement.ts";
@@ -124,6 +124,7 @@ export class CsiMounter implements VolumeMounter {
     const claim = { at, terms, mount, driver, secret, confirm };
     const { record, stale } = await claimVolume(ports, claim);
     const { id, context } = record.volume ?? (await this.#create(claim, record));
+    await requireAliasesUnused(ports, claim, id);
     for (const attachment of stale) {
       await confirm();
       await detach(ports, driver, id, attachment);

@@ -13,7 +13,7 @@ import { CsiError } from "../../ports/csi.ts";
 import { detach, isUp, requireDetachable, type AttachmentPorts } from "./attachments.ts";
 import { ignoreNotFound, openDriver, type DriverPorts, type LocalDriver } from "./drivers.ts";
 import { topologyProblem } from "./placement.ts";
-import type { CsiRecords, RecordKey } from "./records.ts";
+import { recordKeyOfId, type CsiRecords, type RecordKey } from "./records.ts";
 import type { CsiVolumesApi } from "../requests/volumes/with-csi.ts";
 
 export interface CsiRequestsPorts extends AttachmentPorts, DriverPorts {
@@ -43,12 +43,14 @@ export class CsiRequests implements CsiVolumesApi {
     };
   }
 
-  async forget(key: DeploymentKey, node: string): Promise<boolean> {
+  async forget(key: DeploymentKey, node: string, authorize: () => Promise<void>): Promise<boolean> {
     const isNamed = (one: CsiAttachment): boolean =>
       one.nodeName === node || (node.length >= 8 && one.node.startsWith(node));
     const isLost = (one: CsiAttachment): boolean => isNamed(one) && !isUp(this.#ports, one.node);
     const found = (await this.#recordsOf(key)).filter(({ record }) => record.attachments.some(isNamed));
-    if (found.length > 0 && !found.some(({ record }) => record.attachments.some(isLost)))
+    if (found.length === 0) return false;
+    await authorize();
+    if (!found.some(({ record }) => record.attachments.some(isLost)))
       throw new ProblemError({
         code: "conflict",
         message: `node ${node} is up, and detaches its CSI volumes itself`,
@@ -65,11 +67,17 @@ export class CsiRequests implements CsiVolumesApi {
             ),
           },
       );
-    return found.length > 0;
+    return true;
   }
 
-  async remove(key: DeploymentKey, volume: string): Promise<boolean> {
-    const found = (await this.#recordsOf(key)).filter(({ record }) => record.name === volume);
+  async driverOf(key: DeploymentKey, volume: string): Promise<string | undefined> {
+    return (await this.#recordsOf(key)).find(({ record }) => record.name === volume)?.record.driver;
+  }
+
+  async remove(key: DeploymentKey, volume: string, driver: string): Promise<boolean> {
+    const found = (await this.#recordsOf(key)).filter(
+      ({ record }) => record.name === volume && record.driver === driver,
+    );
     // After a mount got an `id`, two records have its name, and both may be for the same data.
     const at = found.find(({ record }) => record.creation === undefined) ?? found[0];
     if (at === undefined) return false;
@@ -105,6 +113,7 @@ export class CsiRequests implements CsiVolumesApi {
         message: unreachable,
         next: "run the command on such a machine",
       });
+    await this.#refuseOtherUses(at, listed);
     const record = await ports.records.update(at, async (before) => {
       for (const one of before?.attachments ?? [])
         await requireDetachable(ports, at, one, { owner: listed.owner, mayFence: false });
@@ -120,6 +129,23 @@ export class CsiRequests implements CsiVolumesApi {
       throw error;
     }
     await ports.records.update(at, (current) => (current?.isDeleting === true ? undefined : current));
+  }
+
+  /** Another deployment may mount the volume by its ID, under a record of its own. */
+  async #refuseOtherUses(at: RecordKey, { driver, volume, creation }: CsiRecord): Promise<void> {
+    if (volume === undefined || creation === undefined) return;
+    const { records, namespacesInUse } = this.#ports;
+    for (const namespace of await namespacesInUse()) {
+      const { record } = await records.read(recordKeyOfId(namespace, driver, volume.id), true);
+      if (record === undefined) continue;
+      const other =
+        namespace === at.namespace ? `${record.owner}/${record.name}` : "a volume of another namespace";
+      throw new ProblemError({
+        code: "conflict",
+        message: `${other} has the same data, through csi.id`,
+        next: "to delete the data, remove that volume first",
+      });
+    }
   }
 
   async #delete({ volume, creation, attachments }: CsiRecord, driver: LocalDriver): Promise<void> {

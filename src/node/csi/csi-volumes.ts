@@ -2,7 +2,6 @@
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { OfferResponse, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import { csiNeedsOf, csiStoreName } from "../../model/storage/csi.ts";
-import { storeKeyOf } from "../../model/storage/store.ts";
 import { leaseRequests, type LeaseRequestPorts } from "../promises/leases/lease-requests.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { Stores } from "../stores/stores.ts";
@@ -39,9 +38,7 @@ export class CsiVolumes {
       return cohort !== undefined && (await leaseRequests(ports)(cohort, [id])).includes(id);
     };
     const namespacesInUse = async (namespace?: string): Promise<readonly string[]> =>
-      (await ports.stores.route.charters(namespace)).flatMap((one) =>
-        storeKeyOf(one).name === csiStoreName ? one.namespace : [],
-      );
+      (await ports.stores.route.charters(namespace, csiStoreName)).map((one) => one.namespace);
     this.#mounter = new CsiMounter({ ...ports, confirmLease, nodeName: name, fleetPrefix });
     this.requests = new CsiRequests({ ...ports, namespacesInUse });
     mounts.register(this.#mounter);

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import type { StoresApi } from "../../api/stores.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
-import { csiStoreName as name, type CsiNeed, type CsiRecord } from "../../model/storage/csi.ts";
+import { csiKeyPrefix, csiStoreName as name, type CsiNeed, type CsiRecord } from "../../model/storage/csi.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { csiRecordSchema } from "../../wire/schemas/csi.ts";
@@ -24,13 +24,15 @@ export function volumeNameOf({ volume, perReplica }: CsiNeed, replica: number): 
   return perReplica === true ? `${volume}.${replica}` : volume;
 }
 
-/** All deployments of a namespace that name the same `id` share one record. */
 export function recordKeyOf(namespace: string, need: CsiNeed, replica: number): RecordKey {
-  const key =
-    need.id === undefined
-      ? `${need.owner}:${volumeNameOf(need, replica)}`
-      : `id@${digestOf(need.driver, need.id)}`;
-  return { namespace, key };
+  return need.id === undefined
+    ? { namespace, key: `${need.owner}:${volumeNameOf(need, replica)}` }
+    : recordKeyOfId(namespace, need.driver, need.id);
+}
+
+/** All deployments of a namespace that name the same `id` share one record. */
+export function recordKeyOfId(namespace: string, driver: string, id: string): RecordKey {
+  return { namespace, key: `id@${digestOf(driver, id)}` };
 }
 
 export function digestOf(...parts: readonly string[]): string {
@@ -49,7 +51,9 @@ export class CsiRecords {
     { namespace, key }: RecordKey,
     stale = false,
   ): Promise<{ readonly record?: CsiRecord; readonly version?: number }> {
-    const found = unlessMissing(await this.#ports.stores.get({ namespace, name }, key, { stale }));
+    const found = unlessMissing(
+      await this.#ports.stores.get({ namespace, name }, csiKeyPrefix + key, { stale }),
+    );
     if (found === undefined) return {};
     return {
       record: v.parse(csiRecordSchema, JSON.parse(Buffer.from(found.bytes).toString())),
@@ -62,9 +66,11 @@ export class CsiRecords {
     stale = false,
   ): Promise<readonly (RecordKey & { readonly record: CsiRecord })[]> {
     const { values = [] } =
-      unlessMissing(await this.#ports.stores.values({ namespace, name }, { stale })) ?? {};
+      unlessMissing(await this.#ports.stores.values({ namespace, name }, { stale, prefix: csiKeyPrefix })) ??
+      {};
     const listed = [];
-    for (const { key } of values) {
+    for (const value of values) {
+      const key = value.key.slice(csiKeyPrefix.length);
       const { record } = await this.read({ namespace, key }, stale);
       if (record !== undefined) listed.push({ namespace, key, record });
     }
@@ -78,6 +84,7 @@ export class CsiRecords {
   ): Promise<Next> {
     const { stores, entropy } = this.#ports;
     const store = { namespace: at.namespace, name };
+    const key = csiKeyPrefix + at.key;
     for (let attempt = 1; ; attempt++) {
       const { record, version } = await this.read(at);
       const next = await change(record);
@@ -86,10 +93,10 @@ export class CsiRecords {
       const options = { requestId: entropy.bytes(16).toHex() };
       // Some drivers put credentials into a volume's context.
       const written = await (next === undefined
-        ? stores.remove(store, at.key, conditions, options)
+        ? stores.remove(store, key, conditions, options)
         : stores.put(
             store,
-            { key: at.key, bytes: Buffer.from(JSON.stringify(next)), secret: true },
+            { key, bytes: Buffer.from(JSON.stringify(next)), secret: true },
             conditions,
             options,
           ));

@@ -16,6 +16,7 @@ import {
   cohortKeyOf,
   isStore,
   storeKeyOf,
+  storePrefix,
   storesMax,
   type StoreFreshness,
   type StoreKey,
@@ -66,12 +67,17 @@ export class StoreRoute {
     this.#ports = ports;
   }
 
-  /** Returns the directory records of the stores in a namespace, or in all namespaces, sorted by name. */
-  async charters(namespace: string | undefined): Promise<readonly Charter[]> {
+  /**
+   * Returns the directory records of the stores in a namespace, or in all namespaces, sorted by name. With `name`,
+   * no other store is looked up.
+   */
+  async charters(namespace: string | undefined, name?: string): Promise<readonly Charter[]> {
     const { directory, groups } = this.#ports;
-    const ids = new Set(await directory.storesOf(namespace));
+    const isWanted = (cohort: { readonly name: string }): boolean =>
+      name === undefined || cohort.name === storePrefix + name;
+    const ids = new Set(await directory.storesOf(namespace, isWanted));
     for (const { charter } of await groups.allCreated())
-      if (isStore(charter) && (namespace ?? charter.namespace) === charter.namespace)
+      if (isStore(charter) && isWanted(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
     const lookups = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
     return lookups

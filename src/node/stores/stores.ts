@@ -25,6 +25,8 @@ import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
 import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.ts";
 import { noCopy, noValue, noResponseProblem, unsealable } from "./store-messages.ts";
+import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
+import { advise } from "../../model/problems/advice-text.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "recoverManually"> };
@@ -86,6 +88,16 @@ export class Stores implements StoresApi {
     const { peers, view } = this.#ports;
     const charter = await this.route.charterOf(store);
     if (!charter.ok) return charter;
+    if (store.name === csiStoreName) {
+      const records = await this.values(store, { prefix: csiKeyPrefix });
+      if (!records.ok) return records;
+      if (records.value.values.length > 0)
+        return refused({
+          code: "conflict",
+          message: `the store ${storeName(store)} records CSI volumes; without it, a replica could start on an empty volume`,
+          ...advise`remove the volumes first; ${{ kind: "list-volumes" }} lists them`,
+        });
+    }
     const request = { group: charter.value.group, requestId, change: { kind: "delete" } } as const;
     const response = await callStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
       requestChange(peers, node, request, timeoutMs),

@@ -10,7 +10,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { pauseKey, removalMarkerKey, type StoreKey } from "../../model/storage/store.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import { refusalFor, requirePermission } from "./forbidden-errors.ts";
-import { csiStoreName } from "../../model/storage/csi.ts";
+import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
 
 export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller): NodeApi["stores"] {
   const refuse = (message: string): never => {
@@ -26,16 +26,19 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
           `the store ${store.name} holds the configs and secrets of its namespace, and using it directly requires the operator role`,
         )
       : store;
+  /** A forged record would mount or delete a volume of another namespace. Without `key`, all keys count. */
+  const checkNotCsiRecord = (store: StoreKey, key = csiKeyPrefix): StoreKey =>
+    store.name === csiStoreName && key.startsWith(csiKeyPrefix)
+      ? refuse(
+          `the store ${store.name} holds the records of CSI volumes, and using them directly requires the operator role`,
+        )
+      : store;
   /**
    * Rejects access to a store that belongs to a program. The program acts on the store's contents, with
    * permissions that an editor may lack. `written` is the key being written.
    */
   const checkNotProgramStore = async (store: StoreKey, written?: string): Promise<StoreKey> => {
-    // A forged record would mount or delete a volume of another namespace.
-    if (store.name === csiStoreName)
-      return refuse(
-        `the store ${store.name} holds the records of CSI volumes, and using it directly requires the operator role`,
-      );
+    if (written !== undefined) checkNotCsiRecord(store, written);
     if (written === removalMarkerKey)
       return refuse(`only an operator may write or remove the key ${written}`);
     if (isOwn(caller, store)) return store;
@@ -60,8 +63,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
       );
     },
     values: (...args) => api.values(...args),
-    async get(store, ...args) {
-      const read = await api.get(checkNotConfigStore(store), ...args);
+    async get(store, key, ...args) {
+      const read = await api.get(checkNotCsiRecord(checkNotConfigStore(store), key), key, ...args);
       if (read.ok && read.value.secret) await checkNotProgramStore(store);
       return read;
     },
@@ -77,7 +80,8 @@ export function storesFor({ stores: api, deployments }: NodeApi, caller: Caller)
       api.remove(await checkNotProgramStore(checkNotConfigStore(store), key), key, ...rest),
     delete: async (store, ...args) =>
       api.delete(await checkNotProgramStore(checkNotConfigStore(store)), ...args),
-    recover: async (store, ...args) => api.recover(await checkNotProgramStore(store), ...args),
+    recover: async (store, ...args) =>
+      api.recover(await checkNotProgramStore(checkNotCsiRecord(store)), ...args),
     saved: () => refuse("this requires the operator role"),
   };
 }

@@ -278,8 +278,11 @@ export class Directory {
   }
 
   /** Like `deploymentsOf`, for stores. */
-  async storesOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
-    return idsIn(await this.#indexed(namespace, storeIndexRefOf));
+  async storesOf(
+    namespace: string | undefined,
+    isWanted: (entry: IndexEntry) => boolean = () => true,
+  ): Promise<readonly DeploymentId[]> {
+    return idsIn((await this.#indexed(namespace, storeIndexRefOf)).filter(isWanted));
   }
 
   async #indexed(namespace: string | undefined, refOf: typeof indexRefOf): Promise<readonly IndexEntry[]> {

@@ -15,6 +15,9 @@ import { sourceDataNode } from "../../bootstrap/one-off-data.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { asGuest } from "../../../model/storage/guest.ts";
 import type { DeploymentView } from "../../../model/views.ts";
+import { csiVolumesOf } from "../../../model/storage/csi.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { workloadOf } from "../../../model/deployment/workload.ts";
 
 export interface OneOffPorts {
   readonly dataPlaces: Pick<DataLocations, "of">;
@@ -46,6 +49,8 @@ export async function withSource(
   if (!source.ok) return source;
   const barred = confinement.isConfined === true ? sourceProblem(source.value) : undefined;
   if (barred !== undefined) return refused(barred);
+  const taken = takenVolumeProblem(source.value, replica, spec);
+  if (taken !== undefined) return refused(taken);
   if (keepsOwnData(template) && isReplicated(source.value)) {
     const guest = asGuestOf(source.value, replica, spec);
     return guest.ok ? sealedSpec(guest.value, source.value.spec, seal, confinement) : guest;
@@ -62,6 +67,27 @@ export async function withSource(
       next: "start that replica once, or make the volume shared",
     });
   return sealedSpec(spec, source.value.spec, seal, confinement);
+}
+
+/** Refuses a run that would wait for a CSI volume for as long as the source's replica runs. */
+function takenVolumeProblem(
+  source: DeploymentView,
+  replica: number,
+  { template }: DeploymentSpec,
+): Problem | undefined {
+  const hasEnded = source.replicas.some((one) => one.replica === replica && one.phase === "completed");
+  if (workloadOf(source.spec).kind === "job" || replica >= source.desired || hasEnded) return undefined;
+  const taken = csiVolumesOf(source.spec.template).find(
+    ({ volume, csi }) => csi.access !== "many" && csiVolumesOf(template).some((one) => one.volume === volume),
+  );
+  const deployment = deploymentName(source);
+  return (
+    taken && {
+      code: "conflict",
+      message: `the CSI volume ${taken.volume} has one writer, and replica ${replica} of ${deployment} uses it`,
+      ...advise`run the command inside that replica, or stop the deployment first: ${{ kind: "stop", deployment }} --wait`,
+    }
+  );
 }
 
 /** Also true after `copies` was removed, until a start has turned the image into plain volumes. */

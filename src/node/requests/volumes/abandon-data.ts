@@ -11,7 +11,7 @@ import type { Charter } from "../../../model/cohort/charter.ts";
 import { byField } from "../../../model/cohort/event.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
@@ -25,6 +25,7 @@ import { usesCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { ForgottenView } from "../../../api/fleet.ts";
 import { forgetAttachments, type CsiVolumesApi } from "./with-csi.ts";
+import { unknownReachProblem, viewProblem } from "../../../model/permissions/confinement.ts";
 
 export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -54,12 +55,18 @@ export class DataAbandonment {
     node: string,
     options: WriteOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
-    return forgetAttachments(
-      this.#ports.csiVolumes.requests,
-      key,
-      node,
-      await this.#forgetLocalData(key, node, options),
-    );
+    const forget = (): Promise<boolean> =>
+      this.#ports.csiVolumes.requests.forget(key, node, () => this.#authorize(key, options));
+    return forgetAttachments(forget, node, await this.#forgetLocalData(key, node, options));
+  }
+
+  /** The cohort checks the permission for local data, but takes no part in a change of a CSI record. */
+  async #authorize(key: DeploymentKey, { isConfined }: WriteOptions): Promise<void> {
+    const charter = isConfined === true ? await this.#ports.livingCharterOf(key) : undefined;
+    if (charter === undefined) return;
+    const view = await this.#ports.viewOf(charter);
+    const problem = view === undefined ? unknownReachProblem(deploymentName(key)) : viewProblem(view);
+    if (problem !== undefined) throw new ProblemError(problem);
   }
 
   async #forgetLocalData(

@@ -4,14 +4,16 @@ import type { VolumesApi } from "../../../api/volumes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { CsiVolumeView } from "../../../model/storage/csi.ts";
+import { advise, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
 
 /** All methods reject with ProblemError. */
 export interface CsiVolumesApi {
   list(): Promise<{ readonly volumes: readonly CsiVolumeView[]; readonly unreachable: readonly string[] }>;
   /** Lets other machines detach the deployment's volumes from `node`. Returns false if none is attached there. */
-  forget(key: DeploymentKey, node: string): Promise<boolean>;
+  forget(key: DeploymentKey, node: string, authorize: () => Promise<void>): Promise<boolean>;
+  driverOf(key: DeploymentKey, volume: string): Promise<string | undefined>;
   /** Deletes a volume that Muster created, or only the record of another one. Returns false if there is none. */
-  remove(key: DeploymentKey, volume: string): Promise<boolean>;
+  remove(key: DeploymentKey, volume: string, driver: string): Promise<boolean>;
 }
 
 export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesApi {
@@ -26,19 +28,27 @@ export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesAp
         ...(volumes.length === 0 ? {} : { csi: volumes }),
       };
     },
-    async remove(key, volume) {
+    // A CSI volume is named `VOLUME@DRIVER`, because after a migration a local volume has the same name.
+    async remove(key, text) {
       const { namespace, name } = key;
+      if (name === undefined) return local.remove(key, text);
+      const [volume = "", driver] = text.split(/@(.*)/);
+      if (driver !== undefined) {
+        if (await csi.remove({ namespace, name }, volume, driver)) return;
+        throw new ProblemError({
+          code: "not-found",
+          message: `${namespace}/${name} has no volume ${volume} with the CSI driver ${driver}`,
+          ...advise`${{ kind: "list-volumes" }} lists the volumes`,
+        });
+      }
       try {
         await local.remove(key, volume);
       } catch (error) {
-        if (name === undefined || !(error instanceof ProblemError) || error.problem.code !== "not-found")
-          throw error;
-        // After a migration to CSI, the user may mean the old volume of this name on another machine.
-        const all = (await local.listAll()).nodes.flatMap(({ volumes }) => volumes);
-        const isAmbiguous = all.some(
-          (one) => one.namespace === namespace && one.name === name && one.volume === volume,
-        );
-        if (isAmbiguous || !(await csi.remove({ namespace, name }, volume))) throw error;
+        if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
+        const found = await csi.driverOf({ namespace, name }, volume).catch(() => undefined);
+        if (found === undefined) throw error;
+        const next = `to delete the CSI volume of that name, run ${removeVolumeCommand(key, `${volume}@${found}`)}`;
+        throw new ProblemError({ code: "not-found", message: error.message, next }, { cause: error });
       }
     },
   };
@@ -46,14 +56,13 @@ export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesAp
 
 /** `local` is the outcome for the data on the node's own disk. */
 export async function forgetAttachments(
-  csi: CsiVolumesApi,
-  key: DeploymentKey,
+  forget: () => Promise<boolean>,
   node: string,
   local: Outcome<AbandonedView, Problem>,
 ): Promise<Outcome<AbandonedView, Problem>> {
   if (!local.ok && local.error.code !== "not-found" && local.error.code !== "conflict") return local;
   try {
-    if (!(await csi.forget(key, node))) return local;
+    if (!(await forget())) return local;
   } catch (error) {
     if (!(error instanceof ProblemError)) throw error;
     return local.ok ? local : refused(error.problem);
