@@ -35,11 +35,27 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
     expect(await untilCurrent(fleet)).toMatchObject({ primary: home });
   });
 
-  test("a move to the secondary swaps the roles", async () => {
+  test("a move to the secondary swaps the roles and kills a one-off run, whose file a job then reads", async () => {
     const { primary, secondary } = await untilCurrent(fleet);
+    const script = "echo guest >/data/note; exec sleep 9999";
+    const oneOff = fleet.on("n1", "run", "--from", "db", "--", "sh", "-c", script);
+    await fleet.text("n1", "exec", "db", "--", "sh", "-c", "until [ -s /data/note ]; do sleep 0.1; done");
     await fleet.text("n1", "volume", "move", "db", "--to", secondary);
     await writers.untilWritten();
     expect(await untilCurrent(fleet)).toEqual({ primary: secondary, secondary: primary });
+    expect(await oneOff).toMatchObject({ code: 137, errors: expect.stringContaining("db is unmounting") });
+
+    const job = {
+      name: "backup",
+      image: fleet.image,
+      command: ["cat", "/data/note"],
+      job: {},
+      mounts: [{ volume: "sqlite", from: "db", target: "/data", readOnly: true }],
+    };
+    const applied = await fleet.withInput("n1", JSON.stringify(job), "apply", "-f", "-", "--wait");
+    expect(applied).toMatchObject({ code: 0 });
+    expect(await fleet.text("n1", "logs", "backup")).toContain("guest");
+    await fleet.text("n1", "delete", "backup", "--wait");
   });
 
   test.if(isLong)("a move to the third machine makes that machine the primary", async () => {

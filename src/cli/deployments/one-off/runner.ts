@@ -14,6 +14,7 @@ import { attachConsole } from "../../replicas/session-console.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, usageFailure } from "../../terminal/failure.ts";
 import { copyLogs } from "./logged-output.ts";
+import { formatReason } from "../../../format/event-cause.ts";
 import { exitCodeOf, progressOf } from "./progress.ts";
 import { waitForSourceVolumes } from "./source-volumes.ts";
 import type { OneOffRun } from "./spec.ts";
@@ -95,6 +96,9 @@ class OneOffRunner {
       const [container] = replica.containers;
       if (container?.oomKilled === true) await this.#note("was killed: out of memory");
       const exitCode = exitCodeOf(this.#spec, replica);
+      const cause = formatReason(container?.lastEnd ?? "exited");
+      if (exitCode !== 0 && container?.oomKilled !== true && !cause.startsWith("exited"))
+        await this.#note(`was stopped: ${cause}`);
       if (this.#loss !== undefined) throw lossFailure(this.#aim.name, this.#loss, exitCode);
       return exitCode;
     } catch (error) {
