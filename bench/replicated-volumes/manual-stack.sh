@@ -6,6 +6,11 @@ role=$1 address=$3 bytes=$4
 cd "$2"
 exec >>log 2>&1
 
+# Runs a program with the CPU priority that the agent would give it.
+prioritized() {
+  exec setsid sh -c 'renice -n -15 -p $$; echo -15 >/proc/self/autogroup; exec "$@"' sh "$@"
+}
+
 until_exists() {
   until [ -e "$1" ]; do
     kill -0 $!
@@ -21,18 +26,18 @@ disk=(--blockdev "file,node-name=disk,filename=$role.img,cache.direct=on,aio=nat
 if [ "$role" = secondary ]; then
   echo "qemu:$(openssl rand -hex 32)" >keys.psk
   openssl genpkey -genparam -algorithm DH -pkeyopt group:ffdhe2048 -out dh-params.pem
-  qemu-storage-daemon "${disk[@]}" --object tls-creds-psk,id=tls,endpoint=server,dir=. \
+  prioritized qemu-storage-daemon "${disk[@]}" --object tls-creds-psk,id=tls,endpoint=server,dir=. \
     --nbd-server "addr.type=inet,addr.host=$address,addr.port=20809,tls-creds=tls" \
     --export nbd,id=e,node-name=disk,name=v,writable=on &
   until_exists secondary.pid
   exit
 fi
 
-socat -b 262144 UNIX-LISTEN:link,unlink-close=0 "TCP:$address:20809,nodelay" &
+prioritized socat -b 262144 UNIX-LISTEN:link,unlink-close=0 "TCP:$address:20809,nodelay" &
 until_exists link
 no_reads=inject-error.0.event=none,inject-error.0.iotype=read,inject-error.0.errno=5
 no_status=inject-error.1.event=none,inject-error.1.iotype=block-status,inject-error.1.errno=5
-qemu-storage-daemon "${disk[@]}" --object tls-creds-psk,id=tls,endpoint=client,dir=. \
+prioritized qemu-storage-daemon "${disk[@]}" --object tls-creds-psk,id=tls,endpoint=client,dir=. \
   --blockdev nbd,node-name=link,server.type=unix,server.path=link,export=v,tls-creds=tls,reconnect-delay=1000000 \
   --blockdev raw,node-name=remote,file=link \
   --blockdev "blkdebug,node-name=noread,image=remote,$no_reads,$no_status" \
@@ -40,7 +45,7 @@ qemu-storage-daemon "${disk[@]}" --object tls-creds-psk,id=tls,endpoint=client,d
   --nbd-server addr.type=unix,addr.path=top --export nbd,id=e,node-name=top,name=v,writable=on &
 until_exists primary.pid
 touch device
-nbdfuse -C 1 -P nbdfuse.pid device 'nbd+unix:///v?socket=top' &
+prioritized nbdfuse -C 1 -P nbdfuse.pid device 'nbd+unix:///v?socket=top' &
 until_exists nbdfuse.pid
 stat device
 loop=$(losetup --find --show --direct-io=on --sector-size 4096 device)
