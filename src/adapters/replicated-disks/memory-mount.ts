@@ -18,6 +18,8 @@ export class MemoryMount {
   sizeBytes = 0;
   readonly #network: MemoryLinkNetwork;
   readonly #host: LinkEnd;
+  /** Shared by all requests that wait out a pause, so that no later request overtakes them. */
+  #resumed: Promise<void> | undefined;
   #inFlight = 0;
   #completed = 0;
 
@@ -86,11 +88,17 @@ export class MemoryMount {
     this.link?.close();
   }
 
+  async #untilResumed(): Promise<void> {
+    while (this.#host.isPaused && this.failure === undefined) await pause(this.#network.clock, 200);
+  }
+
   async #request(apply: (image: MemoryImage) => void, block?: string): Promise<boolean> {
     this.#inFlight += 1;
     const { clock, rng } = this.#network;
     await pause(clock, rng.next() + (block === undefined ? this.#host.flushMs : 0));
-    while (this.#host.isPaused && this.failure === undefined) await pause(clock, 200);
+    if (this.#host.isPaused)
+      this.#resumed ??= this.#untilResumed().finally(() => (this.#resumed = undefined));
+    if (this.#resumed !== undefined) await this.#resumed;
     if (this.failure === undefined) {
       apply(this.image);
       if (this.link !== undefined && (await this.link.send(apply)) === "error")
