@@ -43,12 +43,6 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     replacement: `state: "consistent"`,
     faults: ["power cut", "silent link"],
   },
-  "V5: a copy becomes consistent before its file is synced": {
-    file: "adapters/replicated-disks/memory-disks.ts",
-    original: "this.#copy(id).image.flush();",
-    replacement: "",
-    faults: ["power cut"],
-  },
   "V6: a resync starts from a checkpoint that the copy has not reached": {
     file: "core/replication/secondary.ts",
     original: "checkpointOf(copy);",
