@@ -109,7 +109,7 @@ function asGuestOf(
     return refused({
       code: "conflict",
       message: `the volumes of ${name} are replicated, so a one-off run can mount them only while replica ${replica} runs`,
-      next: `${replica < source.desired ? "try again when muster ps shows that it runs" : `start ${name}`}; to keep its program away from the data, give it another command, such as sleep infinity`,
+      next: `${replica < source.desired ? "try again when it runs" : `start ${name}`}; to keep its program away from the data, give it another command, such as sleep infinity`,
     });
   const volumes = dataVolumesOf(source.spec.template);
   const from = replica === 0 ? source.name : `${source.name}/${replica}`;
