@@ -53,7 +53,9 @@ export function unconverged(fleet: Fleet): string | undefined {
         !isSameGeneration(copy.metadata.generation, record.generation)
       )
         return `${subject} does not match the log`;
-      if (holder !== node && !holder.disks.servers.has(copy.id)) return `${subject} has no server`;
+      // A failed disk has dropped unflushed writes, which the primary learns only from its next request.
+      if (holder !== node && holder.disks.servers.get(copy.id)?.state !== "serving")
+        return `${subject} has no working server`;
       if (copy.sizeBytes < storageBytes) return `${subject} has not grown`;
     }
   }
