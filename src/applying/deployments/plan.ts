@@ -76,7 +76,7 @@ export async function planDeployments(
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
     // until the deployment is scaled up.
     if (view !== undefined || !isStopped(spec)) refusals.push(...portRefusals(spec, takenPorts, left));
-    const shrinking = view?.copies && resizeProblem(view.spec, spec, exactBytes);
+    const shrinking = view?.copies && resizeProblem(view.spec, spec, view.copies, exactBytes);
     if (shrinking !== undefined) refusals.push(new ProblemError(shrinking));
     const isOther = view === undefined || isOtherVersion(spec, view, tags);
     const isAgain = !isOther && sequence.runsAgain(written);

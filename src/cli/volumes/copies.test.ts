@@ -114,3 +114,13 @@ test("a volume that fits on no disk is refused", async () => {
     "not enough disk space on 2 nodes (needs 4Ti, ",
   );
 });
+
+test("a storage that no disk can provide can be lowered again", async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  await output("apply -f - --wait", db("copies: 2, storage: 64Mi"));
+  await output("apply -f - --wait", db("copies: 2, storage: 4Ti"));
+  await until("ps", "the volume cannot grow");
+  expect(await output("apply -f - --wait", db("copies: 2, storage: 4Gi"))).not.toContain("cannot shrink");
+  await until("volume ls", "of 4Gi now primary");
+  await until("ps", " ok\n");
+});

@@ -3,7 +3,7 @@ import type { SleepConflictFields } from "../deployment/sleep-conflicts.ts";
 import { type DeploymentSpec, type ReplicaTemplate, deploymentName } from "../deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf } from "../deployment/template.ts";
 import type { Problem } from "../problems/problem.ts";
-import { storageBytesDefault } from "./replication.ts";
+import { growthProblemPrefix, storageBytesDefault } from "./replication.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
 
@@ -60,10 +60,11 @@ function volumeOfAllReplicas(template: ReplicaTemplate): string | undefined {
   )?.volume;
 }
 
-/** Refuses to shrink the existing copies of `spec`. */
+/** Refuses to shrink the existing copies of `spec`. A size that the copies have failed to reach may be lowered. */
 export function resizeProblem(
   spec: DeploymentSpec,
   declared: DeploymentSpec,
+  slots: readonly { readonly problem?: string }[],
   format: (bytes: number) => string,
 ): Problem | undefined {
   const [size, wanted] = [
@@ -71,7 +72,8 @@ export function resizeProblem(
     declared.storageBytes ?? storageBytesDefault,
   ];
   const staysReplicated = spec.template.copies !== undefined && declared.template.copies !== undefined;
-  if (!staysReplicated || wanted >= size) return undefined;
+  const cannotGrow = slots.some(({ problem }) => problem?.startsWith(growthProblemPrefix));
+  if (slots.length === 0 || cannotGrow || !staysReplicated || wanted >= size) return undefined;
   return {
     code: "conflict",
     message: `the storage of ${deploymentName(spec)} cannot shrink from ${format(size)} to ${format(wanted)}`,

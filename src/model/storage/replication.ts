@@ -125,7 +125,10 @@ export interface CopyMetadata {
   readonly writtenMs: number;
 }
 
-/** The start of a `CopiesView.problem` that says why the file system is smaller than `storage`. */
+/**
+ * The start of a `problem` that says why the file system is smaller than `storage`. The Raft state machine
+ * reads this text, so it must not change.
+ */
 export const growthProblemPrefix = "the volume cannot grow: ";
 
 /** One replica's copies, for clients. */

@@ -11,7 +11,7 @@ import { copiesConflict, resizeProblem } from "../../../model/storage/copies-con
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
-  return copies.size === 0 ? undefined : resizeProblem(spec, declared, exactBytes);
+  return resizeProblem(spec, declared, [...copies.values()], exactBytes);
 }
 
 /**
