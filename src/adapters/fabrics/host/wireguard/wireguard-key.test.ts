@@ -35,7 +35,7 @@ test("a key is generated once and is readable only by its owner", () => {
 
 test("an invalid key file is rejected with its path, and invalid peer keys are ignored", () => {
   const path = join(directory, "key");
-  writeFileSync(path, "");
+  writeFileSync(path, "no key");
   expect(() => loadOrCreateWireguardKey(path)).toThrow(`${path} is not a valid WireGuard key`);
   for (const text of [
     "",
@@ -45,4 +45,10 @@ test("an invalid key file is rejected with its path, and invalid peer keys are i
     `${"A".repeat(43)}=:0`,
   ])
     expect(parseAdvertisedKey(text)).toBeUndefined();
+});
+
+test("a key file that a power loss has left empty is replaced", () => {
+  const path = join(directory, "key");
+  writeFileSync(path, "");
+  expect(loadOrCreateWireguardKey(path)).toEqual(loadOrCreateWireguardKey(path));
 });
