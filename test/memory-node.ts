@@ -97,6 +97,7 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
 function programOf([program = "", argument]: readonly string[]): MemoryProgram {
   const ends = { ...waitingProgram, endsAfterMs: 0 };
   if (program === "cat") return { ...waitingProgram, echoesInput: true };
+  if (program === "cat-and-exit") return { ...waitingProgram, echoesInput: true, exitCode: Number(argument) };
   if (program === "exit") return { ...ends, exitCode: Number(argument) };
   if (program === "flood")
     return { ...ends, output: [{ stream: "stdout", text: "x".repeat(Number(argument) - 1) }] };

@@ -192,8 +192,9 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
     test("an agent restart kills an exec instead of ending its input, and frees its ports", async () => {
       await readUntil(await open("echo $$ >/tmp/pid; echo reading; cat; touch /data/committed"), "reading");
       await restartAgent();
+      // The guest's init may reap an orphan only at its next command. A zombie has no working directory.
       const next = await open(
-        "while [ -e /proc/$(cat /tmp/pid) ]; do sleep 0.1; done; echo gone; exec sleep 999",
+        "while [ -e /proc/$(cat /tmp/pid)/cwd ]; do sleep 0.1; done; echo gone; exec sleep 999",
       );
       await readUntil(next, "gone");
       next.kill();

@@ -140,7 +140,8 @@ test("commands run as the token's user, and every request carries the host and t
   const much = "0123456789".repeat(100_000);
   expect((await must("exec -i blog -- cat", much)) === much).toBe(true);
   expect((await muster(url, "run --rm --from blog --entrypoint /job -- 4")).code).toBe(4);
-  expect((await muster(url, "exec blog -- exit 3")).code).toBe(3);
+  // The command waits for the end of its input, because this test's proxy drops unread data after an EPIPE.
+  expect((await muster(url, "exec blog -- cat-and-exit 3")).code).toBe(3);
   expect((await muster(url, "access ls")).errors).toContain("requires the operator role");
   expect(new Set(seen.map(({ headers }) => `${headers.host} ${headers.authorization}`))).toEqual(
     new Set([`127.0.0.1:${port} Bearer ${token}`]),
