@@ -2,6 +2,7 @@
 import type { Blocked } from "../model/ingress/owners.ts";
 import type { HostPort } from "../model/network/host-port.ts";
 import type { DeploymentProblem } from "../model/problems/diagnosis.ts";
+import type { GuestVolume } from "../model/storage/guest-volume.ts";
 
 /** A tag whose digest changed. The digests are abbreviated. */
 export interface MovedTag {
@@ -16,6 +17,12 @@ export type Note =
       readonly volume: string;
       readonly driver: string;
       readonly cause: "no-driver" | "no-fencing" | "other-data" | "not-modified";
+    }
+  /** A mount's `from` names no replicated volume, so the job's runs wait. */
+  | {
+      readonly kind: "guest-volume";
+      readonly source: GuestVolume;
+      readonly cause: "not-found" | "pruned" | "no-copies" | "no-volume" | "no-replica";
     }
   /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }

@@ -24,6 +24,7 @@ import { sequenceOf, type Sequence } from "./sequence.ts";
 import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
+import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { tagsToResolve } from "../../model/images/pin.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
@@ -74,12 +75,14 @@ export async function survey(
   const colocation = colocationNotes(specs, there, toPrune);
   const hosts = await surveyHosts(client, specs, toPrune);
   const nodes = await nodesForCopies(client, specs);
+  const guests = await guestNotes(client, specs, toPrune);
   const notesOf = (spec: DeploymentSpec): readonly Note[] => [
     ...portNotes(spec, network),
     ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),
     ...networkVolumeNotes(spec, before(spec)),
     ...copiesNotes(spec, before(spec), nodes),
+    ...(guests.get(deploymentName(spec)) ?? []),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),

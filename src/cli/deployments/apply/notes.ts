@@ -41,6 +41,8 @@ export function formatNote(key: Key, note: Note): string {
     }
     case "csi":
       return formatCsiNote(note);
+    case "guest-volume":
+      return formatGuestNote(note);
     case "port-nowhere":
       return formatSymptom({ kind: "port-nowhere", ...note.place });
     case "firewall": {
@@ -95,6 +97,17 @@ export function formatKeptUpdate({ key, update }: Write): string {
   const undo =
     version === undefined ? "" : `; ${commandOf({ kind: "undo", deployment: name, version })} rolls it back`;
   return `${name} was updated and keeps its new version${undo}`;
+}
+
+function formatGuestNote({ source, cause }: Extract<Note, { kind: "guest-volume" }>): string {
+  const reason = {
+    "not-found": "does not exist; correct the mount's from, or apply that deployment",
+    pruned: "is pruned by this apply; correct the mount's from, or keep that deployment",
+    "no-copies": "lacks copies: 2; correct the mount's from, or add copies to that deployment",
+    "no-volume": "has no replicated volume of that name; correct the mount's volume",
+    "no-replica": `has no replica ${source.replica}; correct the mount's from, or scale that deployment up`,
+  }[cause];
+  return `the job cannot run without the volume ${source.volume}: ${deploymentName(source)} ${reason}`;
 }
 
 function formatCsiNote({ volume, driver, cause }: Extract<Note, { kind: "csi" }>): string {
