@@ -531,3 +531,23 @@ test("a host stays with its deployment in later rounds, until the new owner runs
   expect(await applied()).toMatchObject({ putBack: [] });
   expect(await sitesOf("blue")).toEqual([]);
 });
+
+const unquoted = "username=u,password=hunter2";
+test.each([
+  [
+    "a.yaml",
+    service(
+      "a",
+      `mounts: [{volume: v, target: /v, remote: {type: cifs, device: //nas/v, options: ${unquoted}}}]`,
+    ),
+  ],
+  [
+    "compose.yaml",
+    `services: {a: {image: web, volumes: [v:/v]}}\nvolumes: {v: {driver_opts: {type: cifs, device: //nas/v, o: ${unquoted}}}}`,
+  ],
+])("unquoted mount options in %s are rejected without logging their password", async (name, text) => {
+  await push({ [name]: text });
+  const { faults } = await look();
+  expect(output.join()).not.toContain("hunter2");
+  expect(faults).toEqual([expect.stringContaining("mount options need quotes")]);
+});

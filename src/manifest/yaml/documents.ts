@@ -8,6 +8,8 @@ import {
   isSeq,
   LineCounter,
   parseAllDocuments,
+  visit,
+  YAMLParseError,
   type Alias,
   type Document,
   type Node,
@@ -60,9 +62,11 @@ export function parseDocuments(
       uniqueKeys: false,
       logLevel: "silent",
     });
+    const mayHavePassword = passwordOption.test(text);
     for (const document of parsed) {
       for (const error of document.errors) explainUnicodeSpace(error, text);
       document.errors = explainUnquotedSchedules(document.errors, text);
+      if (mayHavePassword) rejectUnquotedMountOptions(document);
     }
     return { parsed: [...parsed], placeAt, unreadable: undefined };
   } catch (error) {
@@ -96,6 +100,27 @@ function explainUnquotedSchedules(errors: readonly YAMLError[], text: string): Y
     named.add(start);
     error.message = 'a schedule that begins with * or @ needs quotes: schedule: "*/10 * * * *"';
     return true;
+  });
+}
+
+const passwordOption = /\bpass(word)?2?=/;
+
+/**
+ * Adds an error for `{ o: username=u,password=p }`, where YAML reads the password as a key. The error about an
+ * unknown key would quote the password.
+ */
+function rejectUnquotedMountOptions(document: Document): void {
+  visit(document, {
+    Pair(_, { key, value }) {
+      if (!isScalar(key) || !["remote", "driver_opts"].includes(scalarText(key)) || !isMap(value)) return;
+      const stray = value.items.find(
+        (item) => isScalar(item.key) && passwordOption.test(scalarText(item.key)),
+      );
+      const offset = offsetOf(stray?.key);
+      if (offset === undefined) return;
+      const message = 'mount options need quotes inside { }, as in "username=NAME,password=PASSWORD"';
+      document.errors.push(new YAMLParseError([offset, offset], "UNEXPECTED_TOKEN", message));
+    },
   });
 }
 
