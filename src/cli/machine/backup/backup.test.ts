@@ -134,3 +134,22 @@ test("backup refuses a data directory that holds another agent's keys", async ()
   expect([code, errors]).toEqual([1, expect.stringContaining("does not hold the keys of the agent")]);
   expect(existsSync(file)).toBe(false);
 });
+
+test("mount options are encrypted in the backup, and the restored deployment mounts with them", async () => {
+  const remote = { type: "cifs", device: "//nas/share", options: "username=u,password=hunter2" } as const;
+  const manifest = JSON.stringify({
+    name: "files",
+    image: "web",
+    mounts: [{ volume: "data", target: "/d", remote }],
+  });
+  await node.muster("apply -f -", manifest);
+  await backup(file);
+  expect(readFileSync(file, "utf8")).not.toContain("hunter2");
+  await node.close();
+  node = await createMemoryNode();
+  for (const saved of readBackup(readFileSync(file), file, undefined).deployments)
+    await node.agent.deployments.restore(saved);
+  const { mounted } = node.world.node(1).remoteVolumes;
+  expect(await waitFor("the share is mounted", async () => [...mounted.values()][0])).toEqual(remote);
+  expect((await node.muster("apply -f -", manifest)).out).toContain("unchanged");
+});
