@@ -11,6 +11,11 @@ import type { CopiesView } from "../model/storage/replication.ts";
 import { joined } from "./counting.ts";
 import { formatAge } from "./duration.ts";
 
+/** Returns the copies for display. Without a leader, even a copy that was current may have become outdated. */
+export function displayedCopies({ copies, isStale }: CopiesView): readonly CopyView[] {
+  return isStale === true ? copies.map((copy) => ({ ...copy, state: "unknown" })) : copies;
+}
+
 export function formatOneCopy({ replica, nodeName, second, cause }: OneCopySymptom): string {
   return `one current copy: ${formatSecondCopy(second, cause)} (replica ${replica} on ${nodeName})`;
 }
@@ -39,7 +44,8 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
   const active = activeCopies(view);
   return slots.map((slot) => {
     const which = slots.length === 1 ? "" : `replica ${slot.replica}: `;
-    const copies = slot.copies.map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
+    const copies = displayedCopies(slot).map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
+    if (slot.isStale === true) return `${which}${copies.join(", ")}; only a leader knows which are current`;
     // With one available copy, the diagnosis reports the problem. With none, the problem may be stale.
     const isUndiagnosed = availableCopies(slot).length > 1 && growthProblems(slot).length === 0;
     const problem = isUndiagnosed || slot.isUnusable === true ? (slot.problem ?? []) : [];
@@ -65,5 +71,5 @@ export function formatBriefCopies(slots: readonly CopiesView[]): string {
     const notes = [...(state === "current" ? [] : [state]), ...(isNodeUp ? [] : ["down"])];
     return notes.length === 0 ? nodeName : `${nodeName}(${notes.join()})`;
   };
-  return [...new Set(slots.map(({ copies }) => copies.map(brief).join("+")))].join();
+  return [...new Set(slots.map((slot) => displayedCopies(slot).map(brief).join("+")))].join();
 }

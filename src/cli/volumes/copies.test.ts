@@ -1,8 +1,11 @@
 /** Tests what the commands and metrics report about replicated volumes in a simulated fleet. */
 import { afterEach, expect, test } from "bun:test";
+import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { defined } from "../../model/assert.ts";
 import { metricsText } from "../../server/http/metrics-text.ts";
+import { createApi } from "../../server/server.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 
 let node: MemoryNode;
@@ -123,4 +126,38 @@ test("a storage that no disk can provide can be lowered again", async () => {
   expect(await output("apply -f - --wait", db("copies: 2, storage: 4Gi"))).not.toContain("cannot shrink");
   await until("volume ls", "of 4Gi now primary");
   await until("ps", " ok\n");
+});
+
+test("a rebooted secondary without a leader reports the copies as unknown, and volume rm keeps its copy", async () => {
+  node = await createMemoryNode({ nodes: 2 });
+  const { world } = node;
+  await output("node label n1 first=yes");
+  await output("apply -f - --wait", db("copies: 2, storage: 64Mi, place: {prefer: [first=yes]}"));
+  await until("ps", "n1+n2 ");
+  world.powerOff(world.node(2));
+  await until("ps", "n1+n2(outdated,down)");
+  await world.startAgent(world.node(2));
+  // The last log entry makes n2 current, and n2 does not know after a reboot that this entry is committed.
+  await until("ps", "n1+n2 ");
+  for (const index of [1, 2]) world.powerOff(world.node(index));
+  await world.startAgent(world.node(2));
+  const socketPath = join(node.directory, "n2.sock");
+  const api = await createApi(agentOf(2), { socketPath });
+  const onSecondary = async (words: string) => (await runAgainst(socketPath, words.split(" "))).out;
+  try {
+    for (const [words, text] of [
+      ["ps", /n1\(unknown.*\+n2\(unknown\)/],
+      ["inspect db", /n2 \(secondary, unknown\); only a leader knows/],
+      ["inspect db --json", /"isStale": true/],
+      ["volume ls", /n2 .* copy: unknown/],
+    ] as const) {
+      const seen = await onSecondary(words);
+      expect(seen).toMatch(text);
+      expect(seen).not.toMatch(/outdated|syncing|current copy/);
+    }
+    expect(metricsText(await agentOf(2).fleet.metrics())).not.toMatch(/^muster_volume_\w*current/m);
+    expect(await remove(2)).toContain("no copy was removed");
+  } finally {
+    await api.close(0);
+  }
 });

@@ -38,8 +38,11 @@ export function isActiveSlot({ desired, replicas }: ViewWithCopies, replica: num
   return replica < desired || replicas.some((one) => one.replica === replica);
 }
 
+/** Returns the active slots whose state a leader has confirmed. */
 export function activeCopies(view: ViewWithCopies): readonly CopiesView[] {
-  return (view.copies ?? []).filter(({ replica }) => isActiveSlot(view, replica));
+  return (view.copies ?? []).filter(
+    ({ replica, isStale }) => isStale !== true && isActiveSlot(view, replica),
+  );
 }
 
 /** Returns the names of the nodes that have an outdated copy of one of these replicas. */
@@ -48,7 +51,9 @@ export function outdatedNodes(
   replicas: readonly number[],
 ): readonly string[] {
   const all = copies.filter(({ replica }) => replicas.includes(replica)).flatMap((slot) => slot.copies);
-  return all.filter(({ state }) => state !== "current").map(({ nodeName }) => nodeName);
+  return all
+    .filter(({ state }) => state !== "current" && state !== "unknown")
+    .map(({ nodeName }) => nodeName);
 }
 
 /** A slot without any available copy is not reported here, because its replica is lost or waits for its data. */

@@ -139,7 +139,7 @@ export interface CopiesView {
     readonly nodeName: string;
     readonly isPrimary: boolean;
     /** A `syncing` copy is on a live node that the leader has chosen as the secondary. */
-    readonly state: OpenEnum<"current" | "syncing" | "outdated">;
+    readonly state: OpenEnum<"current" | "syncing" | "outdated" | "unknown">;
     readonly isNodeUp: boolean;
     /** When the copy stopped being current. */
     readonly outdatedSinceMs?: number;
@@ -152,6 +152,8 @@ export interface CopiesView {
   readonly lacksNode?: true;
   /** The only current copy is missing or has failed. */
   readonly isUnusable?: true;
+  /** No leader has confirmed this view. `current` is then only the last known state, and other copies are `unknown`. */
+  readonly isStale?: true;
   readonly problem?: string;
 }
 

@@ -16,7 +16,7 @@ export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
         nodeName: text,
         isPrimary: v.boolean(),
         state: v.pipe(
-          is.word(["current", "syncing", "outdated"]),
+          is.word(["current", "syncing", "outdated", "unknown"]),
           v.description("Only a current copy has every acknowledged write."),
         ),
         isNodeUp: v.boolean(),
@@ -36,6 +36,9 @@ export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
     ),
     isUnusable: v.exactOptional(
       v.pipe(v.literal(true), v.description("The only current copy is missing or has failed.")),
+    ),
+    isStale: v.exactOptional(
+      v.pipe(v.literal(true), v.description("No leader responds, so current is only the last known state.")),
     ),
   } satisfies FieldsOf<CopiesView>);
 }

@@ -31,7 +31,7 @@ import type { DashboardState } from "./dashboard-state.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
-import { formatCopies } from "../../../format/copies-status.ts";
+import { displayedCopies, formatCopies } from "../../../format/copies-status.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -139,7 +139,7 @@ export interface Cell {
   /** Whether replicas are waiting for data that is on this node. */
   readonly hasAwaitedData: boolean;
   /** The worst state of the copies of replicated volumes on this node. */
-  readonly copy?: "current" | "outdated";
+  readonly copy?: "current" | "outdated" | "unknown";
   /** The cell as text for a screen reader, such as `replica 0 running, leader`. Empty for an empty cell. */
   readonly words: string;
 }
@@ -337,7 +337,7 @@ function cellOf(
       (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,
     ) === true;
   const cell = { nodeName: sanitize(name), replicas, votes, leads, hasAwaitedData, words: "" };
-  const copies = is?.copies?.flatMap((slot) => slot.copies.filter(({ node }) => node === id)) ?? [];
+  const copies = is?.copies?.flatMap((slot) => displayedCopies(slot).filter(({ node }) => node === id)) ?? [];
   // Fast path: nearly all cells of a large fleet are empty.
   if (replicas.length === 0 && !votes && !leads && !hasAwaitedData && copies.length === 0) return cell;
   const parts = [
@@ -346,7 +346,8 @@ function cellOf(
     ...new Set(copies.map(({ state }) => `${sanitize(state)} copy`)),
     ...(leads ? ["leader"] : votes ? ["voter"] : []),
   ];
-  const copy = copies.every(({ state }) => state === "current") ? "current" : "outdated";
+  const copy =
+    (["current", "unknown"] as const).find((one) => copies.every(({ state }) => state === one)) ?? "outdated";
   return { ...cell, ...(copies.length === 0 ? {} : { copy }), words: parts.join(", ") };
 }
 

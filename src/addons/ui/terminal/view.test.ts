@@ -392,3 +392,10 @@ test("the dashboard shows each copy, and the node whose loss would stop the repl
   expect(rows[0]?.dataText).toEndWith("n3 (secondary, syncing); the replica stops if n2 is lost");
   expect(machines.map(({ criticalText }) => criticalText)).toEqual(["", "its loss stops db", ""]);
 });
+
+test("the dashboard shows a copy as unknown unless a leader has confirmed its state", () => {
+  const copy = { node: "n3", nodeName: "n3", isPrimary: false, isNodeUp: true, state: "current" };
+  const copies = [{ replica: 0, copies: [copy], stopsWithout: [], isStale: true }] as const;
+  const { state, size } = new Harness([...three, deployment("db", ["n2"], {}, { copies })]);
+  expect(frameOf(state, size).lines.map(textOf).join("\n")).toMatch(/db .*\[\?\]/);
+});

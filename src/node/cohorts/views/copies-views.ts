@@ -4,7 +4,7 @@ import { holderOfSlot } from "../../../core/cohort/storage/records.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CopiesView, SlotCopies } from "../../../model/storage/replication.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import type { DeploymentView, Freshness } from "../../../model/views.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 
@@ -13,10 +13,26 @@ interface Nodes {
   readonly isUp: (node: NodeId) => boolean;
 }
 
-export function copiesField(state: CohortState, nodes: Nodes): Pick<DeploymentView, "copies"> {
+export function copiesField(
+  state: CohortState,
+  { source }: Freshness,
+  nodes: Nodes,
+): Pick<DeploymentView, "copies"> {
   if (state.copies.size === 0) return {};
   const slots = [...state.copies].toSorted(([a], [b]) => a - b);
-  return { copies: slots.map(([replica, record]) => copiesView(state, replica, record, nodes)) };
+  const views = slots.map(([replica, record]) => copiesView(state, replica, record, nodes));
+  return { copies: source === "steward" ? views : views.map(asStale) };
+}
+
+/**
+ * A member without a leader may not have applied the entry that made a copy current, especially after a reboot.
+ * The last known current copies keep their state, because a backup must record where the data is.
+ */
+function asStale(view: CopiesView): CopiesView {
+  const copies = view.copies.map(({ outdatedSinceMs: _sinceMs, ...copy }) =>
+    copy.state === "current" ? copy : { ...copy, state: "unknown" },
+  );
+  return { ...view, copies, isStale: true };
 }
 
 function copiesView(state: CohortState, replica: number, record: SlotCopies, nodes: Nodes): CopiesView {

@@ -212,7 +212,10 @@ export function deploymentView(
     epoch: state.epoch,
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
     ...homesField(state, fleet),
-    ...copiesField(state, { nameOf: (node) => nodeNameOf(fleet, node), isUp: (node) => isUp(fleet, node) }),
+    ...copiesField(state, freshness, {
+      nameOf: (node) => nodeNameOf(fleet, node),
+      isUp: (node) => isUp(fleet, node),
+    }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles) }),
     ...helpsField(helps),

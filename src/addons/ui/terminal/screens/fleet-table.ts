@@ -193,7 +193,9 @@ function cellOf({ replicas, votes, leads, hasAwaitedData, copy }: Cell, dots: nu
       ? [mostSevere, span(`${replicas.length}`)]
       : replicas.map(({ mark }) => marks[mark]);
   const symbols =
-    replicas.length > 0 || copy === undefined ? replicaSymbols : [copy === "current" ? span("=") : bad("~")];
+    replicas.length > 0 || copy === undefined
+      ? replicaSymbols
+      : [copy === "outdated" ? bad("~") : span(copy === "current" ? "=" : "?")];
   const inner = fit(hasAwaitedData ? [bad("◆")] : symbols, dots);
   if (leads) return [span("["), ...inner, span("]"), bold("*")];
   return votes ? [dim("["), ...inner, dim("]")] : [gap(1), ...inner];

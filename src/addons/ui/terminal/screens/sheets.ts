@@ -153,7 +153,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
       "The fleet",
       [
         ["m", "matrix: ● running z asleep ○ starting × failed · ending ◆ needed data"],
-        ["", "= current copy of a volume ~ outdated copy"],
+        ["", "= current copy of a volume ~ outdated copy ? unknown state"],
         ["", "[ ] the node is a voter  * the node is the leader"],
         ["n  p  e", "nodes, promises, ingress hosts"],
       ],

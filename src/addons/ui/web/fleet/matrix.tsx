@@ -94,7 +94,7 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
             <i class="dot data" /> has the data
           </span>
         )}
-        {["current", "outdated"]
+        {["current", "outdated", "unknown"]
           .filter((state) => rows.some(({ cells }) => cells.some(({ copy }) => copy === state)))
           .map((state) => (
             <span key={state}>
@@ -167,7 +167,7 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
   );
 }
 
-type Mark = ReplicaRow["mark"] | "data" | "current" | "outdated";
+type Mark = ReplicaRow["mark"] | "data" | "current" | "outdated" | "unknown";
 
 const hasOnlyData = ({ hasAwaitedData, replicas }: DeploymentRow["cells"][number]): boolean =>
   hasAwaitedData && replicas.length === 0;
@@ -213,6 +213,7 @@ const mostSevereFirst: readonly Mark[] = [
   "sleeps",
   "ends",
   "outdated",
+  "unknown",
   "current",
 ];
 
