@@ -74,8 +74,16 @@ exec $server --datadir=/data/db`,
     binaries: [],
     data: [],
     scripts: {
-      serve: "echo 'PRAGMA journal_mode = WAL' | sqlite-sql\ntrap 'exit 0' INT TERM\nsleep inf &\nwait $!",
-      sql: "exec sqlite3 -bail -cmd '.timeout 60000' -cmd 'PRAGMA synchronous = FULL' /data/db",
+      serve: `# The switch to WAL ignores the busy timeout, so no client may open the file before it.
+if [ ! -e /data/db ]; then
+  sqlite3 /data/new 'PRAGMA journal_mode = WAL'
+  mv /data/new /data/db
+  sync -f /data
+fi
+trap 'exit 0' INT TERM
+sleep inf &
+wait $!`,
+      sql: "test -e /data/db\nexec sqlite3 -bail -cmd '.timeout 60000' -cmd 'PRAGMA synchronous = FULL' /data/db",
       check: "echo 'PRAGMA integrity_check' | sqlite-sql",
     },
   },
