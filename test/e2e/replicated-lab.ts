@@ -26,7 +26,7 @@ export function labOf(fleet: Fleet): Lab {
   return Lab.open({ name: fleet.name, directory: join(fleet.directory, "lab") });
 }
 
-/** Waits until the leader reports two current copies, on machines that have power. */
+/** Waits until the leader reports two current copies, on machines that have power and that it sees as up. */
 export function untilCurrent(fleet: Fleet, name = "db"): Promise<Roles> {
   const lab = labOf(fleet);
   const machine = defined(
@@ -35,7 +35,9 @@ export function untilCurrent(fleet: Fleet, name = "db"): Promise<Roles> {
   );
   return waitFor(`${name} has two current copies`, () =>
     fleet.inspect(machine, name).then(({ copies }) => {
-      const current = copies?.[0]?.copies.filter((one) => one.state === "current" && lab.isOn(one.nodeName));
+      const current = copies?.[0]?.copies.filter(
+        (one) => one.state === "current" && one.isNodeUp && lab.isOn(one.nodeName),
+      );
       const primary = current?.find(({ isPrimary }) => isPrimary)?.nodeName;
       const secondary = current?.find(({ isPrimary }) => !isPrimary)?.nodeName;
       return primary === undefined || secondary === undefined
@@ -43,6 +45,43 @@ export function untilCurrent(fleet: Fleet, name = "db"): Promise<Roles> {
         : { primary, secondary };
     }, retried),
   );
+}
+
+/** Returns the machines with current copies, according to the leader. */
+function currentMachines(fleet: Fleet, witness: string, name: string): Promise<readonly string[]> {
+  return waitFor(`the leader lists the copies of ${name}`, () =>
+    fleet
+      .inspect(witness, name)
+      .then(
+        ({ copies }) =>
+          copies?.[0]?.copies.filter(({ state }) => state === "current").map(({ nodeName }) => nodeName),
+        retried,
+      ),
+  );
+}
+
+/**
+ * Waits until the log no longer lists the copy on `lost` as current, and returns true. Returns false if that
+ * copy is the only current one, so that the replica must wait for its machine. Under load, a primary may release
+ * its link at any time, also between `untilCurrent` and a fault.
+ */
+export async function continuesWithout(fleet: Fleet, lost: string, name = "db"): Promise<boolean> {
+  const witness = defined(
+    fleet.machines.find((one) => one !== lost),
+    "another machine",
+  );
+  const current = await waitFor(`${name} continues without ${lost}, or waits for it`, async () => {
+    const machines = await currentMachines(fleet, witness, name);
+    return machines.length > 1 && machines.includes(lost)
+      ? notYet(`${machines.join()} are current`)
+      : machines;
+  });
+  if (!current.includes(lost)) return true;
+  // A secondary that fails to mount its copy leaves the same record, and must fail the test.
+  const events = await fleet.text(witness, "events", name, "--json");
+  if (events.includes("its copy is unusable")) throw new Error(`a copy of ${name} is unusable: ${events}`);
+  console.log(`${name} cannot fail over, because ${lost} has the only current copy`);
+  return false;
 }
 
 /** Returns the bytes that a machine's NIC has received since the machine booted. */
@@ -63,12 +102,26 @@ export function metadataOn(fleet: Fleet, machine: string): CopyMetadata {
   return JSON.parse(readFileSync(join(copyDirectory(fleet, machine), "copy.json"), "utf8")).metadata;
 }
 
+/** Stops `db` with both copies closed. If the link is released during the stop, the copies need a resync first. */
+function stopWithClosedCopies(fleet: Fleet): Promise<Roles> {
+  return waitFor("db stops with two current copies", async () => {
+    const roles = await untilCurrent(fleet);
+    const machines = [roles.primary, roles.secondary];
+    const areClosed = (): boolean => machines.every((one) => metadataOn(fleet, one).state === "closed");
+    await fleet.text("n1", "stop", "db", "--wait", "--timeout=5m");
+    await waitFor(
+      "both copies are closed, or one is outdated",
+      async () => areClosed() || (await currentMachines(fleet, "n1", "db")).length === 1,
+    );
+    if (areClosed()) return roles;
+    await fleet.text("n1", "scale", "db", "1", "--wait", "--timeout=5m");
+    return notYet("the link was released during the stop");
+  });
+}
+
 /** Stops `db`, and returns the complaints of `cmp` about its two images and of `e2fsck` about their content. */
 export async function stopAndCompare(fleet: Fleet, sizeBytes: number): Promise<readonly string[]> {
-  const { primary, secondary } = await untilCurrent(fleet);
-  await fleet.text(primary, "stop", "db", "--wait");
-  for (const machine of [primary, secondary])
-    await waitFor(`the copy on ${machine} is closed`, () => metadataOn(fleet, machine).state === "closed");
+  const { primary, secondary } = await stopWithClosedCopies(fleet);
   const imageOn = (machine: string): string => join(copyDirectory(fleet, machine), "copy.img");
   const results = [
     await run(["cmp", `--bytes=${sizeBytes}`, imageOn(primary), imageOn(secondary)]),

@@ -13,6 +13,7 @@ import { DatabaseWriters } from "./database-writers.ts";
 import { Fleet } from "./fleet.ts";
 import {
   canReplicate,
+  continuesWithout,
   labOf,
   metadataOn,
   receivedBytes,
@@ -44,7 +45,7 @@ async function measure(fault: string, inject: () => Promise<void>): Promise<void
 async function loseBoth(firstBack: string, lastBack: string): Promise<void> {
   await lab.kill(firstBack, lastBack);
   await lab.start(firstBack);
-  await writers.untilWritten();
+  if (await continuesWithout(fleet, lastBack)) await writers.untilWritten();
   await lab.start(lastBack);
 }
 
@@ -80,8 +81,10 @@ async function partition({ primary, secondary }: Roles, machine: string, from?: 
     Math.max(...[primary, secondary].map((one) => metadataOn(fleet, one).generation.number));
   const before = generation();
   await lab.cut(machine, from);
-  await waitFor("a new generation begins", () => generation() > before);
-  await writers.untilWritten();
+  if (from !== undefined || (await continuesWithout(fleet, machine))) {
+    await waitFor("a new generation begins", () => generation() > before);
+    await writers.untilWritten();
+  }
   await lab.heal(undefined, undefined);
 }
 
@@ -98,8 +101,11 @@ const faults: readonly Fault[] = [
     times: rounds(1, 7),
     powerLosses: 1,
     inject: async ({ primary }) => {
-      await measure("primary's power loss", () => lab.kill(primary));
-      await lab.start(primary);
+      await measure("primary's power loss", async () => {
+        await lab.kill(primary);
+        if (!(await continuesWithout(fleet, primary))) await lab.start(primary);
+      });
+      if (!lab.isOn(primary)) await lab.start(primary);
     },
   },
   {

@@ -8,7 +8,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 import { Fleet } from "./fleet.ts";
-import { canReplicate, untilCurrent } from "./replicated-lab.ts";
+import { canReplicate, continuesWithout, untilCurrent } from "./replicated-lab.ts";
 
 const writePage = `cd /var/lib/postgresql/data; echo "$0" >"$0"; sync "$0" .`;
 const readPage = `timeout 5 wget -qO- "http://wiki:change-me@wiki-db:5432/$0"`;
@@ -43,13 +43,17 @@ describe.skipIf(!canReplicate("the wiki example's failover"))("the wiki example"
     test.if(isLong || role === "primary")(
       `keeps its pages and serves without the ${role} machine`,
       async () => {
+        await untilCurrent(fleet, "wiki-db");
+        await exec("n1", "wiki-db", writePage, role);
+        // A slow write can make the secondary outdated.
         const { primary, secondary } = await untilCurrent(fleet, "wiki-db");
         const third = fleet.machines.find((one) => one !== primary && one !== secondary) ?? "";
         const victim = { primary, secondary, third }[role];
         const survivor = victim === third ? primary : third;
-        await exec(survivor, "wiki-db", writePage, role);
         await fleet.lab("kill", victim);
         await fleet.untilDead(survivor, victim);
+        const continues = await continuesWithout(fleet, victim, "wiki-db");
+        if (!continues) await fleet.lab("start", victim);
         for (const name of ["wiki-db", "wiki"]) await fleet.untilExactly(survivor, name, 1);
         await exec(survivor, "wiki-db", writePage, `after-${role}`);
         expect(await exec(survivor, "wiki", readPage, role)).toBe(`${role}\n`);
@@ -59,7 +63,7 @@ describe.skipIf(!canReplicate("the wiki example's failover"))("the wiki example"
             .catch(String);
           return text === "the database wiki\n" || notYet(text);
         });
-        await fleet.lab("start", victim);
+        if (continues) await fleet.lab("start", victim);
         await fleet.untilAllAlive();
       },
     );
