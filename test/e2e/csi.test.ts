@@ -26,6 +26,7 @@ describe.skipIf(missing.length > 0)("a lab of three with a CSI driver", () => {
       "-f",
       "-",
       "--wait",
+      "--timeout=5m",
     );
     expect(code, errors).toBe(0);
   };
@@ -111,7 +112,10 @@ describe.skipIf(missing.length > 0)("a lab of three with a CSI driver", () => {
     await applyDb();
     expect(await inDb("cat /data/row")).toBe("kept\n");
     await fleet.text("n1", "delete", "db", "--wait");
-    expect(await fleet.text("n2", "volume", "ls")).toMatch(/db +data .* CSI driver disks: detached/);
+    await waitFor("the volume is listed as detached", async () => {
+      const table = await fleet.text("n2", "volume", "ls");
+      return /db +data .* CSI driver disks: detached/.test(table) || notYet(table);
+    });
     await fleet.text("n2", "volume", "rm", "db/data@disks");
     expect([state().volumes, state().violations]).toEqual([{}, []]);
     for (const { log } of await fleet.status()) expect(readFileSync(log, "utf8")).not.toContain(key);

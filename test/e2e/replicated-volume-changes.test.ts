@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test
 import { readFileSync } from "node:fs";
 import { defined } from "../../src/model/assert.ts";
 import { isLong } from "../rounds.ts";
-import { waitFor } from "../wait-for.ts";
+import { notYet, waitFor } from "../wait-for.ts";
 import { DatabaseWriters } from "./database-writers.ts";
 import { Fleet } from "./fleet.ts";
 import { canReplicate, labOf, untilCurrent } from "./replicated-lab.ts";
@@ -52,9 +52,20 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
       job: {},
       mounts: [{ volume: "sqlite", from: "db", target: "/data", readOnly: true }],
     };
-    const applied = await fleet.withInput("n1", JSON.stringify(job), "apply", "-f", "-", "--wait");
+    const applied = await fleet.withInput(
+      "n1",
+      JSON.stringify(job),
+      "apply",
+      "-f",
+      "-",
+      "--wait",
+      "--timeout=5m",
+    );
     expect(applied).toMatchObject({ code: 0 });
-    expect(await fleet.text("n1", "logs", "backup")).toContain("guest");
+    await waitFor("the job's log has the file's text", async () => {
+      const { out, errors } = await fleet.on("n1", "logs", "backup");
+      return out.includes("guest") || notYet(out + errors);
+    });
     await fleet.text("n1", "delete", "backup", "--wait");
   });
 

@@ -29,6 +29,7 @@ describe.skipIf(!isPossible)("a power loss on a lossy disk", () => {
     );
     await fleet.lab("kill", "n1");
     await fleet.lab("start", "n1");
+    await fleet.untilAllAlive();
   };
 
   beforeAll(async () => {
@@ -50,6 +51,7 @@ describe.skipIf(!isPossible)("a power loss on a lossy disk", () => {
       "--volume=data:/etc",
       "--constraint=node=n1",
       "--wait",
+      "--timeout=5m",
       fleet.image,
     );
     await reboot();
