@@ -32,6 +32,11 @@ const freshMs = 2_000;
 const waitMs = 2_000;
 /** How long `probeAll` waits for peers that were already unresponsive. */
 const shortWaitMs = 300;
+/**
+ * How long a new peer may be unresponsive without a warning. A node advertises its IPv4 block before it sets
+ * up its tunnel, which takes seconds on a busy machine.
+ */
+const startupGraceMs = 30_000;
 const namedMax = 5;
 const readsMax = 2_000;
 /**
@@ -55,6 +60,7 @@ export class PeerLiveness {
 
   /** Runs one round of probes. Never rejects, because no caller awaits it. */
   async beat(fleetPrefix: string): Promise<void> {
+    this.#logOutages();
     try {
       this.#listen(fleetPrefix);
     } catch (error) {
@@ -143,7 +149,7 @@ export class PeerLiveness {
   }
 
   async #probe(echo: PeerEcho, fleetPrefix: string, due: readonly OverlayPeer[]): Promise<void> {
-    const { clock, log, peers } = this.#ports;
+    const { clock, peers } = this.#ports;
     const requestedAt = clock.now();
     const pending = new Map(
       due.map((peer) => [{ address: fabricAddress(fleetPrefix, peer.node), bytes: smallestBytes }, peer]),
@@ -153,9 +159,15 @@ export class PeerLiveness {
       if (peer !== undefined) peers.recordReply(peer, requestedAt, roundTripMs);
     });
     if (this.#isClosed) return;
-    const silent = [...pending]
-      .filter(([request, peer]) => !replied.has(request) && peers.recordTimeout(peer, requestedAt))
-      .map(([, { name, address }]) => `${name} (${address})`);
+    for (const [request, peer] of pending) if (!replied.has(request)) peers.recordTimeout(peer, requestedAt);
+  }
+
+  /** Logs each outage once, including an outage that `PeerDiscovery` detected first. */
+  #logOutages(): void {
+    const { clock, log, peers } = this.#ports;
+    const silent = peers
+      .takeOutages(clock.now() - startupGraceMs)
+      .map(({ name, address }) => `${name} (${address})`);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
     log.warn(

@@ -12,6 +12,8 @@ interface KnownPeer {
   readonly advertised: OverlayPeer;
   /** The same peer, with the address that is currently in use. */
   peer: OverlayPeer;
+  /** When the peer was added, or last changed its advertised record. */
+  readonly addedAt: Instant;
   /** When the current address was chosen. */
   movedAt: Instant;
   hasReplied: boolean;
@@ -24,6 +26,8 @@ interface KnownPeer {
   pathMtuBytes: number | undefined;
   /** When the peer stopped replying. Undefined while it replies, or before the first probe. */
   unresponsiveSince: Instant | undefined;
+  /** True once `takeOutages` has returned the current outage. */
+  isOutageTaken: boolean;
   /** The last round-trip time to the peer's fabric. */
   roundTripMs: number | undefined;
   probedAt: Instant;
@@ -43,6 +47,7 @@ const nothingKnown = {
   hasReplied: false,
   pathMtuBytes: undefined,
   unresponsiveSince: undefined,
+  isOutageTaken: false,
   roundTripMs: undefined,
   probedAt: -Infinity,
   receivedAt: -Infinity,
@@ -95,6 +100,7 @@ export class PeerTable {
         sources,
         path,
         securedAt,
+        addedAt: now,
         movedAt: now,
         ...nothingKnown,
       });
@@ -143,6 +149,16 @@ export class PeerTable {
       .map(({ peer }) => peer);
   }
 
+  /** Returns the unresponsive peers that were added at or before `addedBy`, each once per outage. */
+  takeOutages(addedBy: Instant): readonly OverlayPeer[] {
+    const outages = [...this.#peers.values()].filter(
+      ({ unresponsiveSince, isOutageTaken, addedAt }) =>
+        unresponsiveSince !== undefined && !isOutageTaken && addedAt <= addedBy,
+    );
+    for (const known of outages) known.isOutageTaken = true;
+    return outages.map(({ peer }) => peer);
+  }
+
   /** Returns the responsive peers that were last probed at or before `since`, oldest first. */
   due(since: Instant): readonly OverlayPeer[] {
     return [...this.#peers.values()]
@@ -163,15 +179,12 @@ export class PeerTable {
     this.#setUnresponsive(known, undefined);
   }
 
-  /** Records a failed probe. Returns true if the peer was not already unresponsive. */
-  recordTimeout(peer: OverlayPeer, requestedAt: Instant): boolean {
+  recordTimeout(peer: OverlayPeer, requestedAt: Instant): void {
     const known = this.#peers.get(peer.node);
-    if (known?.peer !== peer) return false;
-    const isNews = known.unresponsiveSince === undefined;
+    if (known?.peer !== peer) return;
     known.probedAt = requestedAt;
     known.roundTripMs = undefined;
     this.#setUnresponsive(known, known.unresponsiveSince ?? requestedAt);
-    return isNews;
   }
 
   /** Records that packets arrived from the peers that match `hasReceived`. */
@@ -257,6 +270,7 @@ export class PeerTable {
   #setUnresponsive(known: KnownPeer, since: Instant | undefined): void {
     const isNews = (known.unresponsiveSince === undefined) !== (since === undefined);
     known.unresponsiveSince = since;
+    if (since === undefined) known.isOutageTaken = false;
     if (isNews) this.#pathsChanged();
   }
 
