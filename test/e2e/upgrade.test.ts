@@ -60,6 +60,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     let writes: Writes;
     let before: readonly string[];
     let history: readonly string[];
+    /** The log lines from before the upgrade. The last release warns about a machine that is slow to join. */
+    let startupLogs: ReadonlySet<string>;
     let changes = 0;
     let programs = "";
     /** An image that no machine has. */
@@ -79,6 +81,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         programs: Object.fromEntries(machines.map((one) => [one, programOf(one)])),
         productionTimers,
       });
+      await untilTunnelsWork();
       const start = (machine: string, name: string, ...words: readonly string[]) =>
         by(release, fleet, machine, "run", fleet.image, "--name", name, "--wait", ...words);
       const shell = (text: string): readonly string[] => ["--", "sh", "-c", text];
@@ -109,6 +112,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await mustRun(["umoci", "insert", "--image", `${layout}:1`, "--tag", "2", import.meta.path, "/late"]);
       late = await fleet.push(layout, "2", "late");
       const addresses = (await fleet.status()).map(({ address }) => `http://${address}:${port}/`);
+      startupLogs = new Set(await logLines());
       requests = new Requests(fleet, addresses);
       writes = new Writes(fleet, [release, binaryPath]);
     });
@@ -123,6 +127,18 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     const programOf = (machine: string): string => join(programs, machine);
+
+    const logLines = async (): Promise<readonly string[]> =>
+      (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
+
+    async function untilTunnelsWork(): Promise<void> {
+      for (const machine of fleet.machines)
+        await waitFor(`${machine} reaches the other machines through the tunnel`, async () => {
+          const { nodes } = await fleet.client(machine).network("fleet");
+          const reached = nodes.filter(({ roundTripMs }) => roundTripMs !== undefined);
+          return reached.length === fleet.machines.length - 1 || notYet(JSON.stringify(nodes));
+        });
+    }
 
     /** Replaces the binary by a rename, as packages do, so running processes keep the old file. */
     async function install(machine: string, program: string): Promise<void> {
@@ -341,8 +357,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     test("causes no unexpected agent warnings or exits", async () => {
-      const logs = (await fleet.status()).flatMap(({ log }) => readFileSync(log, "utf8").split("\n"));
-      const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line));
+      const logs = await logLines();
+      const complaints = logs.filter((line) => /"level":"(warn|error)"/.test(line) && !startupLogs.has(line));
       // These warnings are expected on a busy host, and after a requested restart.
       const expected = /"message":"(this node was paused[^"]*|(ending|stopping) a container)"/;
       expect(complaints.filter((line) => !expected.test(line))).toEqual([]);
