@@ -84,6 +84,23 @@ export async function continuesWithout(fleet: Fleet, lost: string, name = "db"):
   return false;
 }
 
+/**
+ * Injects a fault until it meets two current copies, so that no test passes without a failover. `inject`
+ * returns the result of `continuesWithout`, and repairs its fault in either case.
+ */
+export async function untilContinued(
+  fleet: Fleet,
+  inject: (roles: Roles) => Promise<boolean>,
+  name = "db",
+): Promise<void> {
+  const faultsMax = 3;
+  for (let count = 0; count < faultsMax; count++) {
+    await fleet.untilAllAlive();
+    if (await inject(await untilCurrent(fleet, name))) return;
+  }
+  throw new Error(`${name} waited for the lost machine after each of ${faultsMax} faults`);
+}
+
 /** Returns the bytes that a machine's NIC has received since the machine booted. */
 export function receivedBytes(fleet: Fleet, machine: string): number {
   return Number(

@@ -18,6 +18,7 @@ import {
   metadataOn,
   receivedBytes,
   stopAndCompare,
+  untilContinued,
   untilCurrent,
   type Roles,
 } from "./replicated-lab.ts";
@@ -42,11 +43,23 @@ async function measure(fault: string, inject: () => Promise<void>): Promise<void
   record(`${fault}: restarts`, writers.starts - starts);
 }
 
-async function loseBoth(firstBack: string, lastBack: string): Promise<void> {
+async function losePrimary({ primary }: Roles): Promise<boolean> {
+  await measure("primary's power loss", async () => {
+    await lab.kill(primary);
+    if (!(await continuesWithout(fleet, primary))) await lab.start(primary);
+  });
+  if (lab.isOn(primary)) return false;
+  await lab.start(primary);
+  return true;
+}
+
+async function loseBoth(firstBack: string, lastBack: string): Promise<boolean> {
   await lab.kill(firstBack, lastBack);
   await lab.start(firstBack);
-  if (await continuesWithout(fleet, lastBack)) await writers.untilWritten();
+  const continues = await continuesWithout(fleet, lastBack);
+  if (continues) await writers.untilWritten();
   await lab.start(lastBack);
+  return continues;
 }
 
 /** Makes the secondary outdated, and cuts the power of `victim` as soon as the resync begins. */
@@ -76,16 +89,18 @@ async function restartAgent(role: keyof Roles, machine: string): Promise<void> {
 }
 
 /** Partitions two machines, or one from all, until a primary has continued without the other copy. */
-async function partition({ primary, secondary }: Roles, machine: string, from?: string): Promise<void> {
+async function partition({ primary, secondary }: Roles, machine: string, from?: string): Promise<boolean> {
   const generation = (): number =>
     Math.max(...[primary, secondary].map((one) => metadataOn(fleet, one).generation.number));
   const before = generation();
   await lab.cut(machine, from);
-  if (from !== undefined || (await continuesWithout(fleet, machine))) {
+  const continues = from !== undefined || (await continuesWithout(fleet, machine));
+  if (continues) {
     await waitFor("a new generation begins", () => generation() > before);
     await writers.untilWritten();
   }
   await lab.heal(undefined, undefined);
+  return continues;
 }
 
 interface Fault {
@@ -100,13 +115,7 @@ const faults: readonly Fault[] = [
     name: "the primary loses power",
     times: rounds(1, 7),
     powerLosses: 1,
-    inject: async ({ primary }) => {
-      await measure("primary's power loss", async () => {
-        await lab.kill(primary);
-        if (!(await continuesWithout(fleet, primary))) await lab.start(primary);
-      });
-      if (!lab.isOn(primary)) await lab.start(primary);
-    },
+    inject: () => untilContinued(fleet, losePrimary),
   },
   {
     name: "the secondary loses power for 10 s",
@@ -130,13 +139,13 @@ const faults: readonly Fault[] = [
     name: "both lose power, and the secondary is back first",
     times: rounds(1, 4),
     powerLosses: 1,
-    inject: ({ primary, secondary }) => loseBoth(secondary, primary),
+    inject: () => untilContinued(fleet, ({ primary, secondary }) => loseBoth(secondary, primary)),
   },
   {
     name: "both lose power, and the primary is back first",
     times: rounds(0, 2),
     powerLosses: 1,
-    inject: ({ primary, secondary }) => loseBoth(primary, secondary),
+    inject: () => untilContinued(fleet, ({ primary, secondary }) => loseBoth(primary, secondary)),
   },
   {
     name: "the secondary loses power, and again amid its resync",
@@ -154,19 +163,19 @@ const faults: readonly Fault[] = [
     name: "the primary is partitioned from all machines",
     times: rounds(1, 3),
     powerLosses: 0,
-    inject: (roles) => partition(roles, roles.primary),
+    inject: () => untilContinued(fleet, (roles) => partition(roles, roles.primary)),
   },
   {
     name: "the secondary is partitioned from all machines",
     times: rounds(0, 1),
     powerLosses: 0,
-    inject: (roles) => partition(roles, roles.secondary),
+    inject: () => untilContinued(fleet, (roles) => partition(roles, roles.secondary)),
   },
   {
     name: "the primary is partitioned from the secondary",
     times: rounds(0, 1),
     powerLosses: 0,
-    inject: (roles) => partition(roles, roles.primary, roles.secondary),
+    inject: () => untilContinued(fleet, (roles) => partition(roles, roles.primary, roles.secondary)),
   },
   {
     name: "both agents restart in turn",

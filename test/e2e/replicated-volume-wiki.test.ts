@@ -8,7 +8,13 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { exampleImages, pushExampleImages } from "./example-images.ts";
 import { Fleet } from "./fleet.ts";
-import { canReplicate, continuesWithout, untilCurrent } from "./replicated-lab.ts";
+import {
+  canReplicate,
+  continuesWithout,
+  untilContinued,
+  untilCurrent,
+  type Roles,
+} from "./replicated-lab.ts";
 
 const writePage = `cd /var/lib/postgresql/data; echo "$0" >"$0"; sync "$0" .`;
 const readPage = `timeout 5 wget -qO- "http://wiki:change-me@wiki-db:5432/$0"`;
@@ -39,32 +45,36 @@ describe.skipIf(!canReplicate("the wiki example's failover"))("the wiki example"
   });
   afterAll(async () => fleet?.down());
 
+  /** Checks the pages after a power loss. Returns false if the database had to wait for the machine. */
+  async function loseMachine(role: keyof Roles | "third", { primary, secondary }: Roles): Promise<boolean> {
+    const third = fleet.machines.find((one) => one !== primary && one !== secondary) ?? "";
+    const victim = { primary, secondary, third }[role];
+    const survivor = victim === third ? primary : third;
+    await fleet.lab("kill", victim);
+    await fleet.untilDead(survivor, victim);
+    const continues = await continuesWithout(fleet, victim, "wiki-db");
+    if (!continues) await fleet.lab("start", victim);
+    for (const name of ["wiki-db", "wiki"]) await fleet.untilExactly(survivor, name, 1);
+    await exec(survivor, "wiki-db", writePage, `after-${role}`);
+    expect(await exec(survivor, "wiki", readPage, role)).toBe(`${role}\n`);
+    await waitFor("the wiki serves its published port", async () => {
+      const text = await fleet
+        .lab("exec", survivor, "--", "curl", "-sSm", "5", "http://localhost:3000/")
+        .catch(String);
+      return text === "the database wiki\n" || notYet(text);
+    });
+    if (continues) await fleet.lab("start", victim);
+    await fleet.untilAllAlive();
+    return continues;
+  }
+
   for (const role of ["third", "secondary", "primary"] as const)
     test.if(isLong || role === "primary")(
       `keeps its pages and serves without the ${role} machine`,
       async () => {
         await untilCurrent(fleet, "wiki-db");
         await exec("n1", "wiki-db", writePage, role);
-        // A slow write can make the secondary outdated.
-        const { primary, secondary } = await untilCurrent(fleet, "wiki-db");
-        const third = fleet.machines.find((one) => one !== primary && one !== secondary) ?? "";
-        const victim = { primary, secondary, third }[role];
-        const survivor = victim === third ? primary : third;
-        await fleet.lab("kill", victim);
-        await fleet.untilDead(survivor, victim);
-        const continues = await continuesWithout(fleet, victim, "wiki-db");
-        if (!continues) await fleet.lab("start", victim);
-        for (const name of ["wiki-db", "wiki"]) await fleet.untilExactly(survivor, name, 1);
-        await exec(survivor, "wiki-db", writePage, `after-${role}`);
-        expect(await exec(survivor, "wiki", readPage, role)).toBe(`${role}\n`);
-        await waitFor("the wiki serves its published port", async () => {
-          const text = await fleet
-            .lab("exec", survivor, "--", "curl", "-sSm", "5", "http://localhost:3000/")
-            .catch(String);
-          return text === "the database wiki\n" || notYet(text);
-        });
-        if (continues) await fleet.lab("start", victim);
-        await fleet.untilAllAlive();
+        await untilContinued(fleet, (roles) => loseMachine(role, roles), "wiki-db");
       },
     );
 });
