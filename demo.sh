@@ -81,7 +81,8 @@ mkdir -p /tmp/www
 echo "$(hostname) answers" >/tmp/www/index.html
 echo "serving as $(hostname)"
 # PID 1 ignores signals that it has no handler for, so without this trap a stop would wait for its timeout.
-trap 'exit 0' TERM
+# The loop lets requests finish: it waits while a connection to port 80 (0050) is established (01).
+trap 'while busybox grep -qs ":0050 [0-9A-F:]* 01 " /proc/net/tcp*; do sleep 0.05; done; exit 0' TERM
 httpd -f -p 80 -h /tmp/www &
 wait $!
 SH

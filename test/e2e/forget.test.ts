@@ -4,13 +4,13 @@ import type { StatusView } from "../../src/model/views.ts";
 import { waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
-import { Requests } from "./requests.ts";
+import { drainOnTerm, Requests } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const port = 8080;
-const server = ["sh", "-c", "httpd -p 80 -h /etc; trap 'exit 0' TERM; while :; do sleep 1 & wait $!; done"];
+const server = ["sh", "-c", `httpd -p 80 -h /etc; ${drainOnTerm}; while :; do sleep 1 & wait $!; done`];
 
 describe.skipIf(missing.length > 0)("a machine that never comes back", () => {
   let fleet: Fleet;

@@ -10,7 +10,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools, mustRun, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 import { stateOf } from "./machine-state.ts";
-import { Requests } from "./requests.ts";
+import { drainOnTerm, Requests } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -83,11 +83,7 @@ describe.skipIf(missing.length > 0)("names", () => {
     const manifest = {
       ...{ name: "page", image: fleet.image, replicas: 4, ports: ["8080:80"] },
       // The server daemonises, so the shell does not have to wait for it.
-      command: [
-        "/bin/sh",
-        "-c",
-        "httpd -p 80 -h /etc; trap 'exit 0' TERM; while :; do sleep 1 & wait $!; done",
-      ],
+      command: ["/bin/sh", "-c", `httpd -p 80 -h /etc; ${drainOnTerm}; while :; do sleep 1 & wait $!; done`],
       probes: { readiness: { http: "80/hostname", period: "1s", timeout: "900ms" } },
     };
     // JSON is valid YAML.

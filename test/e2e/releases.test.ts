@@ -7,18 +7,13 @@ import { runsKept, type Run } from "../../src/model/jobs/job.ts";
 import { rounds } from "../rounds.ts";
 import { missingTools, type Ran } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
-import { Requests } from "./requests.ts";
+import { drainOnTerm, Requests } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const broken = 3;
-/**
- * httpd does not drain its requests, so the shell exits only when no connection to port 80 (0050) is
- * established (01).
- */
-const finish = 'while grep -qs ":0050 [0-9A-F:]* 01 " /proc/net/tcp /proc/net/tcp6; do sleep 0.05; done';
-const serve = ["sh", "-c", `trap '${finish}; exit 0' TERM; httpd -f -p 80 -h /www & wait`];
+const serve = ["sh", "-c", `${drainOnTerm}; httpd -f -p 80 -h /www & wait`];
 
 /** The database has one file per applied schema. A page fails unless the schema of its own release exists. */
 function programsOf(release: number) {

@@ -2,6 +2,12 @@
 import { join } from "node:path";
 import type { Fleet } from "./fleet.ts";
 
+/**
+ * A shell trap for a container that runs busybox httpd, which does not finish its requests on SIGTERM. The
+ * shell exits only when no connection to port 80 (0050) is established (01).
+ */
+export const drainOnTerm = `trap 'while busybox grep -qs ":0050 [0-9A-F:]* 01 " /proc/net/tcp*; do sleep 0.05; done; exit 0' TERM`;
+
 export interface RequestResults {
   readonly answered: number;
   /** The time, URL and error of each failure. */

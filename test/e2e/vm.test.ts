@@ -7,13 +7,14 @@ import { isLong } from "../rounds.ts";
 import { vmGuest } from "../vm-guest.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
+import { drainOnTerm } from "./requests.ts";
 
 describe.skipIf(!isLong || !canRun("microVMs", vmPrograms))("microVMs", () => {
   let fleet: Fleet;
   const shell = (script: string) => ({ image: fleet.image, command: ["/bin/sh", "-c", script] });
   const server = (directory: string, delaySeconds = 0) =>
     shell(
-      `trap 'exit 0' TERM; sleep ${delaySeconds}; busybox httpd -p 0.0.0.0:80 -h ${directory}; sleep 9999 & wait`,
+      `${drainOnTerm}; sleep ${delaySeconds}; busybox httpd -p 0.0.0.0:80 -h ${directory}; sleep 9999 & wait`,
     );
   const apply = async (fields: object): Promise<void> => {
     const manifest = JSON.stringify({ name: "web", runtime: "vm", ...fields });
