@@ -551,3 +551,19 @@ test.each([
   expect(output.join()).not.toContain("hunter2");
   expect(faults).toEqual([expect.stringContaining("mount options need quotes")]);
 });
+
+test.each([
+  ["a.yaml", service("a", `mounts: [{volume: v, target: /v, remote: "${unquoted}"}]`)],
+  [
+    "compose.yaml",
+    `services: {a: {image: web, volumes: [v:/v]}}\nvolumes: {v: {driver_opts: "${unquoted}"}}`,
+  ],
+])(
+  "mount options in place of a map in %s are rejected without logging their password",
+  async (name, text) => {
+    await push({ [name]: text });
+    const { faults } = await look();
+    expect(output.join()).not.toContain("hunter2");
+    expect(faults).toEqual([expect.stringMatching(/\.(remote|driver_opts): /)]);
+  },
+);

@@ -23,12 +23,12 @@ export function closedObject<const Entries extends v.ObjectEntries>(
   );
 }
 
-/** Describes a value for an error message. */
+/** Describes a value for an error message. Misplaced mount options are truncated before their password. */
 export function describe(value: unknown): string {
   if (value === null || value === undefined) return "nothing";
   if (Array.isArray(value)) return "a list";
   if (typeof value === "object") return "a map";
-  const text = String(value);
+  const text = String(value).replace(/(\bpass(?:word)?2?=).+/s, "$1...");
   return quoteEscaped(text.length > 60 ? `${text.slice(0, 57)}...` : text);
 }
 
