@@ -4,7 +4,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { chromium, type Browser as Chromium, type BrowserContextOptions, type Page } from "playwright-core";
 import { textLines } from "../../src/client/streams/text-lines.ts";
-import { deadlineMs } from "../wait-for.ts";
+import { deadlineMs, waitFor } from "../wait-for.ts";
+import { mustRun } from "./binary.ts";
 
 /** Returns the missing browser, if any, for a test file's list of prerequisites. */
 export function missingBrowser(): readonly string[] {
@@ -27,6 +28,22 @@ export class Browser {
    * simulated laptop's.
    */
   static async start(network?: string, flags: readonly string[] = []): Promise<Browser> {
+    // Chromium aborts its requests when an address changes, as one does after duplicate address detection.
+    if (network !== undefined)
+      await waitFor(
+        "the browser's network has no tentative address",
+        async () =>
+          (await mustRun([
+            "nsenter",
+            `--net=${network}`,
+            "ip",
+            "-6",
+            "-o",
+            "address",
+            "show",
+            "tentative",
+          ])) === "",
+      );
     const directory = mkdtempSync(join(tmpdir(), "muster-browser-"));
     const executablePath = join(directory, "chromium");
     const enter = network === undefined ? "" : `nsenter --net=${network} `;
@@ -48,6 +65,10 @@ export class Browser {
     context.on("console", (line) => {
       if (line.text().includes("Content Security Policy")) this.faults.push(line.text());
     });
+    // A page whose script failed to load stays blank, and a timeout alone does not show why.
+    context.on("requestfailed", (request) =>
+      console.log(`${new URL(request.url()).pathname}: ${request.failure()?.errorText}`),
+    );
     const page = await context.newPage();
     await page.goto(link);
     return page;

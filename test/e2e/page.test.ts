@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
 import { notYet, waitFor } from "../wait-for.ts";
-import { missingTools } from "./binary.ts";
+import { binaryPath, missingTools } from "./binary.ts";
 import { accessibilityFaults, Browser, linkOf, missingBrowser } from "./browser.ts";
 import { Fleet } from "./fleet.ts";
 
@@ -20,17 +20,20 @@ describe.skipIf(missing.length > 0)("the page", () => {
   let page: Page;
   let link = "";
   const servers: ReturnType<Fleet["start"]>[] = [];
+  /** The browser avoids the host's network, whose addresses other tests change. */
+  const network = (): string => `/run/netns/muster-${fleet.name}-sw`;
   const serve = (...flags: readonly string[]): Promise<string> => {
-    const server = fleet.start("n1", "ui", "--web", ...flags);
+    const server = Bun.spawn(["nsenter", `--net=${network()}`, binaryPath, "ui", "--web", ...flags], {
+      env: { ...process.env, ...fleet.environment("n1") },
+      stdio: ["pipe", "pipe", "pipe"],
+    });
     servers.push(server);
     return linkOf(server);
   };
 
   beforeAll(async () => {
-    await Promise.all([
-      Fleet.up("page", 1).then((up) => (fleet = up)),
-      Browser.start().then((started) => (browser = started)),
-    ]);
+    fleet = await Fleet.up("page", 1);
+    browser = await Browser.start(network());
     link = await serve();
     page = await browser.open(link, { viewport: { width: 1200, height: 800 } });
   });
