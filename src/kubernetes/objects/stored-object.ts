@@ -1,0 +1,60 @@
+/** The stored form of a Kubernetes object, and the interfaces through which writers change objects. */
+import type { ObjectKey, Diagnostic, KubernetesObject } from "../object.ts";
+
+/** The JSON in a document, or in a workload's `template.document`. */
+export interface ObjectRecord {
+  /** The object as sent, without defaults and status. The writer adds uid, generation and creation time. */
+  readonly object: KubernetesObject;
+  /** The fields that each manager set in its last server-side apply. */
+  readonly managers?: Readonly<Record<string, unknown>>;
+  /** For a workload: the required objects that do not exist, such as `secret/db`. */
+  readonly missing?: readonly string[];
+}
+
+export interface StoredObject extends ObjectRecord {
+  /** A digest of `object` below 1,000,000, which every reader computes alike. */
+  readonly revision: number;
+  readonly application?: string | undefined;
+}
+
+export interface ObjectWrite {
+  readonly stored: StoredObject;
+  readonly isCreated: boolean;
+  /** Warnings and notes. */
+  readonly diagnostics: readonly Diagnostic[];
+}
+
+/** The error for an object that is invalid, or from which an invalid spec would follow. */
+export class InvalidObject extends Error {
+  readonly diagnostics: readonly Diagnostic[];
+
+  constructor(diagnostics: readonly Diagnostic[]) {
+    super(diagnostics.map(({ message }) => message).join("; "));
+    this.diagnostics = diagnostics;
+  }
+}
+
+export interface WriteOptions {
+  readonly dryRun?: boolean;
+}
+
+/** Reads and writes single objects with one client's permissions. Throws InvalidObject and ProblemError. */
+export interface ObjectStore {
+  /** Reads from the object's cohort. Returns undefined only if the object is known not to exist. */
+  get(key: ObjectKey): Promise<StoredObject | undefined>;
+  /** Stores the validated record that `update` returns. Calls `update` again after a concurrent write. */
+  write(
+    key: ObjectKey,
+    update: (current: StoredObject | undefined) => ObjectRecord,
+    options?: WriteOptions,
+  ): Promise<ObjectWrite>;
+  /** Returns undefined if the object does not exist. `check` throws if a precondition fails. */
+  delete(
+    key: ObjectKey,
+    options?: WriteOptions & { readonly check?: (current: StoredObject) => void },
+  ): Promise<ObjectWrite | undefined>;
+  /** Reconciles a namespace in the background, once, to repair a write that an earlier server left unfinished. */
+  visit(namespace: string): void;
+  /** Completes the pending reconciliations. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,29 @@
+/** The input and the result of translating one namespace's objects into deployment specs. */
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { Diagnostic, KubernetesObject, ObjectKey } from "../object.ts";
+
+export interface TranslationInput {
+  /** All objects of one namespace, and any cluster-scoped objects. Their order has no effect on the specs. */
+  readonly objects: readonly KubernetesObject[];
+  /**
+   * The old and new forms of the objects that a write changes or deletes. If set, the result covers only these
+   * objects and the workloads that they may affect.
+   */
+  readonly changed?: readonly KubernetesObject[];
+}
+
+export interface TranslatedWorkload {
+  readonly key: ObjectKey;
+  /** The validated spec, without `document` and `application`. */
+  readonly spec: DeploymentSpec;
+  /** Required objects or keys that do not exist, such as `secret/db`. The spec omits them, and must not run. */
+  readonly missing: readonly string[];
+  /** Whether an update to this spec starts paused. */
+  readonly isPaused: boolean;
+}
+
+export interface Translation {
+  /** A workload whose spec cannot be computed has an error, and is absent here. */
+  readonly workloads: readonly TranslatedWorkload[];
+  readonly diagnostics: readonly Diagnostic[];
+}
