@@ -75,6 +75,8 @@ export interface ContainerSpec extends Partial<RuntimeSettings & ContainerResour
   /** `uid[:gid]`, or names that are resolved in the image. Empty means root. */
   readonly user: string;
   readonly hostname: string;
+  /** Completes the host name in /etc/hosts, which then lists only the container's IPv4 address. */
+  readonly domain?: string;
   /** The addresses that the hostname resolves to inside the container. Defaults to a loopback address. */
   readonly addresses?: readonly string[];
   /** The container's DNS server and its first search domains. Defaults to the host's resolvers. */

@@ -3,7 +3,7 @@ import { programsForm } from "../schemas/programs-schema.ts";
 import * as v from "valibot";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { prerequisitesMax } from "../../model/deployment/start-order.ts";
-import { aliasesMax, callersMax } from "../../model/network/reach.ts";
+import { aliasesForm, allowForm, type MixedReach, type ReachMaps } from "../schemas/reach-schema.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";
 import type { Json } from "../../model/deployment/programs.ts";
@@ -12,10 +12,10 @@ import { jobFlags, jobForm } from "../schemas/job-schema.ts";
 import { parsePrerequisite, prerequisiteNames } from "../schemas/after-schema.ts";
 import { placeFlags, placeSchema, writtenPlace, type GivenPlace } from "../schemas/place-schema.ts";
 import { parseAlias, parseCaller } from "../values/alias-and-allow.ts";
-import { choice, listOf, namedTexts, parsedText } from "../schemas/text-schemas.ts";
+import { choice, namedTexts, parsedText } from "../schemas/text-schemas.ts";
 import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
-import { defaulted, optionalTrueForm, optional, required, textSet } from "./forms.ts";
+import { defaulted, optionalTrueForm, optional, required } from "./forms.ts";
 import { scaleFlags, scaleForm, type Scaling } from "../schemas/scale-schema.ts";
 import { parseStorage, storageForm } from "../schemas/copies-schema.ts";
 import { exactBytes } from "../../format/bytes.ts";
@@ -25,10 +25,13 @@ import { storageBytesDefault } from "../../model/storage/replication.ts";
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
  * deployment itself and in references to other deployments.
  */
-export interface DeploymentFields extends Omit<
-  DeploymentSpec,
-  "template" | "namespace" | "after" | "place" | keyof Scaling
-> {
+export interface DeploymentFields
+  extends
+    Omit<
+      DeploymentSpec,
+      "template" | "namespace" | "after" | "place" | keyof Scaling | keyof MixedReach | keyof ReachMaps
+    >,
+    MixedReach {
   readonly scaling?: Scaling;
   readonly namespace?: string;
   readonly after?: Readonly<Record<string, string>> | undefined;
@@ -100,10 +103,10 @@ export const deploymentFields: Table<DeploymentFields> = {
     otherNames: ["autoscale", "autoscaling"],
   },
   aliases: {
-    form: textSet(listOf("a list such as [my_db]", parsedText("a name", parseAlias), aliasesMax)),
-    type: "list of host names",
+    form: aliasesForm,
+    type: "list of host names or maps",
     meaning:
-      "Additional DNS names for the deployment within its namespace. Aliases are case-insensitive and may contain `_`. A deployment name takes precedence over an alias, and an alias shared by several deployments resolves to all of them. Changing this field does not replace replicas.",
+      "Additional DNS names for the deployment within its namespace. Aliases are case-insensitive and may contain `_`. A deployment name takes precedence over an alias, and an alias shared by several deployments resolves to all of them. An alias that is written as a map takes precedence over a deployment name, and has its own IPv4 address, which is balanced over the ready replicas of all deployments with that alias. Changing this field does not replace replicas.",
     example: "[my_db, db.example.com]",
     flags: [
       {
@@ -117,10 +120,10 @@ export const deploymentFields: Table<DeploymentFields> = {
     compose: undefined,
   },
   allow: {
-    form: textSet(listOf("a list such as [shop/web]", parsedText("a deployment", parseCaller), callersMax)),
-    type: "list of NAMESPACE/NAME or NAMESPACE/*",
+    form: allowForm,
+    type: "list of NAMESPACE/NAME, NAMESPACE/* or maps",
     meaning:
-      "Deployments in other namespaces that may connect to the replicas. Deployments in the same namespace may always connect, unless `private` is set. Changing this field does not replace replicas.",
+      "Deployments in other namespaces that may connect to the replicas. Deployments in the same namespace may always connect, unless `private` is set. A map allows only some ports. Changing this field does not replace replicas.",
     example: "[shop/web, blog/*]",
     flags: [
       {

@@ -29,6 +29,7 @@ import { oneOffForm } from "../schemas/one-off-schema.ts";
 import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
 import { csiDriverForm } from "../schemas/csi-schema.ts";
+import { parseSubdomain } from "../values/alias-and-allow.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -162,6 +163,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     example: "web.example.com",
     absent: "NAME-REPLICA",
     flags: [{ usage: "--hostname <name>", help: "host name inside the container", check: parseHostname }],
+    compose: undefined,
+  },
+  subdomain: {
+    form: optional(parsedText("an alias", parseSubdomain)),
+    type: "name",
+    meaning:
+      "Gives each replica the fully qualified host name `HOSTNAME.SUBDOMAIN.NAMESPACE.svc.cluster.local` in its `/etc/hosts`. Other replicas resolve that name if `aliases` has a map with the subdomain's name. Replicas keep their numbers: each stops before its replacement starts, and a scale-down removes the highest numbers.",
+    example: "db-peers",
+    flags: [],
     compose: undefined,
   },
   sharedMemoryBytes: {

@@ -10,6 +10,7 @@ import { replicaFields } from "./replica-fields.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { hasSingleWriterVolume } from "../../model/storage/csi.ts";
+import { canonicalReach, mixedReach, type ReachMaps } from "../schemas/reach-schema.ts";
 
 export const deploymentRows = rowsOf(deploymentFields);
 export const replicaRows = rowsOf(replicaFields);
@@ -31,9 +32,15 @@ export function canonicalTemplate(template: ReplicaTemplate): ReplicaTemplate {
 /** Normalizes a spec, and qualifies references to other deployments with their namespace. */
 export function canonicalSpec(
   given: Omit<DeploymentFields, "scaling"> &
+    ReachMaps &
     Pick<DeploymentSpec, "namespace" | "template" | "scale" | "sleep">,
 ): DeploymentSpec {
-  const { after = {}, place = {}, ...spec } = canonicalFields(deploymentFields, hostsInPrograms(given));
+  const { aliases: _aliases, aliasMaps: _aliasMaps, allow: _allow, allowPorts: _allowPorts, ...rest } = given;
+  const separated = { ...rest, ...canonicalReach(mixedReach(given)) };
+  // Keep the order of the keys, which shows in a spec's JSON.
+  const keys = Object.keys(given).filter((key) => key in separated);
+  const ordered = { ...Object.fromEntries(keys.map((key) => [key, undefined])), ...separated };
+  const { after = {}, place = {}, ...spec } = canonicalFields(deploymentFields, hostsInPrograms(ordered));
   return {
     ...withCurrentReplicaCount(undefined, spec),
     template: canonicalTemplate(spec.template),
@@ -54,7 +61,7 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   return {
     ...writtenFields(
       deploymentFields,
-      extractHosts({ ...spec, scaling: spec, after: writtenPrerequisites(spec) }),
+      extractHosts({ ...spec, ...mixedReach(spec), scaling: spec, after: writtenPrerequisites(spec) }),
     ),
     ...((spec.scale ?? spec.sleep) !== undefined && !isStopped(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),

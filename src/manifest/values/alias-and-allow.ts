@@ -1,7 +1,8 @@
 /** Parsers for the entries of `aliases` and `allow`. */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import type { Caller } from "../../model/network/reach.ts";
-import { namePattern } from "./fields.ts";
+import type { AliasPort, Caller, PortRange } from "../../model/network/reach.ts";
+import { namePattern, parsePortNumber } from "./fields.ts";
+import { protocols } from "../../model/deployment/spec.ts";
 
 /** Parses `NAMESPACE/NAME`, or `NAMESPACE/*` for a whole namespace. */
 export function parseCaller(text: string): Outcome<Caller, string> {
@@ -23,4 +24,33 @@ export function parseAlias(text: string): Outcome<string, string> {
   if (!labels.every((label) => labelPattern.test(label)))
     return refused("is not a valid DNS name: use letters, digits, _, - and dots between labels");
   return /^[\d.]+$/.test(name) ? refused("is a number or an IP address, not a name") : ok(name);
+}
+
+/** Parses an alias of one label, so that a replica's fully qualified name fits into a DNS name. */
+export function parseSubdomain(text: string): Outcome<string, string> {
+  return text.includes(".") ? refused("has a dot: use an alias of one label") : parseAlias(text);
+}
+
+/** Parses one port or two, with an optional protocol. Returns undefined for any other text. */
+function parsePortPair(text: string, separator: ":" | "-"): PortRange | undefined {
+  const [, one = "", between = separator, other = one, name = "tcp"] =
+    /^(\d+)(?:([:-])(\d+))?(?:\/([a-z]+))?$/.exec(text.toLowerCase()) ?? [];
+  const [first, last] = [parsePortNumber(one), parsePortNumber(other)];
+  const protocol = protocols.find((known) => known === name);
+  if (!first.ok || !last.ok || protocol === undefined || between !== separator) return undefined;
+  return { first: first.value, last: last.value, protocol };
+}
+
+export function parseAliasPort(text: string): Outcome<AliasPort, string> {
+  const pair = parsePortPair(text, ":");
+  return pair === undefined
+    ? refused("is not of the form PORT[:TARGET][/udp] with ports from 1 to 65535, such as 80:8080")
+    : ok({ port: pair.first, target: pair.last, protocol: pair.protocol });
+}
+
+export function parsePortRange(text: string): Outcome<PortRange, string> {
+  const range = parsePortPair(text, "-");
+  if (range === undefined)
+    return refused("is not of the form FIRST[-LAST][/udp] with ports from 1 to 65535, such as 8000-8100");
+  return range.first <= range.last ? ok(range) : refused("ends before it starts: put the lower port first");
 }

@@ -46,13 +46,16 @@ export function programsChange(before: Programs | undefined, after: Programs | u
   return !isSame && `programs ${Object.keys(after ?? {}).join(", ") || "none"}`;
 }
 
+export function programsDigestOf(programs: Programs | undefined): string | undefined {
+  return programs === undefined ? undefined : tagDigestOf(JSON.stringify(programs));
+}
+
 /**
  * Returns a 64-bit FNV-1a hash over code points, for the ETag. It detects edits, and is not cryptographic.
  */
-export function programsDigestOf(programs: Programs | undefined): string | undefined {
-  if (programs === undefined) return undefined;
+export function tagDigestOf(text: string): string {
   let hash = 0xcbf29ce484222325n;
-  for (const char of JSON.stringify(programs))
+  for (const char of text)
     hash = BigInt.asUintN(64, (hash ^ BigInt(char.codePointAt(0) ?? 0)) * 0x100000001b3n);
   return hash.toString(16).padStart(16, "0");
 }

@@ -6,8 +6,8 @@ import {
   type Prerequisites,
 } from "./start-order.ts";
 import { isEverywhere, parsePlaceText, placeText, type Place } from "../scheduling/constraints.ts";
-import { reachChanges, type Reach } from "../network/reach.ts";
-import { programsDigestOf, type Programs } from "./programs.ts";
+import { formatReach, reachChanges, type Reach } from "../network/reach.ts";
+import { programsDigestOf, tagDigestOf, type Programs } from "./programs.ts";
 import type { DeploymentView } from "../views.ts";
 import { formatScale, type Scale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -46,9 +46,11 @@ export function baseHash(templateHash: string): string {
   return templateHash.split("+", 1)[0] ?? "";
 }
 
-export interface SpecVersion extends Reach {
+export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
   readonly templateHash: string;
   readonly replicas: number;
+  /** Stands for `aliasMaps` and `allowPorts`, which may be too long for a header. */
+  readonly reachDigest?: string;
   readonly scale?: Scale;
   readonly sleep?: SleepPolicy;
   readonly after?: Prerequisites;
@@ -57,10 +59,22 @@ export interface SpecVersion extends Reach {
 }
 
 /** A full spec has `programs` itself instead of its digest. */
-type Compared = SpecVersion & { readonly programs?: Programs };
+type Compared = SpecVersion & Reach & { readonly programs?: Programs };
 
 function digestIn({ programsDigest, programs }: Compared): string | undefined {
   return programsDigest ?? programsDigestOf(programs);
+}
+
+/** Returns the part of a version that covers aliases and callers. */
+export function reachVersionOf(
+  given: Reach & Pick<SpecVersion, "reachDigest">,
+): Pick<SpecVersion, "allow" | "private" | "aliases" | "reachDigest"> {
+  const { allow, aliases, aliasMaps = [], allowPorts = [] } = given;
+  const reachDigest =
+    aliasMaps.length + allowPorts.length === 0
+      ? given.reachDigest
+      : tagDigestOf(JSON.stringify(formatReach({ aliasMaps, allowPorts })));
+  return omitUndefined({ allow, private: given.private, aliases, reachDigest });
 }
 
 /**
@@ -77,7 +91,8 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
     (one.replicas === other.replicas || (hasDynamicReplicaCount(one) && one.replicas * other.replicas > 0)) &&
     formatScale(one.scale) === formatScale(other.scale) &&
     formatSleep(one.sleep) === formatSleep(other.sleep) &&
-    reachChanges(one, other).length === 0 &&
+    reachChanges(reachVersionOf(one), reachVersionOf(other)).length === 0 &&
+    reachVersionOf(one).reachDigest === reachVersionOf(other).reachDigest &&
     areSamePrerequisites(one.after, other.after) &&
     placeText(one.place) === placeText(other.place) &&
     digestIn(one) === digestIn(other)
@@ -92,7 +107,8 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
     scale === undefined
       ? spec.replicas
       : [Math.min(1, spec.replicas), scale.min, scale.max, scale.cpuPercent].join(":");
-  const mark = spec.private === true ? "!" : "";
+  const { reachDigest } = reachVersionOf(spec);
+  const mark = `${reachDigest === undefined ? "" : `&${reachDigest}`}${spec.private === true ? "!" : ""}`;
   const callers = allow.length === 0 ? [] : [allow.join()];
   const order = after === undefined ? "" : `;${formatPrerequisites(after)}`;
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
@@ -114,12 +130,13 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     allow,
     order,
     aliases,
+    reachDigest,
     mark,
     place,
     programsDigest,
     ...policy
   ] =
-    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
+    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(?:&([0-9a-f]{16}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
       tag,
     ) ?? [];
   const after = order === undefined ? undefined : parsePrerequisites(order);
@@ -137,7 +154,7 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     ...(allow === undefined ? {} : { allow: allow.split(",") }),
     ...(mark === undefined ? {} : { private: true }),
     ...(aliases === undefined ? {} : { aliases: aliases.split(",") }),
-    ...omitUndefined({ after }),
+    ...omitUndefined({ after, reachDigest }),
     ...(place === undefined ? {} : { place: parsePlaceText(place) }),
     ...omitUndefined({ programsDigest }),
   };

@@ -326,6 +326,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly csi?: CsiDriverSpec;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
+  /** The alias below which the replica's fully qualified host name lies. Replicas then keep their numbers. */
+  readonly subdomain?: string;
   /** By default, the replica has its own network namespace with outbound access. */
   readonly networkMode?: NetworkMode;
   /** Shares the host's PID namespace. By default, each container has its own. */
@@ -425,6 +427,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   copies: 4,
   csi: 4,
   hostname: 2,
+  subdomain: 4,
   restartLimit: 2,
   sharedMemoryBytes: 2,
   extraHosts: 2,
@@ -443,6 +446,8 @@ export const deploymentSince: Since<DeploymentSpec> = {
   allow: 2,
   private: 2,
   aliases: 2,
+  aliasMaps: 4,
+  allowPorts: 4,
   programs: 3,
   application: 2,
   after: 2,

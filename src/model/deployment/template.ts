@@ -151,6 +151,7 @@ export function sharedOf({
   copies: _copies,
   csi: _csi,
   hostname: _hostname,
+  subdomain: _subdomain,
   networkMode: _networkMode,
   pid: _pid,
   ipc: _ipc,

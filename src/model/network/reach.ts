@@ -4,9 +4,47 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import type { Protocol } from "../deployment/spec.ts";
 
 /** A deployment, such as `shop/web`, or all of a namespace: `shop/*`. */
 export type Caller = string;
+
+/** Connections to `port` of an alias's address go to `target` of a replica. */
+export interface AliasPort {
+  /** The service label of the port's SRV name. */
+  readonly name?: string;
+  readonly port: number;
+  readonly target: number;
+  readonly protocol: Protocol;
+}
+
+/**
+ * An alias that a manifest writes as a map. The alias has its own IPv4 address, which is balanced over the
+ * replicas of all deployments that have the alias, and takes precedence over a deployment's name.
+ */
+export interface AliasMap {
+  readonly name: string;
+  /** Sorted by port and protocol. If undefined, every port is forwarded unchanged. */
+  readonly ports?: readonly AliasPort[];
+  /** The name resolves to the replicas' own addresses. */
+  readonly each?: true;
+  /** Includes replicas that have an address but are not ready. */
+  readonly unready?: true;
+}
+
+/** An inclusive range of ports. */
+export interface PortRange {
+  readonly first: number;
+  readonly last: number;
+  readonly protocol: Protocol;
+}
+
+/** A caller that may connect only to some of a replica's own ports. */
+export interface AllowedPorts {
+  readonly from: Caller;
+  /** Sorted and disjoint. */
+  readonly ports: readonly PortRange[];
+}
 
 export interface Reach {
   /**
@@ -21,15 +59,53 @@ export interface Reach {
    * resolves to all of those deployments.
    */
   readonly aliases?: readonly string[];
+  /** The maps in a manifest's `aliases`, sorted by name. */
+  readonly aliasMaps?: readonly AliasMap[];
+  /** The maps in a manifest's `allow`, sorted by caller. An earlier release drops them, and so allows less. */
+  readonly allowPorts?: readonly AllowedPorts[];
 }
 
 /** Limits per spec. */
 export const callersMax = 64;
 export const aliasesMax = 64;
+/** Limit per entry of `aliases` or `allow`. */
+export const entryPortsMax = 64;
 
 /** Returns only the Reach fields of a larger object. */
-export function reachOf({ allow, private: isPrivate, aliases }: Reach): Reach {
-  return omitUndefined({ allow, private: isPrivate, aliases });
+export function reachOf({ allow, private: isPrivate, aliases, aliasMaps, allowPorts }: Reach): Reach {
+  return omitUndefined({ allow, private: isPrivate, aliases, aliasMaps, allowPorts });
+}
+
+/** Returns text such as `80:8080` or `53/udp`, without the port's name. */
+export function formatAliasPort({ port, target, protocol }: AliasPort): string {
+  return `${port}${target === port ? "" : `:${target}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
+}
+
+/** Returns text such as `5432` or `8000-8100/udp`. */
+export function formatPortRange({ first, last, protocol }: PortRange): string {
+  return `${first}${last === first ? "" : `-${last}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
+}
+
+function formatAliasMap({ name, ports = [], each, unready }: AliasMap): string {
+  const details = [
+    each === true ? "each" : "balanced",
+    ...(unready === true ? ["unready"] : []),
+    ...ports.map((one) => `${one.name === undefined ? "" : `${one.name}=`}${formatAliasPort(one)}`),
+  ];
+  return `${name} (${details.join(" ")})`;
+}
+
+export function formatAllowedPorts({ from, ports }: AllowedPorts): string {
+  return `${from} (${ports.map(formatPortRange).join(" ")})`;
+}
+
+/** Returns all entries of `allow` and `aliases` as text. Histories and ETags depend on this text. */
+export function formatReach(reach: Reach): Readonly<Record<"allow" | "aliases", string>> {
+  const { allow = [], allowPorts = [], aliases = [], aliasMaps = [] } = reach;
+  return {
+    allow: [...allow, ...allowPorts.map(formatAllowedPorts)].join(", "),
+    aliases: [...aliases, ...aliasMaps.map(formatAliasMap)].join(", "),
+  };
 }
 
 /**
@@ -37,10 +113,10 @@ export function reachOf({ allow, private: isPrivate, aliases }: Reach): Reach {
  * histories, so it must not change.
  */
 export function reachChanges(before: Reach, after: Reach): readonly string[] {
-  const lists = (["allow", "aliases"] as const).flatMap((field) => {
-    const [old = [], recent = []] = [before[field], after[field]];
-    return old.join() === recent.join() ? [] : [`${field} ${recent.join(", ") || "none"}`];
-  });
+  const [old, recent] = [formatReach(before), formatReach(after)];
+  const lists = (["allow", "aliases"] as const).flatMap((field) =>
+    old[field] === recent[field] ? [] : [`${field} ${recent[field] || "none"}`],
+  );
   if (before.private === after.private) return lists;
   return [...lists, after.private === true ? "private" : "no more private"];
 }
@@ -48,4 +124,16 @@ export function reachChanges(before: Reach, after: Reach): readonly string[] {
 export function isCaller(callers: readonly Caller[], deployment: DeploymentName): boolean {
   const namespace = deployment.slice(0, deployment.indexOf("/"));
   return callers.some((caller) => caller === deployment || caller === `${namespace}/*`);
+}
+
+/** Returns the same ports as sorted ranges that neither overlap nor touch. */
+export function mergeRanges(ranges: readonly PortRange[]): readonly PortRange[] {
+  const merged: PortRange[] = [];
+  const rank = ({ protocol, first }: PortRange): number => (protocol === "tcp" ? 0 : 65_536) + first;
+  for (const range of ranges.toSorted((a, b) => rank(a) - rank(b))) {
+    const previous = merged.at(-1);
+    if (previous?.protocol !== range.protocol || range.first > previous.last + 1) merged.push(range);
+    else merged[merged.length - 1] = { ...previous, last: Math.max(previous.last, range.last) };
+  }
+  return merged;
 }

@@ -63,6 +63,7 @@ export const fieldFeatures: Readonly<Record<Field, string>> = {
   resolvers: "custom DNS resolvers",
   initContainers: "init containers",
   hostname: "a host name",
+  subdomain: "a subdomain",
   pid: "pid: host",
   ipc: "ipc: host",
   api: "an API socket",

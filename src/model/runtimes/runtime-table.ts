@@ -89,6 +89,7 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
           "ephemeralBytes",
           "sharedMemoryBytes",
           "extraHosts",
+          "subdomain",
           "sysctls",
           "resolvers",
         ],
@@ -146,7 +147,10 @@ export const runtimes: Readonly<Record<RuntimeKind, Runtime>> = {
         ],
         reason: "it does not run on Linux; remove the field",
       },
-      { features: ["env", "hostname", "extraHosts", "resolvers"], reason: "pass its settings in command" },
+      {
+        features: ["env", "hostname", "subdomain", "extraHosts", "resolvers"],
+        reason: "pass its settings in command",
+      },
       {
         features: ["execProbe", "imageProbe", "execHook"],
         reason: "it cannot run commands; use an HTTP request",

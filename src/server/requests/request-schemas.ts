@@ -9,7 +9,6 @@ import { tagsPerRequestMax } from "../../model/images/pin.ts";
 import { constraintsMax, priorities } from "../../model/scheduling/constraints.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Demand, Intent } from "../../model/quota/quota.ts";
-import { aliasesMax, callersMax } from "../../model/network/reach.ts";
 import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { failureActions, updateOrders } from "../../model/deployment/update-policy.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
@@ -20,7 +19,7 @@ import type { Checked, FieldsOf } from "../../wire/schemas/template.ts";
 import { namePattern, durationMsMax, specBytesMax } from "../../manifest/values/fields.ts";
 import { fullNamePattern } from "../../manifest/schemas/after-schema.ts";
 import { parseConstraint, parseTaint } from "../../manifest/schemas/place-schema.ts";
-import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
+import { reachBodyEntries, reachValidationErrors } from "./reach-body.ts";
 import { formatPath, reservedKeys, type PathKey } from "../../manifest/field-path.ts";
 import { canonicalSpec } from "../../manifest/tables/spec-fields.ts";
 import { canonicalUpdate, orderConflict } from "../../manifest/schemas/update-schema.ts";
@@ -42,17 +41,6 @@ import { copiesValidationErrors } from "./copies-body.ts";
 export const bodyBytesMax = 2 * specBytesMax;
 
 export const nameSchema = v.pipe(v.string(expected("a name")), v.regex(namePattern, expected("a DNS label")));
-
-const callersSchema: Checked<readonly string[]> = listOf(
-  'a list such as ["shop/web"]',
-  parsed(parseCaller),
-  callersMax,
-);
-const aliasesSchema: Checked<readonly string[]> = listOf(
-  'a list such as ["my_db"]',
-  parsed(parseAlias),
-  aliasesMax,
-);
 
 const constraintsSchema = listOf('a list such as ["disk=ssd"]', parsed(parseConstraint), constraintsMax);
 const placeSchema = closedObject({
@@ -102,9 +90,8 @@ export const storedSpecSchema = v.pipe(
       }),
     ),
     sleep: v.exactOptional(sleepSchema),
-    allow: v.exactOptional(callersSchema),
+    ...reachBodyEntries,
     private: v.exactOptional(flag),
-    aliases: v.exactOptional(aliasesSchema),
     programs: v.exactOptional(programsBody),
     application: v.exactOptional(nameSchema),
     after: v.exactOptional(prerequisitesSchema),
@@ -122,6 +109,7 @@ export const storedSpecSchema = v.pipe(
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
     if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });
     for (const message of dataset.typed ? jobValidationErrors(dataset.value) : []) addIssue({ message });
+    for (const message of dataset.typed ? reachValidationErrors(dataset.value) : []) addIssue({ message });
   }),
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? scaleConflict(dataset.value) : undefined;

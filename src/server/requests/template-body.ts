@@ -28,6 +28,7 @@ import {
 import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { configNameSchema } from "../../wire/schemas/template.ts";
 import { csiParameterPattern } from "../../model/storage/csi.ts";
+import { parseSubdomain } from "../../manifest/values/alias-and-allow.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {
@@ -103,6 +104,7 @@ const rules: TemplateRules = {
   volume: parsed(values.parseVolumeName),
   runtime: parsed(values.parseRuntime),
   hostname: parsed(values.parseHostname),
+  subdomain: parsed(parseSubdomain),
   extraHost: parsed(parseExtraHost),
   resolver: parsed(parseResolver),
   domain: parsed(parseDomain),

@@ -81,6 +81,7 @@ const declareChange = {
       scale: v.exactOptional(scaleSchema),
       sleep: v.exactOptional(sleepSchema),
       ...reachEntries,
+      reachDigest: v.exactOptional(hashSchema),
       after: v.exactOptional(prerequisitesSchema),
       place: v.exactOptional(placeSchema),
       programsDigest: v.exactOptional(hashSchema),

@@ -10,6 +10,7 @@ import { milestones, prerequisitesMax } from "../../model/deployment/start-order
 import { priorities } from "../../model/scheduling/constraints.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import { storePrefix } from "../../model/storage/store.ts";
+import { protocols } from "../../model/deployment/spec.ts";
 
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
 export const groupIdSchema = v.pipe(
@@ -31,12 +32,37 @@ export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + st
  * newer release may allow other forms.
  */
 const callersSchema = v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(256))), v.maxLength(256));
+const portNumberSchema = v.pipe(countSchema, v.maxValue(65_535));
+const protocolSchema = v.picklist(protocols);
+const aliasPortSchema = v.object({
+  name: v.exactOptional(nameSchema),
+  port: portNumberSchema,
+  target: portNumberSchema,
+  protocol: protocolSchema,
+});
+const aliasMapSchema = v.object({
+  name: textSchema,
+  ports: v.exactOptional(v.pipe(v.array(aliasPortSchema), v.maxLength(256))),
+  each: v.exactOptional(v.literal(true)),
+  unready: v.exactOptional(v.literal(true)),
+});
+const portRangeSchema = v.object({
+  first: portNumberSchema,
+  last: portNumberSchema,
+  protocol: protocolSchema,
+});
+const allowedPortsSchema = v.object({
+  from: textSchema,
+  ports: v.pipe(v.array(portRangeSchema), v.maxLength(256)),
+});
 export const reachEntries = {
   allow: v.exactOptional(callersSchema),
   private: v.exactOptional(v.literal(true)),
   aliases: v.exactOptional(
     v.pipe(v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(253))), v.maxLength(256)),
   ),
+  aliasMaps: v.exactOptional(v.pipe(v.array(aliasMapSchema), v.maxLength(256))),
+  allowPorts: v.exactOptional(v.pipe(v.array(allowedPortsSchema), v.maxLength(256))),
 };
 const constraintsSchema = v.pipe(
   v.array(v.pipe(v.string(), v.minLength(1), v.maxLength(512))),

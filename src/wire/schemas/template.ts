@@ -68,6 +68,7 @@ export interface TemplateRules {
   readonly volume: Checked<string>;
   readonly runtime: Checked<string>;
   readonly hostname: Checked<string>;
+  readonly subdomain: Checked<string>;
   readonly extraHost: Checked<string>;
   /** The IP address of a DNS server. */
   readonly resolver: Checked<string>;
@@ -295,6 +296,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
       } satisfies FieldsOf<CsiDriverSpec>),
     ),
     hostname: optional(is.hostname),
+    subdomain: optional(is.subdomain),
     sharedMemoryBytes: optional(is.sharedMemory),
     extraHosts: optional(is.list("hosts", is.extraHost)),
     sysctls: optional(is.sysctls),
@@ -350,6 +352,7 @@ export const peerRules: TemplateRules = {
   volume: word,
   runtime: word,
   hostname: word,
+  subdomain: word,
   extraHost: word,
   resolver: word,
   domain: word,

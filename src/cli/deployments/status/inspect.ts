@@ -31,6 +31,7 @@ import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sl
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatCopies } from "../../../format/copies-status.ts";
 import { storageBytesDefault } from "../../../model/storage/replication.ts";
+import { formatReach } from "../../../model/network/reach.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -97,13 +98,15 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   for (const { image, digest } of view.pins ?? []) facts.push(["digest", `${image}@${digest}`]);
   for (const port of portsOf(template))
     facts.push(["port", `${writtenPort(port)}${port.direct === true ? ", direct" : ""}`]);
-  const { allow, aliases, application, after, update, place, guarantee } = view.spec;
+  const { allow, aliases } = formatReach(view.spec);
+  const { application, after, update, place, guarantee } = view.spec;
   if (template.runtime !== undefined) facts.push(["runtime", template.runtime]);
   if (template.vm !== undefined) facts.push(["boot", template.vm.boot]);
   if (template.warm === true) facts.push(["warm", "true"]);
   facts.push(...scaleFacts(view));
-  if (aliases !== undefined) facts.push(["aliases", aliases.join(", ")]);
-  if (allow !== undefined) facts.push(["allow", allow.join(", ")]);
+  if (aliases !== "") facts.push(["aliases", aliases]);
+  if (template.subdomain !== undefined) facts.push(["subdomain", template.subdomain]);
+  if (allow !== "") facts.push(["allow", allow]);
   if (view.spec.private === true) facts.push(["private", "true"]);
   for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
     facts.push(["program", `${program} ${JSON.stringify(settings)}`]);

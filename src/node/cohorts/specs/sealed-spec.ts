@@ -6,11 +6,10 @@ import { programsDigestOf } from "../../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { specProblem, type Confinement } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { reachOf } from "../../../model/network/reach.ts";
 import { bytesOfContent, contentOfBytes, type FileContent } from "../../../model/container/file-content.ts";
 import { isSealed, withFiles } from "../../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
+import { reachVersionOf, type SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
@@ -112,7 +111,7 @@ export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
     templateHash,
     replicas,
     ...omitUndefined({ scale, sleep }),
-    ...reachOf(spec),
+    ...reachVersionOf(spec),
     ...omitUndefined({ after, place, programsDigest }),
   };
 }

@@ -6,7 +6,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, RuntimeSettings } from "../../../model/deployment/spec.ts";
 import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../../model/deployment/template.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
-import { searchDomainsOf } from "../../names/name-candidates.ts";
+import { kubernetesZone, searchDomainsOf } from "../../names/name-candidates.ts";
 import { placeOfVolume } from "./volume-locations.ts";
 import { assert } from "../../../model/assert.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -31,7 +31,7 @@ const hostNameMax = 63;
 
 export function containerSpecOf(terms: PromiseTerms, image: Image, start: ContainerStart): ContainerSpec {
   const { id, attempt, template } = start.run;
-  const { runtime, vm, containers, initContainers } = terms.template;
+  const { runtime, vm, subdomain, containers, initContainers } = terms.template;
   const machineNamespaces = machineNamespacesOf(terms.template);
   const isInMachine = (one: MachineNamespace): boolean => machineNamespaces.includes(one);
   const hostname = hostnameOf(terms, isInMachine("network") ? start.machineName : undefined);
@@ -46,6 +46,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     workingDirectory: template.workingDirectory ?? (image.config.workingDirectory || "/"),
     user: template.user ?? image.config.user,
     hostname,
+    ...(subdomain === undefined ? {} : { domain: `${subdomain}.${terms.namespace}.${kubernetesZone}` }),
     ...networkOf(terms, start),
     ...(machineNamespaces.length === 0 ? {} : { machineNamespaces }),
     ...(isAlone || isInMachine("ipc") ? {} : { sandbox: endpointIdOf(terms) }),

@@ -106,18 +106,23 @@ function hostsLine(host: ExtraHost): string {
 }
 
 function hostsFile(spec: ContainerSpec): string {
-  const own = spec.addresses ?? ["127.0.1.1"];
+  const { hostname, domain, addresses = ["127.0.1.1"] } = spec;
+  // `hostname -f` prints a line's first name, and `hostname -i` prints every address of the host name.
+  const own =
+    domain === undefined
+      ? addresses.map((address) => `${address} ${hostname}`)
+      : [`${addresses.find((one) => !one.includes(":")) ?? addresses[0]} ${hostname}.${domain} ${hostname}`];
   // On the host network, use the host's /etc/hosts, which names the machine and its neighbors.
   const machines = isInMachineNetwork(spec) ? readIfExists("/etc/hosts")?.trimEnd() : undefined;
   if (machines !== undefined) {
     const isNamed = machines.split(/\s+/).includes(spec.hostname);
-    const missing = isNamed ? [] : own.map((address) => `${address} ${spec.hostname}`);
+    const missing = isNamed && domain === undefined ? [] : own;
     return [machines, ...missing, ...(spec.extraHosts ?? []).map(hostsLine), ""].join("\n");
   }
   return [
     "127.0.0.1 localhost",
     "::1 localhost ip6-localhost ip6-loopback",
-    ...own.map((address) => `${address} ${spec.hostname}`),
+    ...own,
     ...(spec.extraHosts ?? []).map(hostsLine),
     "",
   ].join("\n");

@@ -1,0 +1,50 @@
+/** Schemas of a spec's aliases and callers in request bodies. */
+import * as v from "valibot";
+import {
+  mixedReach,
+  reachErrors,
+  type MixedReach,
+  type ReachMaps,
+} from "../../manifest/schemas/reach-schema.ts";
+import { choice, expected, listOf } from "../../manifest/schemas/text-schemas.ts";
+import { closedObject } from "../../manifest/validation/check.ts";
+import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
+import { parseName } from "../../manifest/values/fields.ts";
+import { protocols } from "../../model/deployment/spec.ts";
+import { aliasesMax, callersMax, entryPortsMax } from "../../model/network/reach.ts";
+import { integerInRange } from "./body-values.ts";
+import { parsed } from "./template-body.ts";
+
+const port = integerInRange(1, 65_535);
+const protocol = choice(protocols);
+const optionalTrue = v.exactOptional(v.literal(true, expected("true")));
+const aliasPort = closedObject({ name: v.exactOptional(parsed(parseName)), port, target: port, protocol });
+const aliasMap = closedObject({
+  name: parsed(parseAlias),
+  ports: v.exactOptional(listOf("a list of ports", aliasPort, entryPortsMax)),
+  each: optionalTrue,
+  unready: optionalTrue,
+});
+const portRange = v.pipe(
+  closedObject({ first: port, last: port, protocol }),
+  v.check(({ first, last }) => first <= last, "first is greater than last"),
+);
+const allowedPorts = closedObject({
+  from: parsed(parseCaller),
+  ports: listOf("a list of port ranges", portRange, entryPortsMax),
+});
+
+export const reachBodyEntries = {
+  allow: v.exactOptional(listOf('a list such as ["shop/web"]', parsed(parseCaller), callersMax)),
+  allowPorts: v.exactOptional(listOf("a list of maps", allowedPorts, callersMax)),
+  aliases: v.exactOptional(listOf('a list such as ["my_db"]', parsed(parseAlias), aliasesMax)),
+  aliasMaps: v.exactOptional(listOf("a list of maps", aliasMap, aliasesMax)),
+};
+
+export function reachValidationErrors(spec: MixedReach & ReachMaps): readonly string[] {
+  const { aliases = [], allow = [] } = mixedReach(spec);
+  if (aliases.length > aliasesMax)
+    return [`aliases and aliasMaps have more than ${aliasesMax} items together`];
+  if (allow.length > callersMax) return [`allow and allowPorts have more than ${callersMax} items together`];
+  return reachErrors({ aliases, allow });
+}
