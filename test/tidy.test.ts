@@ -63,13 +63,15 @@ const arrows: Readonly<Record<string, readonly string[]>> = {
   manifest: ["api", "wire", "format", "model"],
   server: ["manifest", "node", "api", "ports", "wire", "format", "model"],
   client: ["manifest", "api", "format", "model"],
-  applying: ["client", "manifest", "api", "wire", "format", "model"],
-  addons: ["applying", "client", "api", "format", "model"],
+  kubernetes: ["client", "manifest", "api", "wire", "format", "model"],
+  applying: ["kubernetes", "client", "manifest", "api", "wire", "format", "model"],
+  addons: ["applying", "kubernetes", "client", "api", "format", "model"],
   backup: ["server", "client", "manifest", "node", "wire", "model"],
   doctor: ["client", "manifest", "format", "model"],
   cli: [
     "addons",
     "applying",
+    "kubernetes",
     "backup",
     "doctor",
     "server",
@@ -136,7 +138,17 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
 const wildcard = (layer: string): string => layer.replace(/^(core|adapters)\/.*/, "$1/*");
 
 /** Tests in these layers may start a node, a server and a client, whichever layer they test. */
-const aboveNode = ["format", "manifest", "server", "client", "applying", "backup", "doctor", "cli"];
+const aboveNode = [
+  "format",
+  "manifest",
+  "server",
+  "client",
+  "kubernetes",
+  "applying",
+  "backup",
+  "doctor",
+  "cli",
+];
 
 function isAllowed(path: string, target: string): boolean {
   const from = layerOf(path);
@@ -181,8 +193,15 @@ function importChains(from: RegExp, to: RegExp): readonly string[] {
 }
 
 test("the API's types and clients do not import the agent, even transitively or for types", () => {
-  const clients = /^src\/(api|format|client|manifest|applying|addons)\//;
+  const clients = /^src\/(api|format|client|manifest|kubernetes|applying|addons)\//;
   expect(importChains(clients, /^src\/(node|core|server|ports|adapters|linux|cli)\//)).toEqual([]);
+});
+
+test("the agent names no Kubernetes kind", () => {
+  const files = code.filter((path) => /^src\/(core|node|server|wire)\//.test(path) && !isTest(path));
+  const kinds =
+    /\b(ConfigMap|CronJob|(Daemon|Replica|Stateful)Set|NetworkPolicy|PersistentVolumeClaim|Pod)s?\b/;
+  expect(linesWith(files, kinds)).toEqual([]);
 });
 
 test("cores do not depend on the node's time zone database", () => {
@@ -194,7 +213,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 800 li
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/((model|format|api|client|applying)\/|addons\/addon\.ts$)/;
+    const allowed = /^src\/((model|format|api|client|kubernetes|applying)\/|addons\/addon\.ts$)/;
     const lines = files.reduce(
       (sum, path) => sum + (textOf(path).match(/^(?! *(\/?\*|\/\/)).*\n/gm)?.length ?? 0),
       0,
@@ -205,7 +224,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 800 li
           .filter((target) => folderOf(target) !== folder && !allowed.test(target))
           .map((target) => `${path} imports ${target}`),
       ),
-      ...(lines > 800 && !["ingress", "ui"].includes(folder)
+      ...(lines > 800 && !["ingress", "kubernetes", "ui"].includes(folder)
         ? [`src/addons/${folder} has ${lines} lines`]
         : []),
     ];
