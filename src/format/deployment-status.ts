@@ -218,6 +218,8 @@ export function formatSymptom(symptom: Symptom): string {
     case "version-failed":
       if (symptom.wasHeld === true)
         return `update to version ${symptom.version} cancelled: ${formatReason(symptom.cause)}`;
+      if (symptom.isRetried === true)
+        return `version ${symptom.version} failed and is still being tried: ${formatReason(symptom.cause)}`;
       return `version ${symptom.version} failed and ${symptom.isTakenBack ? "was rolled back" : "is paused"}: ${formatReason(symptom.cause)}`;
     case "lost":
     case "backoff":

@@ -231,7 +231,7 @@ export interface RolloutView {
    */
   readonly status: OpenEnum<(typeof rolloutStatuses)[number]>;
   /**
-   * The failure that paused this version, or the failure of a newer version that was rolled back to this one.
+   * This version's own failure, or the failure of a newer version that was rolled back to this one.
    * A rolled-back failure is reported until this version is applied again.
    */
   readonly failure?: {

@@ -95,7 +95,8 @@ function failureOf(view: DeploymentView, version: string, isOther: boolean): str
   // it started, and a restart that was rolled back to the same template.
   const isOwn =
     failure !== undefined && failure.wasHeld !== true && baseHash(failure.templateHash) === version;
-  if (isOwn && (isOther || status === "paused")) return formatReason(failure.cause);
+  if (isOwn && (isOther || status === "paused" || failure.templateHash === view.templateHash))
+    return formatReason(failure.cause);
   // A failed run of a scheduled job is not a sync failure, because the job runs again at its next scheduled
   // time.
   if (isOther || isScheduledJob(view.spec) || !hasFailed(view)) return undefined;

@@ -69,9 +69,9 @@ const updateFields = closedObject({
   ),
   onFailure: v.optional(
     field(choice(failureActions), {
-      type: "rollback or pause",
+      type: "rollback, pause or wait",
       meaning:
-        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version. `pause` halts the update until a user intervenes.",
+        "Action to take when a version fails, that is, when its replicas keep exiting or are not ready in time. `rollback` returns to the last working version. `pause` halts the update until a user intervenes. `wait` reports the failure only after `readyWithin`, and continues when the replicas become ready.",
       example: "pause",
     }),
     "rollback",
@@ -98,7 +98,7 @@ export function canonicalUpdate(update: {
   const { parallel, watchMs, readyWithinMs, order, onFailure } = update;
   const policy: UpdatePolicy = {
     ...omitUndefined({ parallel, watchMs, readyWithinMs, order }),
-    ...(onFailure === "pause" ? { onFailure } : {}),
+    ...(onFailure === "pause" || onFailure === "wait" ? { onFailure } : {}),
   };
   return Object.keys(policy).length === 0 ? {} : { update: policy };
 }

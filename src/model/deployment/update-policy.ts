@@ -9,7 +9,7 @@
  */
 export const updateOrders = ["start-first", "stop-first"] as const;
 
-export const failureActions = ["rollback", "pause"] as const;
+export const failureActions = ["rollback", "pause", "wait"] as const;
 
 export interface UpdatePolicy {
   /**
@@ -26,8 +26,11 @@ export interface UpdatePolicy {
   readonly readyWithinMs?: number;
   /** Defaults to `start-first` if there is capacity for both replicas and they may overlap. */
   readonly order?: (typeof updateOrders)[number];
-  /** Pauses a failed update instead of rolling it back. */
-  readonly onFailure?: "pause";
+  /**
+   * Replaces the rollback of a failed update. `pause` pauses the update. `wait` reports a failure only after
+   * `readyWithinMs`, and lets the update continue once its replicas are ready.
+   */
+  readonly onFailure?: "pause" | "wait";
 }
 
 export const readyWithinMsDefault = 300_000;

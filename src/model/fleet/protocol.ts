@@ -55,6 +55,9 @@ export const comparesSettingsSince = 4;
 /** The protocol version that added the field `wildcards` to quotas. */
 export const wildcardQuotaSince = 4;
 
+/** The protocol version that added `onFailure: wait`. */
+const waitOnFailureSince = 4;
+
 /** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
@@ -129,7 +132,8 @@ function protocolOfContainer(container: ContainerTemplate): number {
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
-  return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince));
+  const ofUpdate = spec.update?.onFailure === "wait" ? waitOnFailureSince : oldestProtocol;
+  return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince), ofUpdate);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

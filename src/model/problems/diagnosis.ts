@@ -93,6 +93,8 @@ export type Symptom =
       readonly templateHash: string;
       readonly cause: string;
       readonly isTakenBack: boolean;
+      /** The update continues once the version's replicas are ready. */
+      readonly isRetried?: true;
       readonly wasHeld?: true;
     }
   | (OfReplica & { readonly kind: "lost" | "cannot-start" | "backoff" | "not-ready" })
@@ -297,9 +299,10 @@ function rolloutProblems(view: Diagnosed): readonly DeploymentProblem[] {
   const failure = rollout?.failure;
   const isTakenBack = failure?.templateHash !== templateHash;
   if (failure !== undefined) {
+    const isRetried = !isTakenBack && failure.wasHeld !== true && rollout?.status === "under-way";
     found.push(
       problem(
-        { kind: "version-failed", ...failure, isTakenBack },
+        { kind: "version-failed", ...failure, isTakenBack, ...(isRetried ? { isRetried } : {}) },
         "person",
         { kind: failure.wasHeld === true ? "apply-again" : "declare-working" },
         { kind: "read-events", deployment },

@@ -39,7 +39,7 @@ const updateSchema = v.object({
   watchMs: v.exactOptional(countSchema),
   readyWithinMs: v.exactOptional(countSchema),
   order: v.exactOptional(v.picklist(updateOrders)),
-  onFailure: v.exactOptional(v.literal("pause")),
+  onFailure: v.exactOptional(v.picklist(["pause", "wait"])),
 });
 
 const positiveSchema = v.pipe(countSchema, v.minValue(1));

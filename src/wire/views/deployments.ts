@@ -177,7 +177,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
             described(v.literal(true), "The update never started, because a dependency in `after` failed."),
           ),
         }),
-        "The failure that paused this version's rollout, or that caused a rollback to this version.",
+        "This version's own failure, or the failure that caused a rollback to this version.",
       ),
     ),
     former: v.array(

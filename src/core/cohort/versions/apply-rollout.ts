@@ -18,7 +18,7 @@ import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
 type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
 
-/** Rolls a failed version back to the last one that ran, or pauses the update if `onFailure` is `pause`. */
+/** Rolls a failed version back to the last one that ran, unless `onFailure` says otherwise. */
 export function applyFailed(draft: Draft, { templateHash, cause }: Change<"failed">): void {
   const { rollout, spec } = draft;
   const back = lastThatRan(rollout);
@@ -26,6 +26,11 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   if (rollout === undefined || back === undefined || !mayFail(rollout)) return;
   const failure = { version: rollout.version, templateHash, cause };
   const failed = formatVersion({ ...rollout, template: spec.template });
+  if (spec.update?.onFailure === "wait") {
+    draft.rollout = { ...rollout, failure };
+    note(draft, { kind: "failed", cause: `${failed} has failed and is still being tried: ${cause}` });
+    return;
+  }
   if (spec.update?.onFailure === "pause" || conflictProblem(rolledBack(draft, back.template)) !== undefined) {
     draft.rollout = { ...rollout, isPaused: true, failure };
     note(draft, { kind: "failed", cause: `${failed} has failed and is paused: ${cause}` });
@@ -42,7 +47,10 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
   if (rollout?.isUnderWay !== true || templateHash !== draft.templateHash) return;
   // Republish the directory record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
-  draft.rollout = { ...rollout, isUnderWay: false };
+  const { failure, ...rest } = rollout;
+  // Only `onFailure: wait` lets a failed version continue without a pause.
+  const hasRecovered = failure?.templateHash === templateHash && rollout.isPaused !== true;
+  draft.rollout = { ...(hasRecovered ? rest : rollout), isUnderWay: false };
   note(draft, { kind: "updated", cause: `${formatVersion({ ...rollout, template: spec.template })} runs` });
 }
 

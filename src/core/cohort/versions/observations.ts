@@ -15,6 +15,8 @@ export interface Observation {
    * replica, but not for a replica that never became ready.
    */
   readonly since: Instant;
+  /** The time at which this leader first saw the replica. */
+  readonly firstSeenAt: Instant;
   /** The restart count when the replica was last seen healthy or completed. */
   readonly healthyAtRestarts: number | undefined;
   /** The replica has restarted since it was last seen healthy or completed. */
@@ -48,6 +50,7 @@ function observationOf(promise: PromiseRecord, before: Observation | undefined, 
   return {
     standing,
     since: isSame ? before.since : now,
+    firstSeenAt: before?.firstSeenAt ?? now,
     healthyAtRestarts: standing === "well" || phase === "completed" ? restarts : before?.healthyAtRestarts,
     hasRelapsed,
   };

@@ -44,7 +44,7 @@ export function outageWarning({
 export function outageLimitMs({ state, isLost }: StewardStep, { phase }: PromiseRecord): number | undefined {
   const { spec, templateHash, promises, rollout, history } = state;
   const back = lastThatRan(rollout);
-  if (back === undefined || spec.update?.readyWithinMs !== undefined || spec.update?.onFailure === "pause")
+  if (back === undefined || spec.update?.readyWithinMs !== undefined || spec.update?.onFailure !== undefined)
     return undefined;
   if (promises.values().some((one) => isRunning(one) && !isLost(one.node))) return undefined;
   const hasOnlyNewValues =

@@ -1,7 +1,7 @@
 /**
  * Decides the outcome of a rollout. A version has settled when all its scheduled replicas have run for a
  * while. A version has failed when one of its replicas crash-loops, cannot start its command, or stays
- * unready for too long.
+ * unready for too long. With `onFailure: wait`, none of these counts before `readyWithin` has passed.
  *
  * An image that cannot be pulled or a lack of capacity is not a failure: nothing has changed yet, and the
  * update waits. A replica with `restart: never` does not fail its version either, because a rollback would
@@ -62,8 +62,12 @@ function failureOf(
   for (const promise of fresh) {
     const name = `${deploymentName(spec)}/${promise.replica}`;
     const how = endOf(promise);
-    if (how !== undefined) return { cause: `${name} ${how}` };
     const seen = observations.get(promise.id);
+    if (how !== undefined) {
+      const failsAt = update?.onFailure === "wait" ? (seen?.firstSeenAt ?? now) + readyWithinMs : now;
+      if (failsAt <= now) return { cause: `${name} ${how}` };
+      dueAt = earlier(dueAt, failsAt);
+    }
     if (seen?.standing !== "unwell") continue;
     const waitMs = Math.min(readyWithinMs, outageLimitMs(step, promise) ?? Infinity);
     const lateAt = seen.since + startupMs + waitMs;

@@ -152,6 +152,22 @@ test("with `onFailure: pause`, a failed version stays and is retried on resume",
   expect(rolloutOf(harness).isPaused).toBeUndefined();
 });
 
+test("with `onFailure: wait`, a crash loop fails only after `readyWithin`, and the update can still complete", () => {
+  const harness = declare(running(), "web:2", { update: { onFailure: "wait", readyWithinMs: 60_000 } });
+  expect(rolloutOf(crash(harness).pass(59_000)).failure).toBeUndefined();
+  // A short run between two crashes does not extend the deadline.
+  harness.report("c", "g/3", 6, "running", { restarts: 3 });
+  harness.report("c", "g/3", 7, "backoff", { restarts: 3, containers: [container] }).pass(1_000);
+  expect([rolloutOf(harness).failure, rolloutOf(harness).isPaused]).toEqual([failure, undefined]);
+  expect(harness.pass(600_000).places()).toEqual([...whole, "g/3 2@c promised"]);
+  expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
+  harness.report("c", "g/3", 8, "running", { restarts: 4 }).pass(options.trialMs);
+  prepare(harness.report("c", "g/2", 9, "stopped")).report("b", "g/4", 1, "running");
+  harness.report("b", "g/1", 9, "stopped").pass(options.trialMs);
+  expect(rolloutOf(harness)).toMatchObject({ version: 2, isUnderWay: false });
+  expect(rolloutOf(harness).failure).toBeUndefined();
+});
+
 test("a replica that is lost before the new version has proved itself restarts in the old version", () => {
   const harness = declare(running(), "web:2").members({ dead: ["b"] });
   harness.offers({ a: 1, c: 0 }).promiseAll();

@@ -38,7 +38,7 @@ export interface Rollout extends Version {
   /** The rollout is paused. */
   readonly isPaused?: true;
   /**
-   * The failure that paused this version, or the failure of the version that this one replaced in a rollback.
+   * This version's own failure, or the failure of the version that this one replaced in a rollback.
    */
   readonly failure?: VersionFailure;
   /** Earlier versions, oldest first. Never includes the desired template. */
