@@ -136,6 +136,18 @@ describe.skipIf(!hasHaproxy)("the ingress proxy", () => {
     );
   });
 
+  test("the host * gets only the plain HTTP requests that no other host matches", async () => {
+    const named = [{ host: "shop.test", path: "/api", redirect: false }, "intranet"];
+    await bring(wantedFor({ "all/web": routeOf(["*"], port, [2]), "shop/web": routeOf(named, port, [1]) }));
+    const isPlain = true;
+    for (const host of ["other.test", "nas", "192.0.2.7"])
+      expect([(await visit(host, { isPlain })).seen?.n, await statusOf("nas")]).toEqual([2, 404]);
+    expect((await visit("shop.test/api", { isPlain })).seen?.n).toBe(1);
+    expect((await visit("intranet")).seen?.n).toBe(1);
+    expect(await statusOf("shop.test/other", { isPlain })).toBe(404);
+    expect((await visit("other.test/.well-known/acme-challenge/a", { isPlain })).text).toBe("a.PRINT");
+  });
+
   test("new names, paths, replicas and certificates need no reload", async () => {
     const before = await reloads();
     const routes = {

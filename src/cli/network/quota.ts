@@ -1,7 +1,7 @@
 /** `muster namespace quota`: shows and sets a namespace's resource quota and shows its usage. */
 import type { Command } from "@commander-js/extra-typings";
 import { formatDuration } from "../../format/duration.ts";
-import { parseHost } from "../../model/ingress/site-values.ts";
+import { siteValues } from "../../model/ingress/site-values.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { formatAmount, resourceNames } from "../../format/quota.ts";
@@ -89,7 +89,7 @@ function parseCount(text: string): Outcome<number, string> {
 function parseWildcards(text: string): Outcome<readonly string[], string> {
   const hosts = new Set<string>();
   for (const typed of text === "none" ? [] : text.split(",")) {
-    const host = parseHost(typed.trim());
+    const host = siteValues.host(typed);
     if (!host.ok || !host.value.startsWith("*"))
       return refused("is not a list of wildcards such as *.a.example.org,*.b.example.org, or none");
     hosts.add(host.value);

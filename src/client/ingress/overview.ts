@@ -3,6 +3,7 @@
  * controllers of all nodes. The browser dashboard also imports this file, so the file must not use Bun or
  * Node.js APIs. All text is stripped of control characters.
  */
+import { anyHost } from "../../model/ingress/site-values.ts";
 import { joined } from "../../format/counting.ts";
 import type { Blocked } from "../../model/ingress/owners.ts";
 import { readSites, type Site, type Sites } from "../../model/ingress/site.ts";
@@ -127,7 +128,7 @@ export function nameRows(
   );
   const rowOf = ({ deployment, running, desired }: Declarer, site: Site): NameRow => {
     const { host, kind } = site;
-    const hasCertificate = kind !== "tls";
+    const hasCertificate = kind !== "tls" && host !== anyHost;
     const machines = ingressControllers.flatMap(({ node, status: { countedMs }, names, certificates }) => {
       const reported = statusOfSite(site, names.get(`${deployment} ${host}`) ?? []);
       if (reported === undefined) return [];

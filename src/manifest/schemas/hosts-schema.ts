@@ -19,7 +19,8 @@ import { field, listOf, shortOrLong, textOf, type FieldDocs, type Written } from
 const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
   host: {
     type: "host name",
-    meaning: "Host name that clients request. In `*.example.org`, the wildcard matches exactly one label.",
+    meaning:
+      "Host name that clients request. In `*.example.org`, the wildcard matches exactly one label. `*` alone gets the plain HTTP requests for all other hosts.",
     example: "shop.example.org",
   },
   path: {

@@ -44,7 +44,7 @@ export interface Settling {
 }
 
 export const namespaceOf = (deployment: DeploymentName): string => deployment.split("/")[0] ?? "";
-export const wildcardOver = (host: string): string => host.replace(/^[^.]+/, "*");
+export const wildcardOver = (host: string): string => host.replace(/^[^.]+\./, "*.");
 
 /** Returns the site's key within its host: `/api/` or `:993`. */
 export function placeOf(site: Site): string {

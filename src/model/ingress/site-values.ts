@@ -82,6 +82,9 @@ function all<Value>(values: readonly Read<Value>[], max: number): Read<readonly 
   return fault ?? ok(values.flatMap((value) => (value.ok ? [value.value] : [])));
 }
 
+/** The host of the default site, which serves the plain HTTP requests that match no other host. */
+export const anyHost = "*";
+
 /** Normalizes a host name. Accepts any case, a trailing dot, and internationalized names. */
 export function parseHost(text: string): Read<string> {
   if (text.includes("://")) return refused("is a URL: omit the scheme, and write only the host name");
@@ -261,7 +264,7 @@ const proxyVersions = new Map<string, "v1" | "v2" | undefined>([
 
 /** The parser for each field of an item. */
 export const siteValues = {
-  host: scalar("a name such as shop.example.org", parseHost),
+  host: scalar("a name such as shop.example.org", (text) => (text === anyHost ? ok(text) : parseHost(text))),
   path: scalar("a path such as /api", parsePath),
   port: scalar("a port, 1 to 65535", parsePort),
   stripPath: flag,

@@ -6,7 +6,7 @@
 import { ok, refused, type Outcome } from "../outcome.ts";
 import type { Json } from "../deployment/programs.ts";
 import type { PortSpec } from "../deployment/spec.ts";
-import { isList, isMap, itemOfText, shown, siteValues } from "./site-values.ts";
+import { anyHost, isList, isMap, itemOfText, shown, siteValues } from "./site-values.ts";
 import type { Header, RateLimit, SitePath, User } from "./site-values.ts";
 
 export type { Header, RateLimit, User } from "./site-values.ts";
@@ -17,7 +17,7 @@ export const sitesMax = 128;
 export const httpsPort = 443;
 
 interface Named {
-  /** Lower-case ASCII without a trailing dot. The `*` in `*.example.org` matches one label. */
+  /** Lower-case ASCII without a trailing dot. The `*` in `*.example.org` matches one label. May be `anyHost`. */
   readonly host: string;
 }
 
@@ -216,7 +216,19 @@ function readSite(item: Json, ports: readonly PortSpec[]): Outcome<Site, readonl
 }
 
 function siteOf(host: string, values: Values, ports: readonly PortSpec[]): Outcome<Site, SiteError> {
-  const { path = root, addresses = [], redirect = true, headers = [], users = [], rateLimit } = values;
+  const {
+    path = root,
+    addresses = [],
+    redirect = host !== anyHost,
+    headers = [],
+    users = [],
+    rateLimit,
+  } = values;
+  if (host === anyHost && (redirect || values.protocol === "tls"))
+    return refused({
+      at: [redirect ? "redirect" : "protocol"],
+      message: "the host * serves only plain HTTP, because no certificate covers it; name a host",
+    });
   const answers = { host, ...path, addresses, redirect, headers, users, ...(rateLimit && { rateLimit }) };
   if (values.redirectTo !== undefined) {
     const isCircle = `${values.redirectTo}/`.startsWith(`https://${host}${path.prefix}`);

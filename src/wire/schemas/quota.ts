@@ -27,7 +27,7 @@ const wildcardsSchema: Checked<readonly string[]> = v.pipe(
   v.array(
     v.pipe(
       v.string(),
-      v.regex(/^\*\.[a-z\d.-]{1,251}$/, "expected a wildcard in lower case, such as *.example.org"),
+      v.regex(/^\*(\.[a-z\d.-]{1,251})?$/, "expected a wildcard in lower case, such as *.example.org"),
     ),
   ),
   v.minLength(1, "expected at least one wildcard; omit the field for none"),

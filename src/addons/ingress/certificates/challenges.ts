@@ -2,6 +2,7 @@
  * Decides which hosts need a certificate from the ingress, and which hosts' HTTP-01 challenges are forwarded
  * to their backends.
  */
+import { anyHost } from "../../../model/ingress/site-values.ts";
 import { httpsPort, type Site } from "../../../model/ingress/site.ts";
 import { namesCovering } from "./served.ts";
 
@@ -36,7 +37,9 @@ export function hostsNeedingCertificates(sites: readonly Site[]): ReadonlySet<st
   const passed = passedHosts(sites);
   return new Set(
     sites.flatMap((site) =>
-      site.kind === "tls" || isForChallenges(site) || passed.has(site.host) ? [] : site.host,
+      site.kind === "tls" || site.host === anyHost || isForChallenges(site) || passed.has(site.host)
+        ? []
+        : site.host,
     ),
   );
 }
@@ -53,6 +56,8 @@ export function hostsForwardingChallenges(sites: readonly Site[], certified: Cer
   const [uploaded, current] = [new Set(certified.uploaded), new Set(certified.current)];
   const isForwarded = (site: Site): boolean => {
     const [host = "", wildcard = ""] = namesCovering(site.host);
+    // The default site could otherwise obtain a certificate for any name that points at the fleet.
+    if (host === anyHost) return false;
     if (host.startsWith("*.")) return true;
     if (!needed.has(host) || uploaded.has(host) || uploaded.has(wildcard)) return true;
     if (needed.has(wildcard) && current.has(wildcard)) return true;

@@ -245,7 +245,10 @@ function routingRules(lookUp: string): readonly string[] {
     "http-request set-var(txn.path) path",
     find,
     "acl routed var(txn.to) -m found",
-    "http-request set-var(txn.host) var(txn.host),regsub(^[^.]+,*) unless routed",
+    "http-request set-var(txn.host) var(txn.host),regsub(^[^.]+[.],*.) unless routed",
+    `${find} unless routed`,
+    // The default site replaces `txn.host` only if it exists, so that unknown hosts keep their flags.
+    `http-request set-var(txn.host) str(*) if !routed !{ ssl_fc } { str(*/),${lookUp} -m found }`,
     `${find} unless routed`,
     "acl marked var(txn.to) -m sub +",
     `http-request set-var(txn.lenient) 'path,${lenient.join(",")}' if marked`,
