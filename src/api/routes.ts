@@ -55,6 +55,8 @@ import type { TraceRequest } from "./network.ts";
 import type { StoreReadOptions } from "./stores.ts";
 import type { VolumeKey } from "./volumes.ts";
 import type { WriteResponse } from "./writes.ts";
+import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
+import type { VersionDocument } from "../model/deployment/template-document.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -157,6 +159,17 @@ interface VolumeRoutes {
   "DELETE /v1/volumes/moves": WithQuery<{ from: string; id: string }, MoveView>;
 }
 
+interface DocumentRoutes {
+  "GET /v1/documents": WithQuery<{ namespace?: string }, readonly DocumentView[]>;
+  "GET /v1/documents/:namespace/:name": Bare<Document>;
+  "PUT /v1/documents/:namespace/:name": WithContent<
+    { secret?: boolean; application?: string },
+    DocumentWritten
+  >;
+  "DELETE /v1/documents/:namespace/:name": Bare<{ readonly changed: boolean }>;
+  "GET /v1/deployments/:namespace/:name/documents": Bare<readonly VersionDocument[]>;
+}
+
 interface StoreRoutes {
   "GET /v1/stores": WithQuery<{ namespace?: string }, { readonly stores: readonly StoreView[] }>;
   "DELETE /v1/stores/:namespace/:name": Bare<{ readonly changed: boolean }>;
@@ -253,6 +266,7 @@ export interface RouteTable
     ImageRoutes,
     VolumeRoutes,
     StoreRoutes,
+    DocumentRoutes,
     ConfigRoutes,
     DeploymentRoutes,
     ContainerRoutes,

@@ -36,6 +36,7 @@ import { readKnown } from "./queries/known-views.ts";
 import { StoreClient } from "./store-client.ts";
 import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
+import { DocumentsClient } from "./documents-client.ts";
 
 export class MusterClient {
   readonly stores = new StoreClient({
@@ -44,6 +45,7 @@ export class MusterClient {
     buffered: (route, sent) => this.#buffered(route, sent),
   });
   readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
+  readonly documents = new DocumentsClient((route, sent, options) => this.#json(route, sent, options));
   readonly #connector: Connector;
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 

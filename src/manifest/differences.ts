@@ -8,6 +8,7 @@ import { writtenMode } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
 import { writtenCsiSource } from "./schemas/csi-schema.ts";
+import { documentDigestOf } from "../model/deployment/template-document.ts";
 
 export interface Difference {
   readonly path: string;
@@ -73,6 +74,8 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   );
   // A manifest with `scale` omits `replicas`, but the diff should still show how the count changes.
   add(fields, [], { ...replica, replicas: `${spec.replicas}` });
+  const digest = documentDigestOf(spec.template);
+  add(fields, ["document"], digest && `(checksum ${digest})`);
   for (const list of ["initContainers", "containers"] as const) {
     const containers = spec.template[list];
     // List the containers' names as one value, so that a change of their start order appears in the diff.

@@ -10,6 +10,7 @@ import { checkInPasses } from "./validation/errors.ts";
 import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";
 import { specBytesMax } from "./values/fields.ts";
 import type { Fault, SourceDocument } from "./yaml/source.ts";
+import { specBytesOf } from "./schemas/document-schema.ts";
 
 /** Maximum number of validation errors that a `Problem` lists. Further errors are only counted. */
 const faultsShownMax = 50;
@@ -20,7 +21,7 @@ export function specOf(
   namespace: string,
 ): Outcome<DeploymentSpec, readonly Fault[]> {
   const spec = checkInPasses(deploymentSchema(namespace), document, withoutInvalidFields);
-  if (spec.ok && Buffer.byteLength(JSON.stringify(spec.value)) > specBytesMax)
+  if (spec.ok && specBytesOf(spec.value) > specBytesMax)
     return refused([
       { ...document.place([], "value"), message: `the spec is larger than ${specBytesMax / 1024} KiB` },
     ]);

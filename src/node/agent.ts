@@ -42,6 +42,7 @@ export class Agent implements NodeApi {
   readonly namespaces: Modules["namespaces"];
   readonly access: Modules["access"];
   readonly stores: Modules["stores"];
+  readonly documents: Modules["documents"];
   readonly programs: NodeApi["programs"];
   readonly problems: NodeApi["problems"];
   readonly gauges: NodeApi["gauges"];
@@ -77,6 +78,7 @@ export class Agent implements NodeApi {
     this.namespaces = modules.namespaces;
     this.access = modules.access;
     this.stores = modules.stores;
+    this.documents = modules.documents;
     this.programs = modules.promiseTable.sockets;
     this.problems = modules.promiseTable.problems;
     this.gauges = modules.meters.programs;

@@ -56,6 +56,7 @@ import { OwnRuntimes } from "./fleet/node-settings/own-runtimes.ts";
 import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 import { CsiVolumes } from "./csi/csi-volumes.ts";
+import { Documents } from "./documents/documents.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -96,6 +97,7 @@ export class Modules {
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
   readonly stores: Stores;
+  readonly documents: Documents;
   readonly csi: CsiVolumes;
   readonly configs: Configs;
   readonly watching: Watching;
@@ -173,6 +175,7 @@ export class Modules {
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
+    this.documents = new Documents(bootstrapPorts);
     this.csi = new CsiVolumes(
       { ...parts, stores: this.stores, mayBeCopy: () => this.twins.mayBeCopy },
       options,

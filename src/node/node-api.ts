@@ -16,6 +16,7 @@ import type { WatchApi } from "../api/watch.ts";
 import type { ProgramsApi } from "./promises/instances/api-sockets.ts";
 import type { ProgramGauges } from "./metrics/program-gauges.ts";
 import type { ProblemLeases } from "./promises/leases/problem-leases.ts";
+import type { DocumentsApi } from "../api/documents.ts";
 
 export interface NodeApi {
   readonly watch: WatchApi;
@@ -29,6 +30,7 @@ export interface NodeApi {
   readonly namespaces: NamespacesApi;
   readonly access: AccessApi;
   readonly stores: StoresApi;
+  readonly documents: DocumentsApi;
   readonly programs: ProgramsApi;
   readonly problems: Pick<ProblemLeases, "report">;
   readonly gauges: Pick<ProgramGauges, "report">;

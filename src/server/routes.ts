@@ -24,6 +24,7 @@ import { watchEndpoints } from "./endpoints/watch-endpoints.ts";
 import { moveEndpoints } from "./endpoints/move-endpoints.ts";
 import { programEndpoints } from "./endpoints/program-endpoints.ts";
 import { storeEndpoints } from "./endpoints/store-endpoints.ts";
+import { documentEndpoints } from "./endpoints/document-endpoints.ts";
 
 export const endpoints = [
   ...fleetEndpoints,
@@ -35,6 +36,7 @@ export const endpoints = [
   ...storeEndpoints,
   ...lockEndpoints,
   ...configEndpoints,
+  ...documentEndpoints,
   ...deploymentEndpoints,
   ...containerEndpoints,
   ...watchEndpoints,

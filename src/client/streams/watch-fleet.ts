@@ -51,7 +51,15 @@ function unreachable(message: string, next: string): ProblemError {
 class ReceivedVersions {
   readonly #versions: Readonly<Record<keyof Have, Map<string, string>>>;
 
-  constructor({ deployment = {}, node = {}, namespace = {}, event = {}, route = {}, value = {} }: Have = {}) {
+  constructor({
+    deployment = {},
+    node = {},
+    namespace = {},
+    event = {},
+    route = {},
+    value = {},
+    document = {},
+  }: Have = {}) {
     this.#versions = {
       deployment: new Map(Object.entries(deployment)),
       node: new Map(Object.entries(node)),
@@ -59,6 +67,7 @@ class ReceivedVersions {
       route: new Map(Object.entries(route)),
       event: new Map(Object.entries(event)),
       value: new Map(Object.entries(value)),
+      document: new Map(Object.entries(document)),
     };
   }
 
@@ -71,12 +80,13 @@ class ReceivedVersions {
 
   /**
    * Returns the received version tags, for the request's `have` field. With `isComplete`, kinds without any
-   * object are included too (except routes and values), so that the agent treats the client as reconnecting
+   * object are included too (except routes, values and documents), so that the agent treats the client as reconnecting
    * and sends what the client missed.
    */
   shown(isComplete: boolean): Have {
     const kinds = Object.entries(this.#versions).filter(
-      ([kind, versions]) => (isComplete && kind !== "route" && kind !== "value") || versions.size > 0,
+      ([kind, versions]) =>
+        (isComplete && !["route", "value", "document"].includes(kind)) || versions.size > 0,
     );
     return Object.fromEntries(kinds.map(([kind, versions]) => [kind, Object.fromEntries(versions)]));
   }
@@ -86,6 +96,7 @@ function subjectOf(line: WatchLine): readonly [kind: keyof Have, name: string] |
   if ("deployment" in line) return ["deployment", line.deployment];
   if ("route" in line) return ["route", line.route];
   if ("value" in line) return ["value", line.value];
+  if ("document" in line) return ["document", line.document];
   if ("node" in line) return ["node", line.node];
   if ("namespace" in line) return ["namespace", line.namespace];
   return "event" in line ? ["event", line.event] : undefined;

@@ -21,6 +21,7 @@ import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { StoreState } from "./store/state.ts";
+import { withoutDocument } from "../../model/deployment/template-document.ts";
 
 export interface BootstrapParams {
   readonly group: GroupId;
@@ -128,7 +129,7 @@ function declaredState(params: BootstrapParams): CohortState {
     nextOrdinal: 1,
     emptyOtherwise: 0,
     promises: new Map(),
-    templates: new Map([[templateHash, spec.template]]),
+    templates: new Map([[templateHash, withoutDocument(spec.template)]]),
     pins: new Map(pins.length === 0 ? [] : [[templateHash, pins]]),
     requests: new Map([
       [

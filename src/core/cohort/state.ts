@@ -119,7 +119,7 @@ export interface CohortState {
   readonly emptyOtherwise: number;
   /** Promises by ID, in the order in which they were awarded. */
   readonly promises: ReadonlyMap<PromiseId, PromiseRecord>;
-  /** Templates by hash: the desired template and the templates of occupied slots. */
+  /** Templates by hash, without documents: the desired template and the templates of occupied slots. */
   readonly templates: ReadonlyMap<string, ReplicaTemplate>;
   /** Image pins by template hash, for `templates` and for earlier versions. See `pins.ts`. */
   readonly pins: ReadonlyMap<string, readonly Pin[]>;

@@ -10,6 +10,7 @@ import type { NodeView } from "../../model/views.ts";
 import type { Bookmark, StatusUpdate, Excerpt } from "../../model/watch/status-update.ts";
 import type { Have, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Origin } from "./position.ts";
+import { documentPrefix } from "../../model/storage/document.ts";
 
 export const watchTimes = {
   /** Debounce delay. Inputs within this time are processed together. */
@@ -126,4 +127,9 @@ export type WatchEffect =
 
 export function namespaceIn(name: DeploymentName): string {
   return name.slice(0, name.indexOf("/"));
+}
+
+/** Returns whether `NAMESPACE/NAME` names the cohort of a document. */
+export function isDocumentCohort(name: DeploymentName): boolean {
+  return name.includes(`/${documentPrefix}`);
 }

@@ -9,7 +9,14 @@ import type { NodeView } from "../../model/views.ts";
 import type { Versions, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
 import { EventFeed } from "./event-feed.ts";
-import { namespaceIn, watchTimes, type Listing, type ReaderId, type WatchSubscription } from "./protocol.ts";
+import {
+  isDocumentCohort,
+  namespaceIn,
+  watchTimes,
+  type Listing,
+  type ReaderId,
+  type WatchSubscription,
+} from "./protocol.ts";
 import { StateFeed } from "./state-feed.ts";
 import type { WatchedDeployment } from "./watched-deployment.ts";
 
@@ -69,8 +76,9 @@ export class Reader {
     this.openedAt = now;
     const own = (kind: WatchKind, versions: Versions = {}) =>
       Object.entries(this.wants(kind) ? versions : {}).filter(([name]) => this.sees(namespaceIn(name)));
-    const [states, events] = [own("deployment", request.have.deployment), own("event", request.have.event)];
-    this.states = this.wants("deployment") ? new StateFeed(states, now) : undefined;
+    const states = [...own("deployment", request.have.deployment), ...own("document", request.have.document)];
+    const events = own("event", request.have.event);
+    this.states = this.wants("deployment") || this.wants("document") ? new StateFeed(states, now) : undefined;
     this.events = this.wants("event") ? new EventFeed(id, request, events) : undefined;
     this.named = [...states, ...events].map(([name]) => name);
     this.#nodes = new Map(Object.entries(request.have.node ?? {}));
@@ -103,14 +111,21 @@ export class Reader {
     return this.#request.namespaces?.includes(namespace) ?? true;
   }
 
+  #follows(name: DeploymentName): boolean {
+    const isWanted = isDocumentCohort(name)
+      ? this.wants("document")
+      : this.wants("deployment") || this.wants("event");
+    return isWanted && this.sees(namespaceIn(name));
+  }
+
   has(name: DeploymentName): boolean {
     return this.states?.has(name) === true || this.events?.has(name) === true;
   }
 
   changed(name: DeploymentName): void {
-    if (!this.sees(namespaceIn(name))) return;
-    this.states?.due.add(name);
-    this.events?.due.add(name);
+    if (!this.#follows(name)) return;
+    if (isDocumentCohort(name) || this.wants("deployment")) this.states?.due.add(name);
+    if (!isDocumentCohort(name)) this.events?.due.add(name);
   }
 
   beats(wallMs: number): void {
@@ -123,7 +138,8 @@ export class Reader {
     const line = this.states?.take(name, subject, now);
     if (line !== undefined) this.fetched.push(line);
     const isPending = this.states?.heldBack.has(name) === true || this.events?.isBusyWith(name) === true;
-    if (!isPending) this.fetched.push(...(this.events?.ended(name, subject) ?? []));
+    if (!isPending && !isDocumentCohort(name))
+      this.fetched.push(...(this.events?.ended(name, subject) ?? []));
   }
 
   /** Marks the initial state as collected. `synced` follows once that state has been sent. */
@@ -178,7 +194,7 @@ export class Reader {
     const unsure = new Set([...(this.states?.heldBack ?? []), ...(this.events?.failed ?? [])]);
     for (const name of this.wantsDeployments ? open : []) {
       const subject = subjects.get(name);
-      if (subject?.leaderlessSince === undefined || !this.sees(namespaceIn(name))) continue;
+      if (subject?.leaderlessSince === undefined || !this.#follows(name)) continue;
       // The first `synced` message reports leaderless deployments without waiting for `graceMs`, because the
       // client may have reconnected from a node that had already reported those deployments as stale.
       const isDue = (this.#unsure?.has(name) ?? true) || now >= subject.leaderlessSince + watchTimes.graceMs;
@@ -195,7 +211,9 @@ export class Reader {
     if (this.wants("namespace") && namespaces !== undefined && namespaces !== this.#sent.namespaces) {
       const items = new Map([...namespaces.items].filter(([name]) => this.sees(name)));
       const isEmpty = (namespace: string): boolean =>
-        ![...subjects].some(([name, { exists }]) => exists && namespaceIn(name) === namespace);
+        ![...subjects].some(
+          ([name, { exists }]) => exists && !isDocumentCohort(name) && namespaceIn(name) === namespace,
+        );
       for (const [namespace, changes] of differences(this.#namespaces, { ...namespaces, items }, isEmpty))
         lines.push({ namespace, ...changes });
     }

@@ -3,10 +3,11 @@
  * client.
  */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { DeploymentLine } from "../../model/watch/stream.ts";
+import type { DeploymentLine, DocumentLine } from "../../model/watch/stream.ts";
 import type { Instant } from "../machine.ts";
 import { isCoveredByTombstone, parseVersion, versionOf } from "./position.ts";
 import { positionOf, type HeldPosition, type WatchedDeployment } from "./watched-deployment.ts";
+import { isDocumentCohort } from "./protocol.ts";
 
 export class StateFeed {
   /**
@@ -31,7 +32,11 @@ export class StateFeed {
   }
 
   /** Returns the client's next message for a deployment, if any, and records it as sent. */
-  take(name: DeploymentName, subject: WatchedDeployment, now: Instant): DeploymentLine | undefined {
+  take(
+    name: DeploymentName,
+    subject: WatchedDeployment,
+    now: Instant,
+  ): DeploymentLine | DocumentLine | undefined {
     this.due.delete(name);
     const wasHeldBack = this.heldBack.delete(name);
     const holdBack = (): undefined => {
@@ -44,7 +49,7 @@ export class StateFeed {
     if (tombstone !== undefined && this.#has.has(name)) {
       if (!isCoveredByTombstone(had?.position, tombstone)) return holdBack();
       this.#has.delete(name);
-      return { deployment: name, gone: true };
+      return isDocumentCohort(name) ? { document: name, gone: true } : { deployment: name, gone: true };
     }
     if (shown === undefined || shown.is.status === "deleted") return undefined;
     const position = positionOf(shown);
@@ -52,6 +57,8 @@ export class StateFeed {
     const same = had?.position.lineage === position.lineage ? had : undefined;
     this.#has.set(name, { position, digest: shown.digest, since: same?.since ?? now });
     if (same?.digest === shown.digest) return undefined;
-    return { deployment: name, version: versionOf(position, shown.digest), is: shown.is };
+    const version = versionOf(position, shown.digest);
+    if (isDocumentCohort(name)) return shown.document && { document: name, version, is: shown.document };
+    return { deployment: name, version, is: shown.is };
   }
 }

@@ -30,6 +30,7 @@ import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
 import { csiDriverForm } from "../schemas/csi-schema.ts";
 import { parseSubdomain } from "../values/alias-and-allow.ts";
+import { documentSchema } from "../schemas/document-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -309,6 +310,16 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: { key: "x-api", as: "text" },
     otherNames: ["serviceAccountName", "automountServiceAccountToken"],
+  },
+  document: {
+    // A document may contain passwords, so exported manifests, plans and one-off runs omit it.
+    form: { schema: v.optional(documentSchema), write: () => undefined },
+    type: "text",
+    meaning:
+      "An opaque text that a tool stores with each version, such as the source from which it generated the manifest. Changing it replaces no replica. Viewers cannot read it, and exported manifests omit it.",
+    example: "generated from web.jsonnet",
+    flags: [],
+    compose: undefined,
   },
   oneOff: {
     form: oneOffForm,

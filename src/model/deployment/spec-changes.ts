@@ -1,4 +1,4 @@
-/** Describes the differences between two specs, apart from the template and the replica count. */
+/** Describes the differences between two specs, apart from the template hash and the replica count. */
 import { programsChange } from "./programs.ts";
 import { formatJob } from "../jobs/job.ts";
 import { areSamePrerequisites, formatPrerequisites } from "./start-order.ts";
@@ -18,7 +18,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee, storageBytes } = spec;
-  const changes: Readonly<Record<Beside, string | false>> = {
+  const changes: Readonly<Record<Beside | "document", string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
@@ -31,6 +31,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
       storageBytes !== before.storageBytes &&
       `storage ${storageBytes === undefined ? "default" : `${storageBytes / 1024 ** 2}Mi`}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
+    document: spec.template.document !== before.template.document && "document changed",
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];
 }

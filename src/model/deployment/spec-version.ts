@@ -12,6 +12,8 @@ import type { DeploymentView } from "../views.ts";
 import { formatScale, type Scale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { formatSleep, sleepModes, type SleepPolicy } from "./sleep.ts";
+import { documentDigestOf } from "./template-document.ts";
+import type { ReplicaTemplate } from "./spec.ts";
 
 /**
  * Returns the template hash for a rolling restart. Replicas are replaced only when the hash changes, so a
@@ -56,10 +58,15 @@ export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
   readonly after?: Prerequisites;
   readonly place?: Place;
   readonly programsDigest?: string;
+  readonly documentDigest?: string;
 }
 
-/** A full spec has `programs` itself instead of its digest. */
-type Compared = SpecVersion & Reach & { readonly programs?: Programs };
+/** A full spec has `programs` and the document instead of their digests. */
+type Compared = SpecVersion & Reach & { readonly programs?: Programs; readonly template?: ReplicaTemplate };
+
+function documentIn({ documentDigest, template }: Compared): string | undefined {
+  return documentDigest ?? (template && documentDigestOf(template));
+}
 
 function digestIn({ programsDigest, programs }: Compared): string | undefined {
   return programsDigest ?? programsDigestOf(programs);
@@ -95,6 +102,7 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
     reachVersionOf(one).reachDigest === reachVersionOf(other).reachDigest &&
     areSamePrerequisites(one.after, other.after) &&
     placeText(one.place) === placeText(other.place) &&
+    documentIn(one) === documentIn(other) &&
     digestIn(one) === digestIn(other)
   );
 }
@@ -114,8 +122,9 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
   const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
   const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;
+  const document = spec.template.document === undefined ? "" : `#${documentDigestOf(spec.template)}`;
   const policy = sleep === undefined ? "" : `^${sleep.mode}:${sleep.idleMs}:${sleep.waitMs}`;
-  return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}${policy}"`;
+  return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}${document}${policy}"`;
 }
 
 /** The inverse of `versionTag`. Returns undefined for an invalid tag. */
@@ -134,9 +143,10 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     mark,
     place,
     programsDigest,
+    documentDigest,
     ...policy
   ] =
-    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(?:&([0-9a-f]{16}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
+    /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(?:&([0-9a-f]{16}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:#([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
       tag,
     ) ?? [];
   const after = order === undefined ? undefined : parsePrerequisites(order);
@@ -156,6 +166,6 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     ...(aliases === undefined ? {} : { aliases: aliases.split(",") }),
     ...omitUndefined({ after, reachDigest }),
     ...(place === undefined ? {} : { place: parsePlaceText(place) }),
-    ...omitUndefined({ programsDigest }),
+    ...omitUndefined({ programsDigest, documentDigest }),
   };
 }

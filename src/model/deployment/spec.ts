@@ -339,6 +339,8 @@ export interface ReplicaTemplate extends SharedSettings {
    * deleted.
    */
   readonly oneOff?: OneOff;
+  /** An opaque text that is stored with the version. It is not in the template hash, and no replica gets it. */
+  readonly document?: string;
   /** The scope of the replica's own API socket. If undefined, the replica has no socket. */
   readonly api?: ApiScope;
   /**
@@ -437,6 +439,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   pid: 2,
   ipc: 2,
   oneOff: 3,
+  document: 4,
   api: 3,
   configs: 3,
 };

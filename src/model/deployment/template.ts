@@ -156,6 +156,7 @@ export function sharedOf({
   pid: _pid,
   ipc: _ipc,
   oneOff: _oneOff,
+  document: _document,
   ...shared
 }: ReplicaTemplate): SharedSettings {
   return shared;

@@ -61,6 +61,9 @@ const waitOnFailureSince = 4;
 /** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
+/** The protocol version that added documents. */
+export const documentsSince = 4;
+
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 

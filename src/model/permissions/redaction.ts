@@ -59,6 +59,7 @@ function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTem
   const template = withRemoteOptions(original, change);
   return {
     ...template,
+    ...(template.document === undefined ? {} : { document: change(template.document) }),
     initContainers: template.initContainers.map((one) => mapContainerTexts(one, change)),
     containers: template.containers.map((one) => mapContainerTexts(one, change)),
     ...(template.configs === undefined

@@ -23,6 +23,7 @@ type Universal =
       | "restartLimit"
       | "stopTimeoutMs"
       | "networkMode"
+      | "document"
       | "oneOff"
       | "configs"
     )

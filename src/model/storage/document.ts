@@ -3,6 +3,21 @@
 /** Leaves room for 1 MiB of data in base64. */
 export const documentBytesMax = 1536 * 1024;
 
+/** Maximum number of documents in a namespace. */
+export const documentsMax = 2_000;
+
+export const documentNamePattern = /^(?!.*[/%])[A-Za-z0-9][ -~]{0,319}$/;
+export const documentNameRule =
+  "a name of at most 320 printable ASCII characters other than / and %, which begins with a letter or a digit";
+
+/** The name of a document's cohort is this prefix and a digest. A deployment's name has no colon. */
+export const documentPrefix = "document:";
+
+/** Returns whether a directory record, spec or index entry belongs to a document. */
+export function isDocument({ name }: { readonly name: string }): boolean {
+  return name.startsWith(documentPrefix);
+}
+
 export interface DocumentKey {
   readonly namespace: string;
   readonly name: string;
@@ -23,4 +38,16 @@ export interface DocumentView extends Omit<DocumentSpec, "content"> {
 
 export interface Document extends DocumentSpec {
   readonly etag: string;
+}
+
+export interface DocumentConditions {
+  /** The write fails with `changed` unless the document exists with this ETag. `*` matches any ETag. */
+  readonly ifMatch?: string | undefined;
+  /** The write fails with `already-exists` if the document exists. */
+  readonly createOnly?: boolean | undefined;
+}
+
+export interface DocumentWritten {
+  readonly etag: string;
+  readonly changed: boolean;
 }

@@ -2,6 +2,7 @@
 import type { HistoryEvent } from "../cohort/event.ts";
 import type { GroupId } from "../ids.ts";
 import type { WatchedDeployment } from "./stream.ts";
+import type { DocumentView } from "../storage/document.ts";
 
 /** One cohort member's report on the state of its deployment. */
 export interface StatusUpdate {
@@ -20,6 +21,8 @@ export interface StatusUpdate {
   /** A hash of the deployment state in `is`. */
   readonly digest: string;
   readonly is: WatchedDeployment;
+  /** Set for a document's cohort. */
+  readonly document?: DocumentView;
 }
 
 /**

@@ -12,8 +12,9 @@ import type { Outline } from "../problems/template-outline.ts";
 import type { PortSpec } from "../deployment/spec.ts";
 import type { UsageView } from "../usage/usage.ts";
 import type { DeploymentView, NodeView } from "../views.ts";
+import type { DocumentView } from "../storage/document.ts";
 
-export const watchKinds = ["deployment", "node", "namespace", "event", "usage", "value"] as const;
+export const watchKinds = ["deployment", "node", "namespace", "event", "usage", "value", "document"] as const;
 export type WatchKind = (typeof watchKinds)[number];
 
 /** The default for a request that names no kinds. */
@@ -38,6 +39,7 @@ export interface Have {
   readonly route?: Versions;
   readonly event?: Versions;
   readonly value?: Versions;
+  readonly document?: Versions;
 }
 
 export interface WatchRequest {
@@ -67,6 +69,8 @@ export interface WatchedDeployment extends Omit<DeploymentView, "spec" | "epoch"
   readonly labels: Readonly<Record<string, string>>;
   readonly programs?: Programs;
   readonly outline: Outline;
+  /** An opaque text that changes with every change of the spec. Absent if the leader runs an older release. */
+  readonly specTag?: string;
 }
 
 export type DeploymentLine =
@@ -107,6 +111,11 @@ export type ValueLine =
     }
   | { readonly value: string; readonly gone: true };
 
+/** A document without its content, keyed by `NAMESPACE/NAME`. */
+export type DocumentLine =
+  | { readonly document: string; readonly version: string; readonly is: DocumentView }
+  | { readonly document: string; readonly gone: true };
+
 /** The fleet's resource usage, sent every two seconds. */
 export interface UsageLine {
   readonly usage: UsageView;
@@ -121,6 +130,11 @@ export interface SyncedLine {
   readonly unsure: readonly DeploymentName[];
   /** Like `unsure`, for stores, as `NAMESPACE/STORE`. Present only if the client watches values. */
   readonly unsureStores?: readonly string[];
+  /**
+   * Like `unsure`, for documents. Present only if the client watches documents. A document that the client
+   * has never received appears under the name of its cohort.
+   */
+  readonly unsureDocuments?: readonly string[];
 }
 
 /** A heartbeat with the node's wall-clock time, in milliseconds since the Unix epoch. */
@@ -136,6 +150,7 @@ export type WatchLine =
   | EventLine
   | RouteLine
   | ValueLine
+  | DocumentLine
   | UsageLine
   | SyncedLine
   | BeatLine;

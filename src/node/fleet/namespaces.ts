@@ -27,7 +27,7 @@ import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/charter-rec
 import { KnownEntries } from "./directory/known-entries.ts";
 import type { Membership } from "./membership/membership.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
-import { isStore } from "../../model/storage/store.ts";
+import { isDeployment } from "../../model/deployment/workload.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const propagationMs = 10_000;
@@ -349,7 +349,7 @@ function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
 /** Counts the deployments that exist according to the winning entry for each name. */
 function presentIn(entries: readonly IndexEntry[]): number {
   const byName = Map.groupBy(
-    entries.filter((entry) => !isStore(entry)),
+    entries.filter((entry) => isDeployment(entry)),
     ({ name }) => name,
   );
   return [...byName.values()].filter((same) => same.reduce(kinds.index.merge).isPresent).length;

@@ -32,12 +32,12 @@ import { NodeAvailabilities } from "../fleet/node-settings/availability-requests
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { OwnLabels } from "../fleet/node-settings/own-labels.ts";
-import { isStore } from "../../model/storage/store.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import { advertisedBy, runtimesView } from "../../model/runtimes/advertised.ts";
 import { volumeMetrics } from "../metrics/volume-metrics.ts";
 import type { Replication } from "../replication/replication.ts";
+import { isDeployment } from "../../model/deployment/workload.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly replication: Pick<Replication, "list"> | undefined;
@@ -128,11 +128,11 @@ export class FleetRequests implements FleetApi {
     const usage = await ownUsage(this.#ports, this.#options);
     // A failing disk must not hide the other metrics.
     const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
-    const ofDeployments = groups.all().filter(({ charter }) => !isStore(charter));
+    const ofDeployments = groups.all().filter(({ charter }) => isDeployment(charter));
     return [
       ...agentMetrics({ status: this.status(), fleet: membership, promiseTable, groups }),
       deadMembers(this.nodes()),
-      declaredDeployments(directory.guarded().filter((charter) => !isStore(charter))),
+      declaredDeployments(directory.guarded().filter((charter) => isDeployment(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),

@@ -13,6 +13,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { canonicalJson, sha256Hex } from "../../wire/encoding/digest.ts";
 import { withoutRestart } from "../cohorts/specs/restart-label.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { documentViewOf, storedDocumentOf } from "../../model/storage/document-cohort.ts";
+import { versionTag } from "../../model/deployment/spec-version.ts";
 
 /** Returns a short hash that is the same on all nodes for equal values. */
 export function digestOf(value: object): string {
@@ -36,9 +38,23 @@ export function statusUpdateOf(
     labels,
     ...omitUndefined({ programs: spec.programs }),
     outline: outlineOf(spec.template),
+    specTag: digestOf([state.declaredMs, state.specVersion, versionTag(fullView)]),
   };
   const { epoch, firstEpoch } = originOf(state, state.relations?.first);
-  return { group, epoch, firstEpoch, index, historyCount, isSteward, digest: digestOf(is), is };
+  const stored = storedDocumentOf(spec);
+  const document = stored && documentViewOf(stored);
+  const digest = digestOf(document ?? is);
+  return {
+    group,
+    epoch,
+    firstEpoch,
+    index,
+    historyCount,
+    isSteward,
+    digest,
+    is,
+    ...omitUndefined({ document }),
+  };
 }
 
 export function keptHistoryOf(state: CohortState): KeptHistory {

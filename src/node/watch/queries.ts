@@ -6,7 +6,7 @@ import type { Excerpt } from "../../model/watch/status-update.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
-import { indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
+import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { queryTimeoutMs } from "../peers/query-members.ts";
@@ -22,10 +22,14 @@ export interface WatchQueriesPorts {
 /** Returns the names of all deployments in the directory. Rejects with ProblemError. */
 export async function listDeploymentNames(
   directory: Pick<Directory, "get">,
+  refsOf: readonly (typeof indexRefOf)[] = [indexRefOf],
 ): Promise<readonly DeploymentName[]> {
   const names = (await directory.get(namespacesRef)).entries.map(async ({ name: namespace }) => {
-    const { entries } = await directory.get(indexRefOf(namespace));
-    return entries.filter(({ isPresent }) => isPresent).map(({ name }) => `${namespace}/${name}`);
+    const indexes = await Promise.all(refsOf.map((refOf) => directory.get(refOf(namespace))));
+    return indexes
+      .flatMap(({ entries }) => entries)
+      .filter(({ isPresent }) => isPresent)
+      .map(({ name }) => `${namespace}/${name}`);
   });
   return (await Promise.all(names)).flat();
 }
@@ -37,8 +41,9 @@ export class WatchQueries {
     this.#ports = ports;
   }
 
+  /** Includes the cohorts of documents, which the state machine tracks like deployments. */
   listDeployments(): Promise<readonly DeploymentName[]> {
-    return listDeploymentNames(this.#ports.directory);
+    return listDeploymentNames(this.#ports.directory, [indexRefOf, documentIndexRefOf]);
   }
 
   /** Looks a deployment up in the directory. Never rejects. */

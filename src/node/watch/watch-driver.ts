@@ -135,7 +135,7 @@ export class WatchDriver {
   /** Starts and stops the pollers, so that only the kinds of object that some client watches are polled. */
   #updatePollers(): void {
     const kinds = new Set([...this.#readers.values()].flatMap((entry) => entry.kinds));
-    const wantsDeployments = kinds.has("deployment") || kinds.has("event");
+    const wantsDeployments = kinds.has("deployment") || kinds.has("event") || kinds.has("document");
     if (wantsDeployments) this.#sources.reconcile();
     else this.#sources.close();
     this.#pollers.census.setEnabled(wantsDeployments);

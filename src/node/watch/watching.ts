@@ -12,6 +12,7 @@ import type { Group } from "../cohorts/group.ts";
 import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
+import { DocumentNames } from "./document-names.ts";
 
 export const readersMax = 100;
 
@@ -54,7 +55,13 @@ export class Watching implements WatchApi {
     const namespaces =
       namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
     const driver = (this.#driver ??= new WatchDriver({ ...this.#ports, publisher: this.#publisher }));
-    const reader = driver.join({ kinds, namespaces, have, tail });
+    const documents = kinds.includes("document") ? new DocumentNames(have.document) : undefined;
+    const reader = driver.join({
+      kinds,
+      namespaces,
+      have: documents === undefined ? have : { ...have, document: documents.have },
+      tail,
+    });
     const leave = (): void => {
       signal.removeEventListener("abort", leave);
       driver.leave(reader);
@@ -62,7 +69,7 @@ export class Watching implements WatchApi {
     };
     signal.addEventListener("abort", leave);
     if (signal.aborted) leave();
-    const lines = this.#lines(driver, reader, leave);
+    const lines = this.#lines(driver, reader, leave, documents);
     if (!kinds.includes("value")) return ok(lines);
     return ok(this.#values.mergeInto(lines, { namespaces, have: have.value ?? {}, signal }));
   }
@@ -112,10 +119,11 @@ export class Watching implements WatchApi {
     driver: WatchDriver,
     reader: ReaderId,
     leave: () => void,
+    documents: DocumentNames | undefined,
   ): AsyncGenerator<readonly WatchLine[]> {
     try {
       for (let lines = await driver.next(reader); lines !== undefined; lines = await driver.next(reader))
-        yield lines;
+        yield documents === undefined ? lines : lines.map((line) => documents.translate(line));
       if (this.#isClosed) throw new ProblemError(stopping);
     } finally {
       leave();

@@ -8,6 +8,7 @@ import { withProblems } from "../../model/problems/diagnosis.ts";
 import { withPlaceholders } from "../../model/deployment/listed-deployment.ts";
 import type { NodeApi } from "../../node/node-api.ts";
 import {
+  bodyBytesMax,
   eventsQuery,
   listQuery,
   nodeQuery,
@@ -22,6 +23,10 @@ import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
 import { valueOf } from "../http/requests.ts";
 import { orderHeader, orderIn } from "../requests/order-header.ts";
+import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
+
+/** Escapes in JSON can double the size of a document. */
+const specBody = body(specSchema, { bytesMax: bodyBytesMax + 2 * templateDocumentBytesMax });
 
 const createOnly: HeaderDoc = {
   name: "If-None-Match",
@@ -66,7 +71,7 @@ export const deploymentEndpoints = [
     path: "/v1/deployments/:namespace/:name",
     needs: "change",
     summary: "Create or update a deployment",
-    takes: body(specSchema),
+    takes: specBody,
     headers: [idempotent, createOnly, basis, pinsHeader, orderHeader],
     response: json("write"),
     async handle({ api, caller, key, given: spec, headers, isGivenUp }) {
@@ -88,7 +93,7 @@ export const deploymentEndpoints = [
     needs: "change",
     summary:
       "Return the spec as a PUT would store it, with secret files encrypted and omitted contents taken from the current spec. Changes nothing",
-    takes: body(specSchema),
+    takes: specBody,
     response: json("spec"),
     async handle({ api, key, given: spec }) {
       assertSameDeployment(spec, key);

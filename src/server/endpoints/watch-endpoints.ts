@@ -74,6 +74,11 @@ const valueName = v.pipe(
   v.regex(/^[a-z0-9-]{1,63}\/[a-z0-9-]{1,63}\/[^/]{1,255}$/, expected("a value such as shop/web/commit")),
 );
 
+const documentName = v.pipe(
+  v.string(),
+  v.regex(/^[a-z0-9-]{1,63}\/[^/]{1,320}$/, expected("a document such as shop/settings")),
+);
+
 const watchBody: Checked<WatchRequest> = closedObject({
   kinds: v.exactOptional(kindsSchema),
   namespace: v.exactOptional(nameSchema),
@@ -86,6 +91,7 @@ const watchBody: Checked<WatchRequest> = closedObject({
       route: versionsBy(deploymentName),
       event: versionsBy(deploymentName),
       value: versionsBy(valueName),
+      document: versionsBy(documentName),
     }),
   ),
   tail: v.exactOptional(integerInRange(0, Number.MAX_SAFE_INTEGER)),

@@ -71,7 +71,8 @@ export function ownLines(caller: Caller, lines: readonly WatchLine[]): readonly 
   return lines.flatMap((line): WatchLine[] => {
     if ("synced" in line) {
       const stores = line.unsureStores && { unsureStores: line.unsureStores.filter((name) => name === own) };
-      return [{ ...line, unsure: line.unsure.filter((name) => name === own), ...stores }];
+      const documents = line.unsureDocuments && { unsureDocuments: [] };
+      return [{ ...line, unsure: line.unsure.filter((name) => name === own), ...stores, ...documents }];
     }
     if ("value" in line) return line.value.startsWith(`${own}/`) ? [line] : [];
     if ("deployment" in line) return line.deployment === own ? [line] : [];

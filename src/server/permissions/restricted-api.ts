@@ -73,6 +73,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
     volumes: volumesFor(api.volumes, deployments, caller),
     moves: movesFor(api.moves, deployments, caller),
     stores: storesFor(api, caller),
+    documents: documentsFor(api.documents, caller),
     watch: watchFor(api.watch, caller),
   };
 }
@@ -272,6 +273,20 @@ function networkFor(api: NodeApi["network"], caller: Caller): NodeApi["network"]
       for (const namespace of namespacesOfTrace(request)) requirePermission(caller, "look", namespace);
       return withCallerErrors(caller, api.trace(request));
     },
+  };
+}
+
+function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["documents"] {
+  return {
+    async list(namespace) {
+      requirePermission(caller, "look", namespace);
+      const wanted = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
+      return (await Promise.all(wanted.map((one) => api.list(one)))).flat();
+    },
+    get: (key) => api.get(key),
+    put: (spec, options) => api.put(spec, options),
+    delete: (key, options) => api.delete(key, options),
+    ofVersions: (key) => api.ofVersions(key),
   };
 }
 

@@ -36,6 +36,7 @@ import { storageBytesMax, storageBytesMin } from "../../model/storage/replicatio
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import { copiesValidationErrors } from "./copies-body.ts";
+import { specBytesOf } from "../../manifest/schemas/document-schema.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -101,10 +102,7 @@ export const storedSpecSchema = v.pipe(
     guarantee: v.exactOptional(choiceOf(guarantees)),
     storageBytes: v.exactOptional(integerInRange(storageBytesMin, storageBytesMax)),
   } satisfies FieldsOf<DeploymentSpec>),
-  v.check(
-    (spec) => Buffer.byteLength(JSON.stringify(spec)) <= specBytesMax,
-    `the spec is larger than ${specBytesMax / 1024} KiB`,
-  ),
+  v.check((spec) => specBytesOf(spec) <= specBytesMax, `the spec is larger than ${specBytesMax / 1024} KiB`),
   v.rawCheck(({ dataset, addIssue }) => {
     const conflict = dataset.typed ? orderConflict(dataset.value, dataset.value.template) : undefined;
     if (conflict !== undefined) addIssue({ message: `update.order ${conflict}` });

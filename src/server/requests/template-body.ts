@@ -29,6 +29,7 @@ import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { configNameSchema } from "../../wire/schemas/template.ts";
 import { csiParameterPattern } from "../../model/storage/csi.ts";
 import { parseSubdomain } from "../../manifest/values/alias-and-allow.ts";
+import { documentSchema } from "../../manifest/schemas/document-schema.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {
@@ -87,6 +88,7 @@ const rules: TemplateRules = {
   mark: v.literal(true, expected("true")),
   text,
   args: texts,
+  document: documentSchema,
   program: v.pipe(texts, v.minLength(1, "expected a command")),
   name: matching("a DNS label", fields.namePattern),
   image: v.pipe(

@@ -55,6 +55,7 @@ import { storeResponses } from "./stores.ts";
 import { watchResponsesOf } from "./watch.ts";
 import { nodeViewOf } from "./node.ts";
 import type { AbandonedView } from "../../api/deployments.ts";
+import { documentResponses } from "./documents.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -401,4 +402,5 @@ export const responses = {
   ),
   ...volumeResponsesOf(rules),
   ...storeResponses,
+  ...documentResponses,
 };

@@ -9,6 +9,7 @@ import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../model/watch/stream.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
+import { documentViewEntries } from "../../wire/views/documents.ts";
 
 export function watchResponsesOf(is: Parameters<typeof watchLineOf>[0]) {
   return { watchLine: watchLineOf(is), took: v.strictObject({ isKnown: v.boolean() }) };
@@ -58,10 +59,13 @@ function watchLineOf(is: {
     v.strictObject({ route: name, n: v.number(), gone: yes }),
     v.strictObject({ value: name, version, is: v.strictObject({ bytes: v.number(), secret: v.boolean() }) }),
     v.strictObject({ value: name, gone: yes }),
+    v.strictObject({ document: name, version, is: v.strictObject(documentViewEntries) }),
+    v.strictObject({ document: name, gone: yes }),
     v.strictObject({ usage: is.usage }),
     v.strictObject({
       synced: yes,
       unsure: v.pipe(v.array(name), v.description("Deployments whose state no leader has confirmed.")),
+      unsureDocuments: v.exactOptional(v.array(name)),
       unsureStores: v.exactOptional(v.array(name)),
     }),
     v.strictObject({ beat: v.number() }),

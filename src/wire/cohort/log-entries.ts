@@ -85,6 +85,7 @@ const declareChange = {
       after: v.exactOptional(prerequisitesSchema),
       place: v.exactOptional(placeSchema),
       programsDigest: v.exactOptional(hashSchema),
+      documentDigest: v.exactOptional(hashSchema),
     }),
   ),
   keepsRunning: v.exactOptional(v.literal(true)),
@@ -125,7 +126,11 @@ const pauseChange = { kind: v.literal("pause"), ...confinement };
 const resumeChange = { kind: v.literal("resume"), ...confinement };
 const beginRunChange = { kind: v.literal("begin-run"), ...confinement };
 const endRunChange = { kind: v.literal("end-run"), ...confinement, run: v.exactOptional(countSchema) };
-const deleteChange = { kind: v.literal("delete"), ...confinement };
+const deleteChange = {
+  kind: v.literal("delete"),
+  documentDigest: v.exactOptional(hashSchema),
+  ...confinement,
+};
 /** A node's running replicas of one deployment, each with its latest status report. */
 export const heldSchema = v.array(
   v.object({ replica: countSchema, templateHash: hashSchema, report: reportSchema }),

@@ -2,6 +2,7 @@
 import { assert } from "../../model/assert.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { SharedVolume } from "../../model/deployment/template.ts";
+import { documentPrefix } from "../../model/storage/document.ts";
 
 const idHexDigits = 32;
 
@@ -20,6 +21,11 @@ export function deploymentIdOf(namespace: string, name: string): DeploymentId {
   return sha256Hex(`${namespace}\0${name}`).slice(0, idHexDigits);
 }
 
+/** Returns the name of a document's cohort. A document's own name can be too long for a cohort. */
+export function documentCohortName(name: string): string {
+  return documentPrefix + sha256Hex(name).slice(0, idHexDigits);
+}
+
 /** Returns the id of a volume that the deployments of a namespace share, such as `shop/data`. */
 export function volumeIdOf(volume: SharedVolume): DeploymentId {
   return sha256Hex(`volume\0${volume}`).slice(0, idHexDigits);
@@ -28,10 +34,10 @@ export function volumeIdOf(volume: SharedVolume): DeploymentId {
 /**
  * Returns the SHA-256 of a replica template's canonical JSON as 64 hex digits, so field order does not
  * matter. The embedded config contents (`configs`) are excluded, so that a manifest has the same hash as the
- * template deployed from it.
+ * template deployed from it. `document` is excluded, so that changing it replaces no replica.
  */
 export function templateHashOf(template: object): string {
-  return sha256Hex(canonicalJson({ ...template, configs: undefined }));
+  return sha256Hex(canonicalJson({ ...template, configs: undefined, document: undefined }));
 }
 
 /**

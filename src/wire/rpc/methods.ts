@@ -53,6 +53,7 @@ import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
 import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
+import { readDocuments } from "./documents.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -349,6 +350,7 @@ export const methods = {
   ...movingMethods,
   ...replicationMethods,
   ...storeMethods,
+  readDocuments,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },
   labelsAndTaints: {

@@ -51,6 +51,7 @@ export interface TemplateRules {
   readonly mark: Checked<true>;
 
   readonly text: Checked<string>;
+  readonly document: Checked<string>;
   readonly args: Checked<string[]>;
   /** An executable and its arguments. */
   readonly program: Checked<string[]>;
@@ -313,6 +314,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     oneOff: optional(
       is.object({ from: optional(is.name), replica: optional(countSchema) } satisfies FieldsOf<OneOff>),
     ),
+    document: optional(is.document),
     api: optional(is.choice(apiScopes)),
     configs: optional(copiesSchema),
   } satisfies FieldsOf<ReplicaTemplate>);
@@ -338,6 +340,7 @@ export const peerRules: TemplateRules = {
   flag: v.boolean(),
   mark: v.literal(true),
   text: v.string(),
+  document: v.string(),
   args,
   program: args,
   name: word,

@@ -5,7 +5,7 @@ import { problemSchema } from "../schemas/domain.ts";
 import { countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
 import { storeChangeSchema, storeStateSchema, valueKeySchema } from "./values.ts";
 
-const redirectResponses = [
+export const redirectResponses = [
   v.object({ kind: v.literal("not-steward"), steward: v.exactOptional(idSchema) }),
   v.object({ kind: v.literal("unknown-group") }),
 ] as const;

@@ -11,6 +11,7 @@ import { historyEventSchema } from "../cohort/log-entries.ts";
 import { countSchema, groupIdSchema } from "../schemas/scalars.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { deploymentFieldsOf, peerViewRules, type ViewRules } from "./deployments.ts";
+import { documentViewEntries } from "./documents.ts";
 
 export const statusUpdatesMethod = "node.bulletins";
 
@@ -22,6 +23,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
     ports: v.array(is.port),
     labels: v.record(v.string(), v.string()),
     programs: v.exactOptional(programsSchema),
+    specTag: v.exactOptional(v.string()),
     outline: is.object({
       images: v.array(is.object({ container: v.string(), image: v.string(), isAlwaysPulled: v.boolean() })),
       dataVolumes: v.array(v.string()),
@@ -41,6 +43,7 @@ const statusUpdateSchema: Checked<StatusUpdate> = v.object({
   isSteward: v.boolean(),
   digest: v.pipe(v.string(), v.regex(/^\w{1,64}$/)),
   is: watchedDeploymentOf(peerViewRules),
+  document: v.exactOptional(v.object(documentViewEntries)),
 });
 
 /** A frame of the status update stream, sent as JSON like all views. An empty frame is a keepalive. */

@@ -49,6 +49,7 @@ import { applyStorage } from "../storage/slot-storage.ts";
 import { hasUnleasedReplica, rolledBack, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
 import { applyPrimaryMove } from "../storage/apply-roles.ts";
 import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
+import { documentDigestOf } from "../../../model/deployment/template-document.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -86,7 +87,7 @@ function restrictedResponseTo(draft: Draft, change: UserChange): RequestOutcome 
 }
 
 function responseTo(draft: Draft, change: UserChange): RequestOutcome {
-  if (change.kind === "delete") return applyDelete(draft);
+  if (change.kind === "delete") return applyDelete(draft, change.documentDigest);
   if (change.kind === "met") {
     applyLineageMerge(draft, change);
     return receipt(draft, true);
@@ -419,13 +420,15 @@ function forgetData(
   return receipt(draft, true);
 }
 
-function applyDelete(draft: Draft): RequestOutcome {
+function applyDelete(draft: Draft, documentDigest: string | undefined): RequestOutcome {
   if (draft.status === "deleted")
     return refused({
       code: "not-found",
       message: `${deploymentName(draft.spec)} is deleted`,
     });
   if (draft.status === "deleting") return receipt(draft, false);
+  if (documentDigest !== undefined && documentDigest !== documentDigestOf(draft.spec.template))
+    return refused({ code: "changed", message: "the document has changed" });
   beginDeletion(draft);
   let serving = 0;
   for (const promise of draft.promises.values()) if (isServing(promise)) serving += 1;

@@ -111,7 +111,8 @@ type RequestedChange =
    * competing cohort of the deployment, or know a later state of this cohort that most voters have lost.
    */
   | { readonly kind: "hold"; readonly epoch: number }
-  | { readonly kind: "delete" };
+  /** With `documentDigest`, refused with `changed` unless the template's document has that digest. */
+  | { readonly kind: "delete"; readonly documentDigest?: string };
 
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {

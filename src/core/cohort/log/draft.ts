@@ -18,6 +18,7 @@ import {
   type PromiseRecord,
   type RequestOutcome,
 } from "../state.ts";
+import { withoutDocument } from "../../../model/deployment/template-document.ts";
 
 /** Maximum length of a history event's `cause`, in characters. This also bounds text that nodes report. */
 const causeMax = 1_000;
@@ -233,7 +234,7 @@ function dropOldest(map: Map<string, unknown>, count: number): void {
 }
 
 function neededTemplates(draft: Draft): CohortState["templates"] {
-  const templates = new Map([[draft.templateHash, draft.spec.template]]);
+  const templates = new Map([[draft.templateHash, withoutDocument(draft.spec.template)]]);
   const ofRun = draft.job?.work?.templateHash ?? draft.templateHash;
   if (!templates.has(ofRun)) templates.set(ofRun, draft.base.templates.get(ofRun) ?? draft.spec.template);
   const former = new Map(draft.rollout?.former.map((one) => [one.templateHash, one.template]));
@@ -245,7 +246,7 @@ function neededTemplates(draft: Draft): CohortState["templates"] {
       former.get(awarded) ??
       templates.get(awarded);
     if (isOccupying(promise) && template !== undefined && !templates.has(promise.templateHash))
-      templates.set(promise.templateHash, template);
+      templates.set(promise.templateHash, withoutDocument(template));
   }
   return templates;
 }

@@ -14,6 +14,7 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { withRemoteOptions } from "../../../model/storage/remote-volume.ts";
+import { documentDigestOf } from "../../../model/deployment/template-document.ts";
 
 /** A deployment's current spec, as last read by this node. */
 export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
@@ -112,6 +113,6 @@ export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
     replicas,
     ...omitUndefined({ scale, sleep }),
     ...reachVersionOf(spec),
-    ...omitUndefined({ after, place, programsDigest }),
+    ...omitUndefined({ after, place, programsDigest, documentDigest: documentDigestOf(spec.template) }),
   };
 }

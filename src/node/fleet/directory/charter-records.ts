@@ -8,6 +8,7 @@ import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.
 import { firstOf, lineageOf, type Charter } from "../../../model/cohort/charter.ts";
 import { isStore, storeKeyOf, storePrefix } from "../../../model/storage/store.ts";
 import { namespaceKeyOf } from "../../../wire/encoding/digest.ts";
+import { documentPrefix, isDocument } from "../../../model/storage/document.ts";
 
 /** The single record that lists all namespaces. */
 export const namespacesRef: RecordRef<"namespaces"> = { kind: "namespaces", key: namespaceKeyOf("") };
@@ -22,6 +23,11 @@ export function indexRefOf(namespace: string): RecordRef<"index"> {
  */
 export function storeIndexRefOf(namespace: string): RecordRef<"index"> {
   return indexRefOf(`${storePrefix}${namespace}`);
+}
+
+/** Returns the kind and key of the record that lists the cohorts of a namespace's documents. */
+export function documentIndexRefOf(namespace: string): RecordRef<"index"> {
+  return indexRefOf(`${documentPrefix}${namespace}`);
 }
 
 export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
@@ -42,6 +48,7 @@ export function indexEntryOf(charter: Charter): IndexEntry {
 
 export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
   const { namespace } = charter;
+  const index = isDocument(charter) ? documentIndexRefOf(namespace) : indexRefOf(namespace);
   return [
     charterRecordOf(charter),
     isStore(charter)
@@ -49,7 +56,7 @@ export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
           ...storeIndexRefOf(namespace),
           entries: [{ ...indexEntryOf(charter), name: storeKeyOf(charter).name }],
         }
-      : { ...indexRefOf(namespace), entries: [indexEntryOf(charter)] },
+      : { ...index, entries: [indexEntryOf(charter)] },
     { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
 }

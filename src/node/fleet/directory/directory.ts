@@ -28,7 +28,14 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
-import { charterRecordOf, indexRefOf, namespacesRef, recordsOf, storeIndexRefOf } from "./charter-records.ts";
+import {
+  documentIndexRefOf,
+  charterRecordOf,
+  indexRefOf,
+  namespacesRef,
+  recordsOf,
+  storeIndexRefOf,
+} from "./charter-records.ts";
 import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";
 import { migrateRows } from "./legacy/rows.ts";
@@ -283,6 +290,11 @@ export class Directory {
     isWanted: (entry: IndexEntry) => boolean = () => true,
   ): Promise<readonly DeploymentId[]> {
     return idsIn((await this.#indexed(namespace, storeIndexRefOf)).filter(isWanted));
+  }
+
+  /** Like `deploymentsOf`, for documents. */
+  async documentsOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
+    return idsIn(await this.#indexed(namespace, documentIndexRefOf));
   }
 
   async #indexed(namespace: string | undefined, refOf: typeof indexRefOf): Promise<readonly IndexEntry[]> {

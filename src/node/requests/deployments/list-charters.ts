@@ -3,7 +3,7 @@ import type { Charter } from "../../../model/cohort/charter.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import { lookUp } from "./look-up.ts";
-import { isStore } from "../../../model/storage/store.ts";
+import { isDeployment } from "../../../model/deployment/workload.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;
@@ -20,6 +20,8 @@ export async function livingCharters(
     if (namespace === undefined || charter.namespace === namespace) ids.add(charter.deployment);
   const charters = await Promise.all([...ids].map(async (id) => (await lookUp(ports, id)).charter));
   return charters
-    .filter((charter): charter is Charter => charter !== undefined && !charter.deleted && !isStore(charter))
+    .filter(
+      (charter): charter is Charter => charter !== undefined && !charter.deleted && isDeployment(charter),
+    )
     .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
 }

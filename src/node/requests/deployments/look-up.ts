@@ -16,6 +16,7 @@ import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Group } from "../../cohorts/group.ts";
 import type { Groups } from "../../cohorts/groups.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
 
 export interface LookUpPorts {
   readonly groups: Pick<Groups, "of" | "createdOf">;
@@ -60,6 +61,17 @@ export async function livingCharter(
     : ok(charter);
 }
 
+/** Returns the nodes that would store the record if all machines were up. */
+export function witnessesOf(
+  membership: LookUpPorts["membership"],
+  recordKey: string,
+): readonly MemberRecord[] {
+  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
+  const ids = members.map(({ id }) => id).toSorted();
+  const nearest = nearestIds(recordKey, ids, directoryDefaults.directoryNodes);
+  return members.filter(({ id }) => nearest.includes(id));
+}
+
 /**
  * Returns the names of the record's unresponsive witnesses, if too few responded to prove that the record is
  * absent. At least half of the witnesses must respond. Requiring a majority would make a two-node fleet
@@ -70,10 +82,8 @@ export function missingDirectoryNodes(
   recordKey: string,
   respondents: LookedUp["respondents"],
 ): readonly string[] {
-  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
-  const ids = members.map(({ id }) => id).toSorted();
-  const witnesses = nearestIds(recordKey, ids, directoryDefaults.directoryNodes);
-  const silent = members.filter(({ id }) => witnesses.includes(id) && !respondents.includes(id));
+  const witnesses = witnessesOf(membership, recordKey);
+  const silent = witnesses.filter(({ id }) => !respondents.includes(id));
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }
 

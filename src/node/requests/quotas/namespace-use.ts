@@ -22,8 +22,8 @@ import { indexRefOf } from "../../fleet/directory/charter-records.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../deployments/look-up.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { isStore } from "../../../model/storage/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { isDeployment } from "../../../model/deployment/workload.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
   readonly groups: LookUpPorts["groups"] & Pick<Groups, "allCreated">;
@@ -95,7 +95,7 @@ export async function namespaceUse(ports: NamespaceUsePorts, namespace: string):
   const { entries, respondents } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
   for (const { charter } of await ports.groups.allCreated())
-    if (charter.namespace === namespace && !isStore(charter)) ids.add(charter.deployment);
+    if (charter.namespace === namespace && isDeployment(charter)) ids.add(charter.deployment);
   const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
   const deployments = findings
     .flatMap((one) => (one.kind === "declared" && one.demand.replicas > 0 ? [useIn(ports, one.demand)] : []))

@@ -1,0 +1,58 @@
+/** The client for documents. */
+import type { DeploymentKey } from "../api/deployments.ts";
+import type { Route } from "../api/routes.ts";
+import { omitUndefined } from "../model/omit-undefined.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import type { Document, DocumentConditions, DocumentKey, DocumentSpec } from "../model/storage/document.ts";
+import type { RequestOf, ResponseOf } from "./http/calls.ts";
+import type { CallOptions } from "./http/send.ts";
+import { writeHeaders } from "./http/write-headers.ts";
+
+type JsonRequest = <const R extends Route>(
+  route: R,
+  sent: RequestOf<R>,
+  options?: CallOptions,
+) => Promise<ResponseOf<R>>;
+
+export class DocumentsClient {
+  readonly #json: JsonRequest;
+
+  constructor(json: JsonRequest) {
+    this.#json = json;
+  }
+
+  list(namespace: string | undefined) {
+    return this.#json("GET /v1/documents", { query: omitUndefined({ namespace }) });
+  }
+
+  /** Returns undefined if the document does not exist. Rejects if it may exist but cannot be read. */
+  async get(key: DocumentKey): Promise<Document | undefined> {
+    try {
+      return await this.#json("GET /v1/documents/:namespace/:name", { key });
+    } catch (error) {
+      if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
+      throw error;
+    }
+  }
+
+  put({ namespace, name, content, secret, application }: DocumentSpec, conditions: DocumentConditions = {}) {
+    const query = omitUndefined({ secret, application });
+    const sent = { key: { namespace, name }, query, content: new TextEncoder().encode(content) };
+    return this.#json("PUT /v1/documents/:namespace/:name", sent, optionsOf(conditions));
+  }
+
+  /** `changed` is false if the document does not exist. */
+  delete(key: DocumentKey, conditions: Pick<DocumentConditions, "ifMatch"> = {}) {
+    return this.#json("DELETE /v1/documents/:namespace/:name", { key }, optionsOf(conditions));
+  }
+
+  /** Returns `template.document` of a deployment's former versions and its current one, oldest first. */
+  ofVersions(key: DeploymentKey) {
+    return this.#json("GET /v1/deployments/:namespace/:name/documents", { key });
+  }
+}
+
+function optionsOf({ ifMatch, createOnly }: DocumentConditions): CallOptions {
+  const conditions = { "if-match": ifMatch, "if-none-match": createOnly === true ? "*" : undefined };
+  return { headers: { ...writeHeaders(), ...omitUndefined(conditions) } };
+}

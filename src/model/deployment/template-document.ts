@@ -1,0 +1,40 @@
+/** `template.document`: an opaque text that a client stores with each version of a deployment. */
+import type { ReplicaTemplate } from "./spec.ts";
+
+export const templateDocumentBytesMax = 512 * 1024;
+
+export interface VersionDocument {
+  readonly version: number;
+  readonly templateHash: string;
+  readonly document: string;
+}
+
+export function withoutDocument(template: ReplicaTemplate): ReplicaTemplate {
+  const { document, ...rest } = template;
+  return document === undefined ? template : rest;
+}
+
+/** Templates are immutable, and every list and status update needs their digests. */
+const digests = new WeakMap<ReplicaTemplate, string>();
+
+export function documentDigestOf(template: ReplicaTemplate): string | undefined {
+  if (template.document === undefined) return undefined;
+  const digest = digests.get(template) ?? checksum(template.document);
+  digests.set(template, digest);
+  return digest;
+}
+
+/**
+ * Returns 16 hex digits that detect a change. Cores have no SHA-256, and this hash is not cryptographic.
+ * Raft members compare the result with log entries, so the function must never change.
+ */
+function checksum(text: string): string {
+  let low = 0x811c9dc5;
+  let high = text.length;
+  for (let at = 0; at < text.length; at++) {
+    low = Math.imul(low ^ text.charCodeAt(at), 0x9e3779b1);
+    high = Math.imul(high ^ (high >>> 15) ^ low, 0x85ebca6b);
+    low ^= high >>> 13;
+  }
+  return [high, low].map((half) => (half >>> 0).toString(16).padStart(8, "0")).join("");
+}

@@ -1,0 +1,40 @@
+/**
+ * A document as the spec of its cohort. `template.document` holds four fields, separated by newlines: the
+ * name, the application, `secret` or nothing, and the content. One checksum therefore covers all fields, and
+ * recovery and the merging of lineages treat a document like any other spec.
+ */
+import type { DeploymentSpec } from "../deployment/spec.ts";
+import { documentDigestOf } from "../deployment/template-document.ts";
+import { singleContainer } from "../deployment/template.ts";
+import { isDocument, type Document, type DocumentSpec, type DocumentView } from "./document.ts";
+
+/** The hash never changes, so the cohort keeps no former versions. */
+export const documentTemplateHash = "0".repeat(64);
+
+/** The content of a secret document must already be sealed. */
+export function cohortSpecOf(stored: DocumentSpec, cohortName: string): DeploymentSpec {
+  const { namespace, name, application = "", secret, content } = stored;
+  const document = [name, application, secret === true ? "secret" : "", content].join("\n");
+  const template = { ...singleContainer({ image: "document" }), document };
+  return { namespace, name: cohortName, replicas: 0, template };
+}
+
+/** The inverse of `cohortSpecOf`. Returns undefined if the spec holds no document. */
+export function storedDocumentOf(spec: DeploymentSpec): Document | undefined {
+  const { namespace, template } = spec;
+  if (!isDocument(spec) || template.document === undefined) return undefined;
+  const header = template.document.split("\n", 3);
+  const [name = "", application = "", secret] = header;
+  return {
+    namespace,
+    name,
+    ...(application === "" ? {} : { application }),
+    ...(secret === "secret" ? { secret: true } : {}),
+    etag: `"${documentDigestOf(template)}"`,
+    content: template.document.slice(header.join("\n").length + 1),
+  };
+}
+
+export function documentViewOf({ content: _content, ...view }: Document): DocumentView {
+  return view;
+}

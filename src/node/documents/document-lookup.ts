@@ -1,0 +1,54 @@
+/** Lookup of a document's cohort in the directory. */
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import type { DocumentKey } from "../../model/storage/document.ts";
+import { deploymentIdOf, documentCohortName } from "../../wire/encoding/digest.ts";
+import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
+import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
+import type { FileSeal } from "../identity/file-seal.ts";
+import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
+import { unknownDocument } from "./document-messages.ts";
+
+export interface DocumentsPorts extends BootstrapPorts {
+  readonly view: FleetView;
+  readonly seal: FileSeal;
+}
+
+export function documentIdOf({ namespace, name }: DocumentKey): DeploymentId {
+  return deploymentIdOf(namespace, documentCohortName(name));
+}
+
+export function voterNamesOf({ view }: DocumentsPorts, { voters }: Charter): readonly string[] {
+  return voters.map((node) => nodeNameOf(view, node)).toSorted();
+}
+
+/**
+ * Returns the document's directory record or tombstone, or undefined if the name is unused.
+ *
+ * Clients read before they create, so the last machine of a fleet must be able to report a name as unused.
+ * Without most directory nodes, the namespace's index decides, provided that a node that normally stores
+ * the index or the record has responded.
+ */
+export async function lookUpDocument(
+  ports: DocumentsPorts,
+  key: DocumentKey,
+): Promise<Outcome<Charter | undefined, Problem>> {
+  const { membership, directory } = ports;
+  const id = documentIdOf(key);
+  const { charter, respondents } = await lookUp(ports, id);
+  if (charter !== undefined) return ok(charter);
+  const silent = missingDirectoryNodes(membership, id, respondents);
+  if (silent.length === 0) return ok(undefined);
+  const ref = documentIndexRefOf(key.namespace);
+  const index = await directory.get(ref);
+  const isWitnessed = (recordKey: string, nodes: readonly NodeId[]): boolean =>
+    witnessesOf(membership, recordKey).some((witness) => nodes.includes(witness.id));
+  const isUnused =
+    !ports.isSearching() &&
+    (isWitnessed(id, respondents) || isWitnessed(ref.key, index.respondents)) &&
+    !index.entries.some((entry) => entry.id === id && entry.isPresent);
+  return isUnused ? ok(undefined) : refused(unknownDocument(key, silent));
+}

@@ -1,0 +1,84 @@
+/** Reading of documents from the members of a cohort: both sides of the RPC `cohort.documents`. */
+import type * as v from "valibot";
+import type { CohortState } from "../../core/cohort/state.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { VersionDocument } from "../../model/deployment/template-document.ts";
+import type { NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { storedDocumentOf } from "../../model/storage/document-cohort.ts";
+import type { Clock } from "../../ports/clock.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import type { Groups } from "../cohorts/groups.ts";
+import { failedCall } from "../cohorts/routing/change-request.ts";
+import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
+import { mayRespond, type FleetView } from "../cohorts/views/deployment-views.ts";
+import type { Peers } from "../peers/peers.ts";
+
+export interface DocumentMembersPorts {
+  readonly clock: Clock;
+  readonly peers: Peers;
+  readonly groups: Groups;
+  readonly view: FleetView;
+}
+
+type Request = v.InferOutput<typeof methods.readDocuments.request>;
+type Response = v.InferOutput<typeof methods.readDocuments.response>;
+export type Part = Request["part"];
+export type MemberRead = Extract<Response, { readonly kind: "read" }>;
+
+/** Long enough to transfer the largest document at 5 Mbit/s. */
+export const transferTimeoutMs = 4_000;
+
+export function serveDocumentReads({ peers, groups }: DocumentMembersPorts): void {
+  peers.handle(methods.readDocuments, (_from, { group, part, isStale }): Response => {
+    const member = groups.get(group);
+    // A stale read includes uncommitted entries, as recovery does: a lost leader may have acknowledged them.
+    const state = isStale ? member?.remains()?.state : member?.state;
+    if (member === undefined || state === undefined) return { kind: "unknown-group" };
+    const read = {
+      kind: "read",
+      isDeleted: state.status !== "active",
+      specVersion: state.specVersion,
+    } as const;
+    if (read.isDeleted) return read;
+    if (!isStale && !member.isCurrentSteward)
+      return { kind: "not-steward", ...omitUndefined({ steward: member.steward }) };
+    if (part === "versions") return { ...read, versions: versionDocumentsOf(state) };
+    const document = storedDocumentOf(state.spec);
+    if (document === undefined) return read;
+    return { ...read, document: part === "content" ? document : { ...document, content: "" } };
+  });
+}
+
+function versionDocumentsOf(state: CohortState): VersionDocument[] {
+  const { version = 1, former = [] } = state.rollout ?? {};
+  const current = { version, templateHash: state.templateHash, template: state.spec.template };
+  return [...former, current].flatMap(({ version, templateHash, template: { document } }) =>
+    document === undefined ? [] : [{ version, templateHash, document }],
+  );
+}
+
+/** Reads from the leader, or else from the newest member. Returns undefined if no member responds. */
+export async function readFromCohort(
+  ports: DocumentMembersPorts,
+  charter: Charter,
+  part: Part,
+): Promise<MemberRead | undefined> {
+  const { peers, view } = ports;
+  const call = async (node: NodeId, timeoutMs: number, isStale = false) => {
+    const request = { group: charter.group, part, isStale };
+    const response = await peers.call(node, methods.readDocuments, request, timeoutMs).catch(failedCall);
+    return response.kind === "read" ? ({ kind: "done", value: response } as const) : response;
+  };
+  const voters = ports.groups.get(charter.group)?.state?.voters ?? charter.voters;
+  const live = voters.filter((node) => mayRespond(view, node));
+  if (2 * live.length > voters.length) {
+    const response = await callStewardForUser(ports, { ...charter, voters: live }, call);
+    if (response.ok) return response.value;
+  }
+  const members = new Set([peers.self, ...live, ...charter.voters.filter((node) => mayRespond(view, node))]);
+  const responses = await Promise.all([...members].map((node) => call(node, transferTimeoutMs, true)));
+  return responses
+    .flatMap((response) => (response.kind === "done" ? [response.value] : []))
+    .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.specVersion - a.specVersion)[0];
+}

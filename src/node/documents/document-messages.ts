@@ -1,0 +1,63 @@
+/** The errors of requests for documents. */
+import type { Problem } from "../../model/problems/problem.ts";
+import { documentsMax, type DocumentKey } from "../../model/storage/document.ts";
+
+function subject({ namespace, name }: DocumentKey): string {
+  return `the document ${namespace}/${name}`;
+}
+
+export function noDocument(key: DocumentKey): Problem {
+  return { code: "not-found", message: `${subject(key)} does not exist` };
+}
+
+export function documentExists(key: DocumentKey): Problem {
+  return { code: "already-exists", message: `${subject(key)} already exists` };
+}
+
+export function documentChanged(key: DocumentKey): Problem {
+  return {
+    code: "changed",
+    message: `${subject(key)} was changed or deleted since it was read`,
+    next: "read it again, and repeat the change",
+  };
+}
+
+export function unknownDocument(key: DocumentKey, silent: readonly string[]): Problem {
+  return {
+    code: "no-quorum",
+    message: `cannot determine whether ${subject(key)} exists: its directory nodes cannot be reached (${silent.join(", ")})`,
+    next: "retry from another node, or when the listed nodes respond",
+  };
+}
+
+export function unavailableDocument(key: DocumentKey, voters: readonly string[]): Problem {
+  return {
+    code: "no-steward",
+    message: `${subject(key)} is unavailable: no node that stores it responds (${voters.join(", ")})`,
+    next: "start one of these machines; if they are lost permanently, forget them and delete the document",
+  };
+}
+
+export function unconfirmedWrite(key: DocumentKey, voters: readonly string[]): Problem {
+  return {
+    code: "no-steward",
+    message: `${subject(key)} has no leader among ${voters.join(", ")}; the write may still take effect`,
+    next: "check that these machines are up, and try again",
+  };
+}
+
+export function damagedDocument(key: DocumentKey): Problem {
+  return {
+    code: "internal",
+    message: `the content of ${subject(key)} is damaged`,
+    next: "write the document again, or delete it",
+  };
+}
+
+export function tooManyDocuments(key: DocumentKey): Problem {
+  return {
+    code: "invalid-request",
+    message: `${subject(key)} was not created: its namespace has ${documentsMax} documents, which is the limit`,
+    next: "delete unused documents, or use another namespace",
+  };
+}
