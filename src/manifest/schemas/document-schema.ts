@@ -5,7 +5,10 @@ import { templateDocumentBytesMax, withoutDocument } from "../../model/deploymen
 
 export const documentSchema = v.pipe(
   v.string("expected a text"),
-  v.maxBytes(templateDocumentBytesMax, `larger than ${templateDocumentBytesMax / 1024} KiB`),
+  v.check(
+    (text) => Buffer.byteLength(text) <= templateDocumentBytesMax,
+    `larger than ${templateDocumentBytesMax / 1024} KiB`,
+  ),
   v.check((text) => text.isWellFormed(), "is not valid Unicode"),
 );
 
