@@ -1,4 +1,4 @@
-/** Parses text into YAML or JSON documents. This is the first step for both manifests and Compose files. */
+/** Parses text into YAML or JSON documents. This is the first step for every file format. */
 import {
   isAlias,
   isMap,
@@ -29,7 +29,10 @@ export const sourceLengthMax = 1024 * 1024;
 export function parseDocuments(
   source: string | Uint8Array,
   file: string | undefined,
+  lengthMax = sourceLengthMax,
 ): {
+  /** The decoded text, to which all offsets refer. */
+  readonly text: string;
   readonly parsed: readonly Document[];
   readonly placeAt: (offset: number) => FilePlace;
   readonly unreadable: (FilePlace & { readonly message: string }) | undefined;
@@ -41,10 +44,10 @@ export function parseDocuments(
     return { ...omitUndefined({ file }), line: Math.max(1, line), column: Math.max(1, col) };
   };
   const nothing = (offset: number, message: string) => ({
-    ...{ parsed: [], placeAt },
+    ...{ text: "", parsed: [], placeAt },
     unreadable: { ...placeAt(offset), message },
   });
-  if (source.length > sourceLengthMax) return nothing(0, "the file is larger than 1 MiB");
+  if (source.length > lengthMax) return nothing(0, `the file is larger than ${lengthMax / 1024 ** 2} MiB`);
   const { text: written, unreadable } = readText(source);
   const text = withPlainLines(written);
   if (unreadable !== undefined) {
@@ -68,7 +71,7 @@ export function parseDocuments(
       document.errors = explainUnquotedSchedules(document.errors, text);
       if (mayHavePassword) rejectUnquotedMountOptions(document);
     }
-    return { parsed: [...parsed], placeAt, unreadable: undefined };
+    return { text, parsed: [...parsed], placeAt, unreadable: undefined };
   } catch (error) {
     // The parser is recursive, so very deep nesting overflows the stack.
     if (!(error instanceof RangeError)) throw error;
@@ -142,20 +145,15 @@ export function isNull({ tag, type, source = "" }: Scalar): boolean {
   return type === "PLAIN" && /^(|~|null|Null|NULL)$/.test(source);
 }
 
-/** Splits a document's errors into fatal ones and unresolved tags. */
-export function partitionedFaults(document: Document): readonly [readonly YAMLError[], readonly YAMLError[]] {
-  const all = faultsOfSyntax(document);
-  const isTag = ({ code }: YAMLError): boolean => code === "TAG_RESOLVE_FAILED";
-  return [all.filter((error) => !isTag(error)), all.filter(isTag)];
-}
-
 /**
  * Returns the syntax errors. After a stack overflow the parser reports an error for every nesting level, so
- * only the first of those is returned.
+ * only the first of those is returned. Each format checks tags itself.
  */
-function faultsOfSyntax({ errors, warnings }: Document): readonly YAMLError[] {
+export function syntaxErrors({ errors, warnings }: Document): readonly YAMLError[] {
   const exhausted = errors.find(({ code }) => code === "RESOURCE_EXHAUSTION");
-  return exhausted === undefined ? [...errors, ...warnings] : [exhausted];
+  return exhausted === undefined
+    ? [...errors, ...warnings].filter(({ code }) => code !== "TAG_RESOLVE_FAILED")
+    : [exhausted];
 }
 
 /** The message omits the alias name, because it may be a password that starts with `*`. */
@@ -175,7 +173,10 @@ export function syntaxMessage({ code, message }: YAMLError): string {
       if (/^Implicit (map )?keys need/.test(message))
         return "a key must be followed by a colon and a space, as in NAME: value";
       // Drop the quoted input, because it may be a password.
-      return (message.split("\n", 1)[0] ?? message).replace(/(?<=extra characters): .*/, "");
+      return (message.split("\n", 1)[0] ?? message).replace(
+        /(?<=extra characters|in YAML stream|in YAML document): .*/,
+        "",
+      );
   }
 }
 

@@ -2,7 +2,8 @@
 import type { FilePlace } from "../../../model/problems/problem.ts";
 import { describe } from "../../validation/check.ts";
 import type { Fault } from "../../yaml/source.ts";
-import { placeOf, type Origin, type TextTree } from "./tree.ts";
+import { placeOf } from "../../yaml/tree.ts";
+import type { Origin, TextTree } from "./tree.ts";
 
 /** Maximum number of errors, and of notes, to collect. */
 const faultsMax = 1_000;

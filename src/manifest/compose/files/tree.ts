@@ -1,42 +1,29 @@
 /**
- * The syntax tree of Compose files: strings, lists and maps with their source positions. Scalars remain
+ * The shared YAML tree, with the folders and variables of Compose files. Scalars remain
  * strings (`22:22` is not a time, `1.10` is not 1.1), and the consumer decides their type.
  */
-import type { FilePlace } from "../../../model/problems/problem.ts";
-import { formatPath, type PathKey } from "../../field-path.ts";
+import type * as yaml from "../../yaml/tree.ts";
 
-/** The source position of a value. */
-export interface Origin {
-  readonly source: SourceFile;
-  readonly offset: number;
-  /** The path of the value within that file. */
-  readonly path: readonly PathKey[];
-}
+export type Origin = yaml.Origin<SourceFile>;
+export type Tree = yaml.Tree<SourceFile, Interpolated>;
+export type TextTree = yaml.TextTree<SourceFile> & Interpolated;
+export type ListTree = yaml.ListTree<SourceFile, Interpolated>;
+export type MapTree = yaml.MapTree<SourceFile, Interpolated>;
+export type Entry = yaml.Entry<SourceFile, Interpolated>;
 
 /** Returns a variable's value, or undefined if it is not set. */
 export type Lookup = (name: string) => string | undefined;
 
-export interface SourceFile {
+export interface SourceFile extends yaml.TreeSource {
   /** The name shown in messages. */
   readonly name: string;
   /** The absolute base directory for relative paths in the file. */
   readonly folder: string;
   /** Resolves the file's variables. An included file may have its own. */
   readonly lookup: Lookup;
-  placeAt(offset: number): FilePlace;
 }
 
-/** `!reset` removes the value from earlier files, and `!override` replaces it without merging. */
-export type MergeTag = "reset" | "override";
-
-interface Common {
-  readonly at: Origin;
-  readonly tag?: MergeTag;
-}
-
-export interface TextTree extends Common {
-  readonly kind: "text";
-  readonly value: string;
+export interface Interpolated {
   /** Interpolation details. Undefined if the string was not changed. */
   readonly filled?: Filled;
 }
@@ -53,34 +40,6 @@ export interface Variable {
   readonly name: string;
   /** The value may be a secret, so it must never appear in a message. */
   readonly value: string;
-}
-
-/** An empty value or `null`. */
-export interface NothingTree extends Common {
-  readonly kind: "nothing";
-}
-
-export interface ListTree extends Common {
-  readonly kind: "list";
-  readonly items: readonly Tree[];
-}
-
-export interface MapTree extends Common {
-  readonly kind: "map";
-  readonly entries: ReadonlyMap<string, Entry>;
-}
-
-export interface Entry {
-  /** The position of the key. */
-  readonly key: Origin;
-  readonly value: Tree;
-}
-
-export type Tree = TextTree | NothingTree | ListTree | MapTree;
-
-export function placeOf({ source, offset, path }: Origin): FilePlace {
-  const text = formatPath(path);
-  return { ...source.placeAt(offset), ...(text === "" ? {} : { path: text }) };
 }
 
 export function memberOf(tree: Tree | undefined, key: string): Tree | undefined {

@@ -6,7 +6,8 @@ import type { PathKey } from "../../field-path.ts";
 import type { Fault, SourceDocument } from "../../yaml/source.ts";
 import type { Written } from "../../schemas/text-schemas.ts";
 import type { Report } from "../files/report.ts";
-import { placeOf, type Tree } from "../files/tree.ts";
+import { placeOf } from "../../yaml/tree.ts";
+import type { Tree } from "../files/tree.ts";
 
 export interface DraftValue {
   readonly value: Written;
