@@ -4,7 +4,7 @@ import type { ContainerTemplate, DeploymentSpec, Mount } from "../model/deployme
 import { mainContainerName } from "../model/deployment/template.ts";
 import { withoutHashes } from "../model/permissions/password-hash.ts";
 import { formatPath, type PathKey } from "./field-path.ts";
-import { writtenMode } from "./schemas/mount-schema.ts";
+import { writtenMode, writtenMount } from "./schemas/mount-schema.ts";
 import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
 import { writtenCsiSource } from "./schemas/csi-schema.ts";
@@ -63,7 +63,13 @@ export function hasOnlyMain({ template }: DeploymentSpec): boolean {
 
 function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, FieldText> {
   const fields = new Map<string, FieldText>();
-  const { initContainers: _inits, containers: _containers, hosts, ...replica } = writtenSpec(spec);
+  const {
+    initContainers: _inits,
+    containers: _containers,
+    configs: _configs,
+    hosts,
+    ...replica
+  } = writtenSpec(spec);
   if (hosts !== undefined && isList(hosts)) addHosts(fields, hosts);
   // Add an entry for `job` itself. A job with only default values has no fields, and would otherwise not
   // appear in the diff.
@@ -76,6 +82,14 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   add(fields, [], { ...replica, replicas: `${spec.replicas}` });
   const digest = documentDigestOf(spec.template);
   add(fields, ["document"], digest && `(checksum ${digest})`);
+  for (const { name, content, binary, secret } of spec.template.ownConfigs ?? []) {
+    fields.set(formatPath(["configs", name, "content"]), {
+      text: content,
+      isPrivate: true,
+      ...(secret === true ? { isSecret: secret } : {}),
+    });
+    add(fields, ["configs", name], secret === true ? { secret: "true" } : { binary: binary && "true" });
+  }
   for (const list of ["initContainers", "containers"] as const) {
     const containers = spec.template[list];
     // List the containers' names as one value, so that a change of their start order appears in the diff.
@@ -108,6 +122,8 @@ function addContainer(
   add(fields, path, rest);
   for (const mount of container.mounts) add(fields, [...path, "mounts", mount.target], formatMount(mount));
   for (const mount of container.mounts) {
+    const { bare, memory, size } = writtenMount(mount);
+    add(fields, [...path, "mounts", mount.target], { bare, memory, size });
     if (mount.kind !== "volume") continue;
     add(fields, [...path, "mounts", mount.target, "from"], mount.from);
     if (mount.csi !== undefined)
@@ -142,7 +158,7 @@ function formatMount(mount: Mount): string {
   const source =
     mount.kind === "bind"
       ? mount.source
-      : `${mount.subpath === undefined ? "" : `${mount.subpath} of `}volume ${mount.volume}`;
+      : `${mount.subpath === undefined ? "" : `${mount.subpath} of `}${mount.kind} ${mount.kind === "volume" ? mount.volume : mount.name}`;
   const propagation =
     mount.kind === "bind" && mount.propagation !== undefined ? `, ${mount.propagation}` : "";
   return `${source}${mount.readOnly ? ", read-only" : ""}${propagation}`;

@@ -165,11 +165,13 @@ function withShortMounts(fields: Fields, { template }: DeploymentSpec): Fields {
 
 /** Returns the short form of the mount if possible, otherwise the long form. */
 function shortMount(mount: Mount): Written {
+  if (mount.kind === "scratch") return writtenMount(mount);
   const { target } = mount;
   const isLong =
     mount.kind === "volume"
       ? (mount.csi ??
           mount.cache ??
+          mount.bare ??
           mount.perReplica ??
           mount.shared ??
           mount.subpath ??

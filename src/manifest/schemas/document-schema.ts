@@ -12,7 +12,9 @@ export const documentSchema = v.pipe(
   v.check((text) => text.isWellFormed(), "is not valid Unicode"),
 );
 
-/** Returns the size that counts towards `specBytesMax`. */
+/** Returns the size that counts towards `specBytesMax`. Own configs have their own limit too. */
 export function specBytesOf(spec: { readonly template: ReplicaTemplate }): number {
-  return Buffer.byteLength(JSON.stringify({ ...spec, template: withoutDocument(spec.template) }));
+  return Buffer.byteLength(
+    JSON.stringify({ ...spec, template: { ...withoutDocument(spec.template), ownConfigs: undefined } }),
+  );
 }

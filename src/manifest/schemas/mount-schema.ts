@@ -14,7 +14,7 @@ import {
   parseMount,
   parsePath,
   parsePropagation,
-  parseStopSignal,
+  parseReload,
   parseSubpath,
   parseTarget,
   parseUser,
@@ -63,7 +63,7 @@ const longMount = v.pipe(
       field(parsedText("a path inside the volume", parseSubpath), {
         type: "relative path",
         meaning:
-          "Directory or file within `volume` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
+          "Directory or file within `volume` or `scratch` to mount. If it does not exist, it is created as a directory with the owner and mode of its parent. The path must not contain symbolic links.",
         example: "media/clips",
         absent: "the whole volume",
       }),
@@ -92,6 +92,32 @@ const longMount = v.pipe(
         example: "64Mi",
       }),
     ),
+    scratch: v.optional(
+      field(parsedText("the name of a scratch directory", parseVolumeName), {
+        type: "name",
+        meaning:
+          "Name of a scratch directory, which starts empty with mode 0777. A replica's containers and init containers share it. It survives container restarts, and is removed when the replica is stopped, replaced or moved.",
+        example: "work",
+      }),
+    ),
+    memory: v.optional(
+      field(parsedText("true or false", parseFlag), {
+        type: "true or false",
+        meaning:
+          "Keeps `scratch` in memory. Each file counts towards the memory of the container that wrote it.",
+        example: "true",
+      }),
+      "false",
+    ),
+    size: v.optional(
+      field(parsedText("an amount of bytes such as 64Mi", parseSize), {
+        type: "amount of bytes",
+        meaning:
+          "Size limit of `scratch`. In memory, a write beyond the limit fails. On disk, the limit is enforced like `resources.disk`.",
+        example: "64Mi",
+        absent: "no limit on disk; half of the host's memory in memory",
+      }),
+    ),
     readOnly: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
@@ -118,6 +144,15 @@ const longMount = v.pipe(
       }),
       "false",
     ),
+    bare: v.optional(
+      field(parsedText("true or false", parseFlag), {
+        type: "true or false",
+        meaning:
+          "Gives an empty volume mode 0777, so that every user can write to it. If false, an empty volume gets the files, owner and mode that the image has at `target`.",
+        example: "true",
+      }),
+      "false",
+    ),
     perReplica: v.optional(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
@@ -139,23 +174,27 @@ const longMount = v.pipe(
   v.rawTransform(({ dataset, addIssue, NEVER }): Mount => {
     const { target, volume, subpath, bind, tmpfs, readOnly, propagation, cache, perReplica, shared } =
       dataset.value;
-    const { remote, from } = dataset.value;
+    const { remote, from, bare, scratch, memory, size } = dataset.value;
     if (remote !== undefined && volume === undefined) {
       addIssue({ message: "has remote, which applies only to volumes: set volume to a name" });
       return NEVER;
     }
-    const given = Object.entries({ volume, bind, tmpfs }).filter(([, value]) => value !== undefined);
+    const given = Object.entries({ volume, scratch, bind, tmpfs }).filter(([, value]) => value !== undefined);
     if (given.length !== 1) {
       const names = given.map(([name]) => name).join(" and ");
       addIssue({
         message:
-          names === "" ? "has no source: set one of volume, bind and tmpfs" : `has ${names}: set only one`,
+          names === ""
+            ? "has no source: set one of volume, scratch, bind and tmpfs"
+            : `has ${names}: set only one`,
       });
       return NEVER;
     }
     const { csi } = dataset.value;
     if (propagation !== undefined && bind === undefined)
       addIssue({ message: "has propagation, which applies only to bind mounts" });
+    if (scratch === undefined && (memory || size !== undefined))
+      addIssue({ message: `has ${memory ? "memory" : "size"}, which applies only to scratch mounts` });
     const kinds = Object.entries({ cache, perReplica, shared }).flatMap(([kind, isSo]) => (isSo ? kind : []));
     if (volume !== undefined) {
       if (shared && kinds.length > 1)
@@ -166,12 +205,28 @@ const longMount = v.pipe(
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
         ...(shared ? { shared } : {}),
+        ...(bare ? { bare } : {}),
         ...omitUndefined({ from, remote, subpath }),
       };
     }
-    for (const name of Object.keys(omitUndefined({ subpath, from, csi })))
+    for (const name of Object.keys(
+      omitUndefined({
+        subpath: scratch === undefined ? subpath : undefined,
+        from,
+        csi,
+        bare: bare || undefined,
+      }),
+    ))
       addIssue({ message: `has ${name}, which applies only to volumes` });
     if (kinds.length > 0) addIssue({ message: `has ${kinds[0]}, which applies only to volumes` });
+    if (scratch !== undefined)
+      return {
+        kind: "scratch",
+        name: scratch,
+        target,
+        readOnly,
+        ...omitUndefined({ subpath, memory: memory || undefined, sizeBytes: size }),
+      };
     if (bind !== undefined)
       return {
         ...{ kind: "bind", source: bind, target, readOnly },
@@ -194,6 +249,10 @@ export const mountsForm: Form<readonly Mount[]> = {
 };
 
 function canonicalMount(mount: Mount): Mount {
+  if (mount.kind === "scratch" && mount.sizeBytes === 0) {
+    const { sizeBytes: _sizeBytes, ...unlimited } = mount;
+    return unlimited;
+  }
   return mount.kind === "volume" && mount.csi !== undefined
     ? { ...mount, csi: canonicalCsiSource(mount.csi) }
     : mount;
@@ -246,15 +305,15 @@ const fileSchema = v.pipe(
       field(configName, {
         type: "name",
         meaning:
-          "Name of a config or secret in the same namespace that provides the content. A new version of it replaces the replicas.",
+          "Name of an entry of `configs`, or of a config or secret in the same namespace, that provides the content. A new version of it replaces the replicas.",
         example: "db-password",
       }),
     ),
     reload: v.optional(
-      field(parsedText("a signal", parseStopSignal), {
-        type: "signal",
+      field(parsedText("a signal", parseReload), {
+        type: "signal, or none",
         meaning:
-          "Signal to send when the config or secret in `from` changes. The file is updated in place, and the replicas are not replaced.",
+          "Signal to send when the config or secret in `from` changes, or `none` for no signal. The file is updated in place, and the replicas are not replaced.",
         example: "SIGHUP",
       }),
     ),
@@ -319,6 +378,11 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
   const { target } = mount;
   if (mount.kind === "tmpfs") return { target, tmpfs: exactBytes(mount.sizeBytes) };
   const readOnly = `${mount.readOnly}`;
+  if (mount.kind === "scratch") {
+    const { name, subpath, memory, sizeBytes } = mount;
+    const size = sizeBytes === undefined ? undefined : exactBytes(sizeBytes);
+    return { target, scratch: name, readOnly, ...omitUndefined({ subpath, memory: memory && "true", size }) };
+  }
   if (mount.kind === "bind")
     return {
       ...{ target, bind: mount.source, readOnly },
@@ -332,5 +396,6 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
     ...(mount.cache === true ? { cache: "true" } : {}),
     ...(mount.perReplica === true ? { perReplica: "true" } : {}),
     ...(mount.shared === true ? { shared: "true" } : {}),
+    ...(mount.bare === true ? { bare: "true" } : {}),
   };
 }

@@ -31,6 +31,7 @@ import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
 import { csiDriverForm } from "../schemas/csi-schema.ts";
 import { parseSubdomain } from "../values/alias-and-allow.ts";
 import { documentSchema } from "../schemas/document-schema.ts";
+import { ownConfigsForm } from "../schemas/config-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -53,6 +54,16 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
         check: parseLabelLine,
       },
     ],
+    compose: undefined,
+  },
+  ownConfigs: {
+    name: "configs",
+    form: ownConfigsForm,
+    type: "map",
+    meaning:
+      "The deployment's own configs, by name, for use in `from`. Each has `content`, and optionally `secret: true` (stored sealed) and `binary: true` (the content is base64). An own config hides the namespace's config or secret of the same name.",
+    example: "{greeting: {content: hello}}",
+    flags: [],
     compose: undefined,
   },
   restart: {

@@ -44,7 +44,12 @@ function choicesOf(randomBoolean: () => boolean) {
       (what.cache ?? what.perReplica ?? what.shared ?? what.subpath) !== undefined
     )
       return writtenMount(what);
-    if (target.includes(":") || (what.kind === "bind" && what.source.includes(":")) || randomBoolean())
+    if (
+      what.kind === "scratch" ||
+      target.includes(":") ||
+      (what.kind === "bind" && what.source.includes(":")) ||
+      randomBoolean()
+    )
       return writtenMount(what);
     if (what.kind === "tmpfs") return `tmpfs:${target}/${what.sizeBytes === 0 ? "" : `:${what.sizeBytes}`}`;
     const access = what.readOnly ? "ro" : "rw";

@@ -18,7 +18,13 @@ import {
   type PortSpec,
   type ReplicaTemplate,
 } from "../../model/deployment/spec.ts";
-import { requestsKey, needsImages, noImageName, reservationOf } from "../../model/deployment/template.ts";
+import {
+  requestsKey,
+  needsImages,
+  noImageName,
+  reservationOf,
+  type ScratchMount,
+} from "../../model/deployment/template.ts";
 import { isPlaceFor, isSystemPath } from "../../model/container/system-paths.ts";
 import { isWithin } from "../../model/container/tree-path.ts";
 import { containerSharingConflicts, sharingConflicts } from "./sharing-conflicts.ts";
@@ -27,6 +33,7 @@ import { socketDirectoryInside, socketName } from "../../model/permissions/progr
 import { oneOffConflicts } from "../schemas/one-off-schema.ts";
 import { vmConflicts } from "../schemas/vm-schema.ts";
 import { remoteConflicts } from "../schemas/remote-schema.ts";
+import { ownConfigConflicts } from "../schemas/config-schema.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -77,8 +84,32 @@ export function conflictsOf(
     ...sharingConflicts(template),
     ...oneOffConflicts(template),
     ...vmConflicts(template),
+    ...ownConfigConflicts(template),
+    ...scratchConflicts(template, at),
     ...portConflicts(ports),
   ];
+}
+
+/** Checks that all mounts of one scratch directory agree on its settings. */
+function scratchConflicts(
+  template: ReplicaTemplate,
+  at: Parameters<typeof conflictsOf>[1],
+): readonly Conflict[] {
+  const seen = new Map<string, ScratchMount>();
+  const conflicts: Conflict[] = [];
+  for (const list of ["initContainers", "containers"] as const)
+    for (const [container, { mounts }] of template[list].entries())
+      for (const [index, mount] of mounts.entries()) {
+        if (mount.kind !== "scratch") continue;
+        const first = seen.get(mount.name) ?? mount;
+        seen.set(mount.name, first);
+        if (first.memory !== mount.memory || (first.sizeBytes ?? 0) !== (mount.sizeBytes ?? 0))
+          conflicts.push({
+            path: [...at(list, container), "mounts", index],
+            message: `differs from the mount of ${mount.name} at ${first.target}: give every mount of a scratch directory the same memory and size`,
+          });
+      }
+  return conflicts;
 }
 
 /** Checks that a container of `runtime: process` has a command instead of an image. */

@@ -18,7 +18,7 @@ const ofMembers: readonly (readonly [theirs: string, ours: string])[] = [
   ["cap_drop", "capabilities.drop"],
   ["containerPort", "container"],
   ["cpus", "cpu"],
-  ["emptyDir", "tmpfs"],
+  ["emptyDir", "scratch"],
   ["ephemeral-storage", "disk"],
   ["host_ip", "address"],
   ["hostIP", "address"],

@@ -8,7 +8,6 @@ const reservations = "use cpuReservation and memoryReservation";
 /** Fields of other tools that users may write in a Muster manifest, each with a hint. */
 export const notSupported: ReadonlyMap<string, string> = new Map([
   ["build", "build the image separately, and set image"],
-  ["configs", "use files"],
   ["deploy", "set replicas and resources at the top level"],
   ["env_file", "use env; muster run --env-file FILE --manifest converts a file"],
   ["envFrom", "use env"],

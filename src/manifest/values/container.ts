@@ -22,6 +22,7 @@ import { namePattern } from "./fields.ts";
 import { nearest } from "../validation/nearest.ts";
 import { parseSize } from "./quantity.ts";
 import { runtimeKindOf } from "../../model/runtimes/runtime-table.ts";
+import { noSignal } from "../../model/storage/config.ts";
 
 /** PATH_MAX of Linux, minus the terminating NUL. */
 export const pathLengthMax = 4_095;
@@ -272,4 +273,8 @@ export function parseHttpTarget(
   return match === null
     ? refused("is not of the form PORT[/PATH], such as 8080/healthz")
     : ok({ port: match[1] ?? "", path: match[2] ?? "/" });
+}
+
+export function parseReload(text: string): Outcome<string, string> {
+  return text === noSignal ? ok(text) : parseStopSignal(text);
 }

@@ -18,14 +18,25 @@ export function isSealed(content: string): boolean {
   return sealedPattern.test(content);
 }
 
+/** Returns the length of the text that `FileSeal.seal` produces for a content of this size. */
+export function sealedLengthOf(bytes: number): number {
+  const [headerBytes, blockBytes, saltAndTagBytes] = [4, 64, 32];
+  const padded = Math.ceil((headerBytes + bytes) / blockBytes) * blockBytes;
+  return sealedPrefix.length + Math.ceil(((padded + saltAndTagBytes) * 4) / 3);
+}
+
 /** Returns the content if it is safe to show, which excludes a secret that is not sealed yet. */
-export function visibleContent({ secret, content }: FileSpec): string | undefined {
+export function visibleContent({
+  secret,
+  content,
+}: Pick<FileSpec, "secret" | "content">): string | undefined {
   return secret === true && content !== undefined && !isSealed(content) ? undefined : content;
 }
 
 /** Returns whether the template has values that the fleet seals. */
 export function hasSecrets(template: ReplicaTemplate): boolean {
   const { initContainers, containers } = template;
+  if (template.ownConfigs?.some(({ secret }) => secret === true) === true) return true;
   if (remoteSourcesOf(template).some(({ options }) => options !== undefined)) return true;
   return [...initContainers, ...containers].some(({ files }) => files.some(({ secret }) => secret === true));
 }

@@ -8,6 +8,7 @@ import type { DeploymentSpec } from "./spec.ts";
 import { areSameUpdates, formatUpdatePolicy } from "./update-policy.ts";
 import { formatScale } from "./autoscaling.ts";
 import { formatSleep } from "./sleep.ts";
+import { changedOwnConfigs } from "../storage/own-config.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -18,7 +19,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee, storageBytes } = spec;
-  const changes: Readonly<Record<Beside | "document", string | false>> = {
+  const changes: Readonly<Record<Beside | "configs" | "document", string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
@@ -31,6 +32,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
       storageBytes !== before.storageBytes &&
       `storage ${storageBytes === undefined ? "default" : `${storageBytes / 1024 ** 2}Mi`}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
+    configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];

@@ -12,7 +12,7 @@ import type { DeploymentView } from "../views.ts";
 import { formatScale, type Scale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { formatSleep, sleepModes, type SleepPolicy } from "./sleep.ts";
-import { documentDigestOf } from "./template-document.ts";
+import { unhashedDigestOf } from "./template-document.ts";
 import type { ReplicaTemplate } from "./spec.ts";
 
 /**
@@ -58,6 +58,7 @@ export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
   readonly after?: Prerequisites;
   readonly place?: Place;
   readonly programsDigest?: string;
+  /** See `unhashedDigestOf`. */
   readonly documentDigest?: string;
 }
 
@@ -65,7 +66,7 @@ export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
 type Compared = SpecVersion & Reach & { readonly programs?: Programs; readonly template?: ReplicaTemplate };
 
 function documentIn({ documentDigest, template }: Compared): string | undefined {
-  return documentDigest ?? (template && documentDigestOf(template));
+  return documentDigest ?? (template && unhashedDigestOf(template));
 }
 
 function digestIn({ programsDigest, programs }: Compared): string | undefined {
@@ -122,7 +123,8 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
   const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
   const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;
-  const document = spec.template.document === undefined ? "" : `#${documentDigestOf(spec.template)}`;
+  const unhashed = unhashedDigestOf(spec.template);
+  const document = unhashed === undefined ? "" : `#${unhashed}`;
   const policy = sleep === undefined ? "" : `^${sleep.mode}:${sleep.idleMs}:${sleep.waitMs}`;
   return `"${[replicas, templateHash, ...callers].join("-")}${order}${others}${mark}${place}${programs}${document}${policy}"`;
 }

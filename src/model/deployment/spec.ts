@@ -17,6 +17,7 @@ import type { ConfigCopy, FromConfig } from "../storage/config.ts";
 import type { SleepPolicy } from "./sleep.ts";
 import type { RemoteSource } from "../storage/remote-volume.ts";
 import type { CsiDriverSpec, CsiSource } from "../storage/csi.ts";
+import type { OwnConfig } from "../storage/own-config.ts";
 
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
@@ -108,6 +109,19 @@ export type Mount =
       readonly subpath?: string;
       /** The volume is on a file server, so it does not tie the replica to a node. */
       readonly remote?: RemoteSource;
+      /** An empty volume gets mode 0777, instead of the image's files, owner and mode. */
+      readonly bare?: true;
+    }
+  /** A directory that starts empty, is shared by the replica's containers, and is removed with the instance. */
+  | {
+      readonly kind: "scratch";
+      readonly name: string;
+      readonly target: string;
+      readonly readOnly: boolean;
+      readonly subpath?: string;
+      /** The directory is a tmpfs. By default, it is on the node's disk. */
+      readonly memory?: true;
+      readonly sizeBytes?: number;
     }
   /** A bind mount of a host path. */
   | {
@@ -152,7 +166,7 @@ export interface FileSpec {
   readonly from?: string;
   /**
    * With `from`: when the config changes, its new content is written into the file, and the container gets
-   * this signal. By default, the replica is replaced instead.
+   * this signal, unless the value is `none`. By default, the replica is replaced instead.
    */
   readonly reload?: string;
 }
@@ -211,6 +225,8 @@ export interface ContainerTemplate extends RuntimeSettings {
   readonly command?: readonly string[];
   /** Added to the image's environment, overriding variables with the same name. */
   readonly env: Readonly<Record<string, string | FromConfig>>;
+  /** Replaces `$(NAME)` in variables, arguments and exec probes when the container is created. */
+  readonly expand?: true;
   /** Defaults to the image's working directory. */
   readonly workingDirectory?: string;
   /** `user[:group]`, as names or numbers. Defaults to the image's user. */
@@ -348,6 +364,8 @@ export interface ReplicaTemplate extends SharedSettings {
    * of the template hash. Undefined if the template uses no configs.
    */
   readonly configs?: readonly ConfigCopy[];
+  /** The manifest's `configs`, sorted by name. Contents that are reloaded are not in the template hash. */
+  readonly ownConfigs?: readonly OwnConfig[];
 }
 
 export interface DeploymentSpec extends Reach {
@@ -401,7 +419,8 @@ export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, fro
 export const mountSince: {
   readonly [Kind in Mount["kind"]]: Since<Extract<Mount, { readonly kind: Kind }>>;
 } = {
-  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4, csi: 4 },
+  volume: { cache: 2, perReplica: 2, shared: 2, subpath: 3, from: 4, remote: 4, csi: 4, bare: 4 },
+  scratch: { subpath: 4, memory: 4, sizeBytes: 4 },
   bind: { propagation: 2 },
   tmpfs: {},
 };
@@ -412,6 +431,7 @@ export const containerSince: Since<ContainerTemplate> = {
   user: 2,
   preStop: 2,
   sidecar: 4,
+  expand: 4,
   stopSignal: 2,
   stdin: 2,
   terminal: 2,
@@ -442,6 +462,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   document: 4,
   api: 3,
   configs: 3,
+  ownConfigs: 4,
 };
 export const deploymentSince: Since<DeploymentSpec> = {
   scale: 3,

@@ -1,5 +1,6 @@
 /** `template.document`: an opaque text that a client stores with each version of a deployment. */
 import type { ReplicaTemplate } from "./spec.ts";
+import { reloadedOwnConfigs } from "../storage/own-config.ts";
 
 export const templateDocumentBytesMax = 512 * 1024;
 
@@ -21,6 +22,19 @@ export function documentDigestOf(template: ReplicaTemplate): string | undefined 
   if (template.document === undefined) return undefined;
   const digest = digests.get(template) ?? checksum(template.document);
   digests.set(template, digest);
+  return digest;
+}
+
+const unhashedDigests = new WeakMap<ReplicaTemplate, string>();
+
+/** Returns a digest of the declared parts that the template hash omits: the document and reloaded own configs. */
+export function unhashedDigestOf(template: ReplicaTemplate): string | undefined {
+  const known = unhashedDigests.get(template);
+  if (known !== undefined) return known;
+  const contents = reloadedOwnConfigs(template).map(({ content, binary }) => [checksum(content), binary]);
+  if (contents.length === 0) return documentDigestOf(template);
+  const digest = checksum(JSON.stringify([documentDigestOf(template), contents]));
+  unhashedDigests.set(template, digest);
   return digest;
 }
 

@@ -156,6 +156,7 @@ export function sharedOf({
   pid: _pid,
   ipc: _ipc,
   oneOff: _oneOff,
+  ownConfigs: _ownConfigs,
   document: _document,
   ...shared
 }: ReplicaTemplate): SharedSettings {
@@ -188,6 +189,7 @@ export function needsImages({ runtime }: ReplicaTemplate): boolean {
   return runtime !== processRuntime;
 }
 
+export type ScratchMount = Extract<Mount, { kind: "scratch" }>;
 export type VolumeMount = Extract<Mount, { kind: "volume" }>;
 
 export function volumeMountsOf({ mounts }: ContainerTemplate): readonly VolumeMount[] {

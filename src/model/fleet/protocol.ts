@@ -5,7 +5,7 @@
  * kind of log entry, spec field, gossip field or RPC therefore comes with a protocol version, and is used
  * only when every node supports that version.
  */
-import type { ConfigCopy } from "../storage/config.ts";
+import { noSignal, type ConfigCopy } from "../storage/config.ts";
 import type { Problem } from "../problems/problem.ts";
 import {
   containerSince,
@@ -57,6 +57,10 @@ export const wildcardQuotaSince = 4;
 
 /** The protocol version that added `onFailure: wait`. */
 const waitOnFailureSince = 4;
+
+/** The protocol versions that added scratch mounts and `reload: none`. */
+const scratchSince = 4;
+const noSignalSince = 4;
 
 /** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
@@ -127,6 +131,8 @@ function protocolOfContainer(container: ContainerTemplate): number {
     newestIn(container, containerSince),
     newestIn(resources, resourcesSince),
     newestIn(probes, probesSince),
+    mounts.some(({ kind }) => kind === "scratch") ? scratchSince : oldestProtocol,
+    files.some(({ reload }) => reload === noSignal) ? noSignalSince : oldestProtocol,
     ...ports.map((port) => newestIn(port, portSince)),
     ...files.map((file) => newestIn(file, fileSince)),
     ...mounts.map((mount) => newestIn(mount, mountSince[mount.kind])),

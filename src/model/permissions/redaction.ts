@@ -62,6 +62,9 @@ function withPrivateTexts(original: ReplicaTemplate, change: Change): ReplicaTem
     ...(template.document === undefined ? {} : { document: change(template.document) }),
     initContainers: template.initContainers.map((one) => mapContainerTexts(one, change)),
     containers: template.containers.map((one) => mapContainerTexts(one, change)),
+    ...(template.ownConfigs === undefined
+      ? {}
+      : { ownConfigs: template.ownConfigs.map((one) => ({ ...one, content: change(one.content) })) }),
     ...(template.configs === undefined
       ? {}
       : { configs: template.configs.map((copy) => ({ ...copy, content: change(copy.content) })) }),

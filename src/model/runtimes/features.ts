@@ -13,6 +13,7 @@ type Universal =
       | "probes"
       | "preStop"
       | "sidecar"
+      | "expand"
       | "logs"
     )
   | ("resources" | "cpuMillis" | "memoryBytes" | "reservedCpuMillis" | "reservedMemoryBytes")
@@ -26,6 +27,7 @@ type Universal =
       | "document"
       | "oneOff"
       | "configs"
+      | "ownConfigs"
     )
   // These select a runtime, or have their own check that they come with `runtime: vm`.
   | ("runtime" | "vm" | "warm");

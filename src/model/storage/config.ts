@@ -26,6 +26,9 @@ export const configVersionsMax = 10;
 export const copiesMax = 64;
 export const copiesLengthMax = 512 * 1024;
 
+/** The value of `reload` that rewrites a file without signalling the container. */
+export const noSignal = "none";
+
 /** Takes an environment variable's value from a config. */
 export interface FromConfig {
   readonly from: string;
@@ -68,9 +71,19 @@ export function namesIn({ env, files }: Pick<ContainerTemplate, "env" | "files">
   );
 }
 
-/** Returns the distinct config names, sorted. */
+/** Returns the distinct names of the namespace's configs that the template uses, sorted. */
 export function configNamesOf(template: ReplicaTemplate): readonly string[] {
-  return [...new Set([...containersOf(template).flatMap(namesIn), ...csiSecretsOf(template)])].sort();
+  const names = new Set([...containersOf(template).flatMap(namesIn), ...csiSecretsOf(template)]);
+  for (const { name } of template.ownConfigs ?? []) names.delete(name);
+  return [...names].sort();
+}
+
+/** Returns the names of the configs that a replica reads only when it starts. */
+export function fixedConfigNames(template: ReplicaTemplate): ReadonlySet<string> {
+  const inContainers = containersOf(template).flatMap(({ env, files }) =>
+    namesIn({ env, files: files.filter(({ reload }) => reload === undefined) }),
+  );
+  return new Set([...inContainers, ...csiSecretsOf(template)]);
 }
 
 /**
@@ -78,11 +91,7 @@ export function configNamesOf(template: ReplicaTemplate): readonly string[] {
  * replica.
  */
 export function isReloaded(template: ReplicaTemplate, name: string): boolean {
-  if (csiSecretsOf(template).includes(name)) return false;
-  return containersOf(template).every(
-    ({ env, files }) =>
-      !namesIn({ env, files: files.filter(({ reload }) => reload === undefined) }).includes(name),
-  );
+  return !fixedConfigNames(template).has(name);
 }
 
 export function reloadedCopies(template: ReplicaTemplate): readonly ConfigCopy[] {

@@ -24,9 +24,12 @@ import { pinsHeader, pinsOf } from "../requests/pins-header.ts";
 import { valueOf } from "../http/requests.ts";
 import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
+import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
 
 /** Escapes in JSON can double the size of a document. */
-const specBody = body(specSchema, { bytesMax: bodyBytesMax + 2 * templateDocumentBytesMax });
+const specBody = body(specSchema, {
+  bytesMax: bodyBytesMax + 2 * (templateDocumentBytesMax + ownConfigsBytesMax),
+});
 
 const createOnly: HeaderDoc = {
   name: "If-None-Match",

@@ -30,6 +30,7 @@ import { configNameSchema } from "../../wire/schemas/template.ts";
 import { csiParameterPattern } from "../../model/storage/csi.ts";
 import { parseSubdomain } from "../../manifest/values/alias-and-allow.ts";
 import { documentSchema } from "../../manifest/schemas/document-schema.ts";
+import { configContent } from "../../manifest/schemas/config-schema.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
 export function parsed(parse: (text: string) => Outcome<string, string>) {
@@ -102,6 +103,7 @@ const rules: TemplateRules = {
   user: parsed(values.parseUser),
   group: parsed(values.parseGroup),
   signal: parsed(values.parseStopSignal),
+  reload: parsed(values.parseReload),
   capability: parsed(values.parseCapabilityName),
   volume: parsed(values.parseVolumeName),
   runtime: parsed(values.parseRuntime),
@@ -114,6 +116,7 @@ const rules: TemplateRules = {
   device: parsed(values.parseDevice),
   httpPath: v.pipe(text, v.regex(fields.httpPathPattern, expected("a path such as /healthz"))),
   content: textOf("text", values.contentLengthMax),
+  configContent,
   csiParameters: mapOf("parameter", csiParameterPattern),
   labels: mapOf("label", fields.deploymentLabelPattern),
   variables: v.record(

@@ -5,6 +5,7 @@ import { decode, decodeAs, encode } from "./codec.ts";
 import { canonicalJson, deploymentIdOf, nodeIdOf, templateHashOf } from "./digest.ts";
 import { depthMax } from "./msgpack-validation.ts";
 import { WireError } from "./wire-error.ts";
+import { singleContainer } from "../../model/deployment/template.ts";
 
 function codeOf(run: () => unknown): string {
   try {
@@ -89,8 +90,10 @@ describe("digest", () => {
     expect(canonicalJson({ b: 1, a: { d: [1, "x", null], c: true }, e: undefined, 10: 0, 9: 0 })).toBe(
       '{"10":0,"9":0,"a":{"c":true,"d":[1,"x",null]},"b":1}',
     );
-    expect(templateHashOf({ a: 1, b: [{ c: 1, d: 2 }] })).toBe(templateHashOf({ b: [{ d: 2, c: 1 }], a: 1 }));
-    expect(templateHashOf({ a: 1 })).not.toBe(templateHashOf({ a: 2 }));
+    const hashOf = (fields: object): string =>
+      templateHashOf({ ...singleContainer({ image: "a" }), ...fields });
+    expect(hashOf({ a: 1, b: [{ c: 1, d: 2 }] })).toBe(hashOf({ b: [{ d: 2, c: 1 }], a: 1 }));
+    expect(hashOf({ a: 1 })).not.toBe(hashOf({ a: 2 }));
   });
 
   test("ids are the first 128 bits of SHA-256", () => {

@@ -3,6 +3,8 @@ import { assert } from "../../model/assert.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { SharedVolume } from "../../model/deployment/template.ts";
 import { documentPrefix } from "../../model/storage/document.ts";
+import { hashedOwnConfigs } from "../../model/storage/own-config.ts";
+import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 
 const idHexDigits = 32;
 
@@ -36,8 +38,15 @@ export function volumeIdOf(volume: SharedVolume): DeploymentId {
  * matter. The embedded config contents (`configs`) are excluded, so that a manifest has the same hash as the
  * template deployed from it. `document` is excluded, so that changing it replaces no replica.
  */
-export function templateHashOf(template: object): string {
-  return sha256Hex(canonicalJson({ ...template, configs: undefined, document: undefined }));
+export function templateHashOf(template: ReplicaTemplate): string {
+  return sha256Hex(
+    canonicalJson({
+      ...template,
+      configs: undefined,
+      ownConfigs: hashedOwnConfigs(template),
+      document: undefined,
+    }),
+  );
 }
 
 /**

@@ -47,7 +47,7 @@ import {
   promiseIdSchema,
   textSchema,
 } from "../schemas/scalars.ts";
-import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
+import { copiesSchema, portsSchema, templateSchema, ownConfigsSchema } from "../schemas/template.ts";
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
@@ -108,6 +108,7 @@ const inquireRequestSchema = v.object({
   isAnew: v.exactOptional(v.literal(true)),
   /** The current contents of the configs that running containers reload without a restart. */
   copies: v.exactOptional(copiesSchema),
+  ownConfigs: v.exactOptional(ownConfigsSchema),
 });
 const inquireResponseSchema = v.object({
   reports: v.array(reportSchema),

@@ -28,6 +28,7 @@ import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from ".
 import { remoteTypes } from "../../model/storage/remote-volume.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
 import type { CsiDriverSpec, CsiSource } from "../../model/storage/csi.ts";
+import { ownConfigsMax, type OwnConfig } from "../../model/storage/own-config.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;
@@ -65,6 +66,8 @@ export interface TemplateRules {
   readonly user: Checked<string>;
   readonly group: Checked<string>;
   readonly signal: Checked<string>;
+  /** A signal, or `none`. */
+  readonly reload: Checked<string>;
   readonly capability: Checked<string>;
   readonly volume: Checked<string>;
   readonly runtime: Checked<string>;
@@ -78,6 +81,7 @@ export interface TemplateRules {
   readonly device: Checked<string>;
   readonly httpPath: Checked<string>;
   readonly content: Checked<string>;
+  readonly configContent: Checked<string>;
   readonly labels: Checked<Record<string, string>>;
   readonly variables: Checked<ContainerTemplate["env"]>;
   readonly headers: Checked<Record<string, string>>;
@@ -129,6 +133,19 @@ export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
   v.array(configCopySchema),
   v.maxLength(copiesMax),
 );
+
+function ownConfigsOf(is: TemplateRules): Checked<readonly OwnConfig[]> {
+  const config = is.object({
+    name: configNameSchema,
+    content: is.configContent,
+    binary: optional(is.mark),
+    secret: optional(is.mark),
+  } satisfies FieldsOf<OwnConfig>);
+  return v.pipe(
+    v.array(config, "expected a list of configs"),
+    v.maxLength(ownConfigsMax, `more than ${ownConfigsMax} configs`),
+  );
+}
 
 export function portOf(is: TemplateRules): Checked<PortSpec> {
   return is.object({
@@ -190,7 +207,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
   const { exec, http } = actionsOf(is);
   const probe = probeOf(is);
   const { path: target } = is;
-  const mount = is.kinds("a mount of kind volume, bind or tmpfs", [
+  const mount = is.kinds("a mount of kind volume, scratch, bind or tmpfs", [
     is.object({
       kind: v.literal("volume"),
       volume: is.volume,
@@ -200,6 +217,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       perReplica: optional(is.mark),
       csi: optional(csiSourceOf(is)),
       shared: optional(is.mark),
+      bare: optional(is.mark),
       from: optional(volumeOwnerSchema),
       subpath: optional(is.subpath),
       remote: optional(
@@ -214,6 +232,15 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       propagation: optional(is.choice(propagations)),
     }),
     is.object({ kind: v.literal("tmpfs"), target, sizeBytes: is.size }),
+    is.object({
+      kind: v.literal("scratch"),
+      name: is.volume,
+      target,
+      readOnly: is.flag,
+      subpath: optional(is.subpath),
+      memory: optional(is.mark),
+      sizeBytes: optional(is.size),
+    }),
   ]);
   const capabilities = is.list("capabilities", is.capability);
   return is.object({
@@ -223,6 +250,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     entrypoint: optional(is.args),
     command: optional(is.args),
     env: is.variables,
+    expand: optional(is.mark),
     workingDirectory: optional(is.path),
     user: optional(is.user),
     resources: is.object({
@@ -266,7 +294,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
         owner: optional(is.user),
         secret: optional(is.mark),
         from: optional(configNameSchema),
-        reload: optional(is.signal),
+        reload: optional(is.reload),
       } satisfies FieldsOf<FileSpec>),
     ),
     logs: is.object({ fileBytes: is.logBytes, files: is.logFiles }),
@@ -317,6 +345,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     document: optional(is.document),
     api: optional(is.choice(apiScopes)),
     configs: optional(copiesSchema),
+    ownConfigs: optional(ownConfigsOf(is)),
   } satisfies FieldsOf<ReplicaTemplate>);
 }
 
@@ -351,6 +380,7 @@ export const peerRules: TemplateRules = {
   user: word,
   group: word,
   signal: word,
+  reload: word,
   capability: word,
   volume: word,
   runtime: word,
@@ -363,6 +393,7 @@ export const peerRules: TemplateRules = {
   device: path,
   httpPath: v.pipe(v.string(), v.maxLength(4_096)),
   content: v.pipe(v.string(), v.maxLength(1_048_576)),
+  configContent: v.string(),
   labels: texts,
   variables: v.record(v.string(), v.union([argument, v.object({ from: configNameSchema })])),
   headers: texts,
@@ -387,6 +418,7 @@ export const peerRules: TemplateRules = {
 };
 
 export const templateSchema = templateOf(peerRules);
+export const ownConfigsSchema = ownConfigsOf(peerRules);
 export const probeSchema = probeOf(peerRules);
 export const portsSchema = peerRules.list("ports", portOf(peerRules));
 export const resourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });

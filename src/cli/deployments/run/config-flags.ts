@@ -1,6 +1,6 @@
 /** Parsers for the flags of `muster run` that reference a config or secret. */
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import { parseFilePlace, parseStopSignal } from "../../../manifest/values/container.ts";
+import { parseFilePlace, parseReload } from "../../../manifest/values/container.ts";
 import { writtenMode } from "../../../manifest/schemas/mount-schema.ts";
 import { variableNames, type Written } from "../../../manifest/schemas/text-schemas.ts";
 import { parseConfigName } from "../../../manifest/schemas/variable-schema.ts";
@@ -18,6 +18,6 @@ export function parseFileFrom(text: string): Outcome<Written, string> {
   const place = parseFilePlace(where);
   if (!place.ok) return place;
   const { source: from, mode, path, owner } = place.value;
-  const checks = [parseConfigName(from), ...(reload === undefined ? [] : [parseStopSignal(reload)])];
+  const checks = [parseConfigName(from), ...(reload === undefined ? [] : [parseReload(reload)])];
   return checks.find((one) => !one.ok) ?? ok({ path, owner, from, mode: writtenMode(mode), reload });
 }

@@ -6,7 +6,7 @@ import { parseGroup, parsePath, parseUser } from "../../values/container.ts";
 import { parseImage } from "../../values/fields.ts";
 import { choice, listOf, parsedText } from "../../schemas/text-schemas.ts";
 import type { Table } from "../field.ts";
-import { defaulted, optional, required, textSet, argumentsForm } from "../forms.ts";
+import { defaulted, optional, required, textSet, argumentsForm, optionalTrueForm } from "../forms.ts";
 import { variablesForm } from "../../schemas/variable-schema.ts";
 
 export const programFields = {
@@ -67,12 +67,21 @@ export const programFields = {
     form: variablesForm,
     type: "map, or list of NAME=value",
     meaning:
-      "Environment variables to add to those of the image. An empty value sets an empty string. `{from: NAME}` takes the value from a config or secret in the same namespace.",
+      "Environment variables to add to those of the image. An empty value sets an empty string. `{from: NAME}` takes the value from `configs`, or from a config or secret in the same namespace.",
     example: "{GREETING: hello}",
     // `muster run` defines `-e` and `--env-file` itself, because they read local variables and files.
     flags: [],
     compose: undefined,
     otherNames: ["environment"],
+  },
+  expand: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning:
+      "Replaces `$(NAME)` in literal variables, `entrypoint`, `command` and exec probes. NAME is one of the container's `from` variables, or MUSTER_REPLICA, MUSTER_HOSTNAME, MUSTER_ADDRESS, MUSTER_INSTANCE, MUSTER_NODE or MUSTER_NODE_ADDRESS. `$$` gives `$`, and an unknown reference is left unchanged.",
+    example: "true",
+    flags: [],
+    compose: undefined,
   },
   workingDirectory: {
     name: "workingDir",

@@ -1,6 +1,6 @@
 /**
- * Sealing (encryption with the fleet's key) of a declared spec's secret files and mount options, before the
- * spec enters the Raft log. Omitted file content is filled in from the current spec.
+ * Sealing (encryption with the fleet's key) of a declared spec's secret files, configs and mount options,
+ * before the spec enters the Raft log. Omitted file content is filled in from the current spec.
  */
 import { programsDigestOf } from "../../../model/deployment/programs.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -14,7 +14,8 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { withRemoteOptions } from "../../../model/storage/remote-volume.ts";
-import { documentDigestOf } from "../../../model/deployment/template-document.ts";
+import { unhashedDigestOf } from "../../../model/deployment/template-document.ts";
+import { byName, type OwnConfig } from "../../../model/storage/own-config.ts";
 
 /** A deployment's current spec, as last read by this node. */
 export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;
@@ -92,7 +93,48 @@ export function sealedSpec(
     return { ...rest, ...contentOfBytes(plain), content: sealed };
   });
   const [fault] = problems;
-  return fault === undefined ? ok({ ...spec, template }) : refused(fault);
+  return fault === undefined
+    ? withSealedConfigs({ ...spec, template }, held, seal, isConfined === true)
+    : refused(fault);
+}
+
+function withSealedConfigs(
+  spec: DeploymentSpec,
+  held: DeploymentSpec | undefined,
+  seal: FileSeal,
+  isConfined: boolean,
+): Outcome<DeploymentSpec, Problem> {
+  if (spec.template.ownConfigs === undefined) return ok(spec);
+  const deployment = deploymentName(spec);
+  // A one-off run carries the sealed contents of its source.
+  const inherited = byName(held?.template.ownConfigs);
+  const next = "provide the config's content in plain text";
+  const ownConfigs: OwnConfig[] = [];
+  for (const config of spec.template.ownConfigs) {
+    const { name, content, secret } = config;
+    if (secret !== true) {
+      ownConfigs.push(config);
+      continue;
+    }
+    const plain = isSealed(content) ? seal.unseal(content) : bytesOfContent(config);
+    if (plain === undefined)
+      return refused({
+        code: "invalid-spec",
+        message: `the config ${name} of ${deployment} cannot be decrypted: it was encrypted with another fleet's key, or is damaged; nothing was changed`,
+        next,
+      });
+    const sealed = seal.seal(plain, `${deployment} config:${name}`);
+    const source = inherited.get(name);
+    const isInherited = source?.secret === true && source.content === content;
+    if (isConfined && isSealed(content) && sealed !== content && !isInherited)
+      return refused({
+        code: "forbidden",
+        message: `the config ${name} of ${deployment} was sealed for another deployment or name, and only an operator may move a sealed config`,
+        next,
+      });
+    ownConfigs.push({ name, ...contentOfBytes(plain), content: sealed, secret });
+  }
+  return ok({ ...spec, template: { ...spec.template, ownConfigs } });
 }
 
 function fileIn(
@@ -113,6 +155,6 @@ export function versionOf({ spec, templateHash }: CurrentSpec): SpecVersion {
     replicas,
     ...omitUndefined({ scale, sleep }),
     ...reachVersionOf(spec),
-    ...omitUndefined({ after, place, programsDigest, documentDigest: documentDigestOf(spec.template) }),
+    ...omitUndefined({ after, place, programsDigest, documentDigest: unhashedDigestOf(spec.template) }),
   };
 }

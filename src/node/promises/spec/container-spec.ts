@@ -54,6 +54,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...template.resources,
     ...settingsOf(template),
     mounts: template.mounts.map((mount): ContainerMount => {
+      if (mount.kind === "scratch") throw new Error("this node cannot mount scratch directories");
       if (mount.kind !== "volume") return mount;
       const mounted = start.mounted?.get(mount.target);
       const source = mounted ?? start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
@@ -104,6 +105,7 @@ function settingsOf({
   entrypoint: _entrypoint,
   command: _command,
   env: _env,
+  expand: _expand,
   workingDirectory: _workingDirectory,
   user: _user,
   resources: _resources,
