@@ -1,6 +1,6 @@
 /**
  * Measures the cost of idle deployments to a node. Run as root: `bun bench/idle.ts [--binary dist/muster]
- * [--deployments 500] [--replicas 0] [--seconds 60] [--settle 100]`.
+ * [--deployments 500] [--replicas 0] [--documents 0] [--seconds 60] [--settle 100]`.
  *
  * Two labs of three machines run side by side, one with the deployments and one without, so that both are
  * measured under the same host load. Prints each agent's CPU usage, each machine's network traffic, and the
@@ -14,11 +14,13 @@ import { parseArgs } from "node:util";
 import { Lab } from "../src/lab/lab.ts";
 import { agentOf, declareAll } from "./node/idle-fleet.ts";
 import { cpuShare, median } from "./node/measure.ts";
+import { MusterClient } from "../src/client/muster-client.ts";
 
 const { values } = parseArgs({
   options: {
     binary: { type: "string", default: join(import.meta.dir, "..", "dist", "muster") },
     deployments: { type: "string", default: "500" },
+    documents: { type: "string", default: "0" },
     replicas: { type: "string", default: "0" },
     seconds: { type: "string", default: "60" },
     settle: { type: "string", default: "100" },
@@ -32,6 +34,7 @@ const seconds = Number(values.seconds);
 interface Usage {
   /** Percent of one core. */
   readonly cpu: number;
+  readonly residentMiB: number;
   readonly sentKB: number;
   readonly receivedKB: number;
 }
@@ -44,10 +47,13 @@ try {
   const [none, many] = labs;
   if (none === undefined || many === undefined) throw new Error("both labs are running");
   await declareAll(many, deployments, replicas);
+  const { documents } = new MusterClient(many.socketOf("n1"));
+  for (let number = 0; number < Number(values.documents); number++)
+    await documents.put({ namespace: "default", name: `idle-${number}`, content: "x".repeat(4_096) });
   await Bun.sleep(Number(values.settle) * 1_000);
   const [without, withAll] = await Promise.all([measureUsage(none), measureUsage(many)]);
   print("without deployments", without);
-  print(`with ${deployments} idle ones of ${replicas} replicas`, withAll);
+  print(`with ${deployments} idle ones of ${replicas} replicas, and ${values.documents} documents`, withAll);
   const ratio = mean(withAll.map(({ cpu }) => cpu)) / mean(without.map(({ cpu }) => cpu));
   console.log(`CPU of an agent, with to without: ${ratio.toFixed(2)}`);
 } finally {
@@ -68,6 +74,7 @@ async function measureUsage(lab: Lab): Promise<readonly Usage[]> {
       const perSecond = (bytes: number): number => bytes / seconds / 1_000;
       return {
         cpu,
+        residentMiB: (await new MusterClient(lab.socketOf(name)).status()).rssBytes / 2 ** 20,
         sentKB: perSecond(after.sent - before.sent),
         receivedKB: perSecond(after.received - before.received),
       };
@@ -92,6 +99,6 @@ function print(what: string, uses: readonly Usage[]): void {
   const range = `${Math.min(...cpu).toFixed(2)} to ${Math.max(...cpu).toFixed(2)}`;
   const [sent, received] = [median(uses.map((use) => use.sentKB)), median(uses.map((use) => use.receivedKB))];
   console.log(
-    `${what.padEnd(44)} ${mean(cpu).toFixed(2)} % of a core (${range}), ${sent.toFixed(1)} kB/s sent, ${received.toFixed(1)} kB/s received`,
+    `${what.padEnd(44)} ${mean(cpu).toFixed(2)} % of a core (${range}), ${sent.toFixed(1)} kB/s sent, ${received.toFixed(1)} kB/s received, ${median(uses.map((use) => use.residentMiB)).toFixed(0)} MiB resident`,
   );
 }

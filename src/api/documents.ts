@@ -9,17 +9,25 @@ import type {
   DocumentSpec,
   DocumentView,
   DocumentWritten,
+  SavedDocument,
 } from "../model/storage/document.ts";
 import type { DeploymentKey } from "./deployments.ts";
 import type { WriteOptions } from "./writes.ts";
 
 export type DocumentWriteOptions = WriteOptions & DocumentConditions;
 
+export interface DocumentBackup {
+  readonly document: SavedDocument;
+  /** True if a member responded instead of the leader. */
+  readonly isStale: boolean;
+}
+
 export interface DocumentsApi {
   /** Lists the documents of a namespace, or of all namespaces, sorted by name. */
   list(namespace: string | undefined): Promise<readonly DocumentView[]>;
   /** Fails with `not-found` only if the directory shows that the document does not exist. */
   get(key: DocumentKey): Promise<Outcome<Document, Problem>>;
+  saved(key: DocumentKey): Promise<Outcome<DocumentBackup, Problem>>;
   put(spec: DocumentSpec, options: DocumentWriteOptions): Promise<Outcome<DocumentWritten, Problem>>;
   /** `changed` is false if the document does not exist. */
   delete(

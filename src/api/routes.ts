@@ -57,6 +57,7 @@ import type { VolumeKey } from "./volumes.ts";
 import type { WriteResponse } from "./writes.ts";
 import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
 import type { VersionDocument } from "../model/deployment/template-document.ts";
+import type { DocumentBackup } from "./documents.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -162,6 +163,7 @@ interface VolumeRoutes {
 interface DocumentRoutes {
   "GET /v1/documents": WithQuery<{ namespace?: string }, readonly DocumentView[]>;
   "GET /v1/documents/:namespace/:name": Bare<Document>;
+  "GET /v1/documents/:namespace/:name/backup": Bare<DocumentBackup>;
   "PUT /v1/documents/:namespace/:name": WithContent<
     { secret?: boolean; application?: string },
     DocumentWritten

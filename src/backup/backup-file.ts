@@ -24,6 +24,8 @@ import { checkDocument } from "../manifest/validation/errors.ts";
 import { formatPath, type PathKey } from "../manifest/field-path.ts";
 import type { SavedStore } from "../model/storage/store.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
+import type { SavedDocument } from "../model/storage/document.ts";
+import { savedDocumentSchema } from "../wire/views/documents.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */
 export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datagramKey" | "chain">;
@@ -47,6 +49,7 @@ export interface Backup {
   readonly quotas?: readonly NamedQuota[];
   /** The key-value stores. Omitted if there are none, so that version 0.1.0 can restore the backup. */
   readonly stores?: readonly SavedStore[];
+  readonly documents?: readonly SavedDocument[];
 }
 
 export interface BackupMember {
@@ -58,10 +61,10 @@ const format = "muster-backup";
 /** The version of the file format. Increment it for every change that an older release would misread. */
 const version = 1;
 /**
- * Maximum size of a backup file. This is far larger than the specs of a real fleet, yet small enough to read
+ * Maximum size of a backup file. This holds thousands of typical documents, yet is small enough to read
  * into memory in one piece.
  */
-export const backupBytesMax = 32 * 1024 * 1024;
+export const backupBytesMax = 128 * 1024 * 1024;
 const headerBytesMax = 4096;
 
 const newer = "restore it with the version that wrote it, or a newer one";
@@ -95,11 +98,12 @@ const contentSchema = closedObject({
   people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
+  documents: v.exactOptional(v.array(savedDocumentSchema)),
 });
 
 /** Serializes a backup. Throws ProblemError if the result exceeds `backupBytesMax`. */
 export function writeBackup(backup: Backup, passphrase: string | undefined, savedAtMs: number): Uint8Array {
-  const { fleet, members, deployments, missing, people: users, quotas, stores } = backup;
+  const { fleet, members, deployments, missing, people: users, quotas, stores, documents } = backup;
   const datagramKey = Buffer.from(fleet.datagramKey).toString("hex");
   const { rootPem, issuingKeyPem, chain } = fleet;
   // `chain` is the history of key rotations. It is omitted when empty, so that older releases, which do not
@@ -107,7 +111,7 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
   const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
   const content = Buffer.from(
-    `${JSON.stringify({ fleet: keys, members, deployments, missing, people: users, quotas, stores })}\n`,
+    `${JSON.stringify({ fleet: keys, members, deployments, missing, people: users, quotas, stores, documents })}\n`,
   );
   const { bytes, ...encryption } =
     passphrase === undefined ? { bytes: content } : encrypt(content, passphrase);
@@ -117,8 +121,8 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   if (file.byteLength <= backupBytesMax) return file;
   throw new ProblemError({
     code: "unsupported",
-    message: `the deployment specs${stores === undefined ? "" : " and stores"} take ${Math.ceil(file.byteLength / 2 ** 20)} MiB, but a backup is limited to ${backupBytesMax / 2 ** 20} MiB`,
-    next: "move large deployment files and large store values into an image or a volume",
+    message: `the deployment specs${stores === undefined ? "" : " and stores"}${documents === undefined ? "" : " and documents"} take ${Math.ceil(file.byteLength / 2 ** 20)} MiB, but a backup is limited to ${backupBytesMax / 2 ** 20} MiB`,
+    next: "move large deployment files and large store values into an image or a volume, and delete unused documents",
   });
 }
 

@@ -41,7 +41,7 @@ export async function savedStores(client: StoreClient, isPartial: boolean): Prom
   return result;
 }
 
-function ignoreNotFound(error: unknown): undefined {
+export function ignoreNotFound(error: unknown): undefined {
   if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
   throw error;
 }

@@ -60,6 +60,7 @@ import { registerUi } from "./ui.ts";
 import { registerCompletion } from "./usage/completion.ts";
 import { registerStore } from "./stores/store.ts";
 import { configCommands } from "./configs/config.ts";
+import { registerDocument } from "./stores/document.ts";
 
 export interface CommandEntry {
   readonly name: string;
@@ -280,6 +281,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.files,
     description: "read and write key-value stores, and list, delete or recover them",
     register: registerStore,
+  },
+  {
+    name: "document",
+    group: groups.files,
+    description: "list, print or delete documents, such as stored Kubernetes objects",
+    register: registerDocument,
   },
   ingressCommand,
   {

@@ -35,6 +35,10 @@ export class DocumentsClient {
     }
   }
 
+  saved(key: DocumentKey) {
+    return this.#json("GET /v1/documents/:namespace/:name/backup", { key });
+  }
+
   put({ namespace, name, content, secret, application }: DocumentSpec, conditions: DocumentConditions = {}) {
     const query = omitUndefined({ secret, application });
     const sent = { key: { namespace, name }, query, content: new TextEncoder().encode(content) };

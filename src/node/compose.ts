@@ -151,7 +151,13 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
         addSearchAddresses: (at: readonly string[]) => agent.fleet.addFormerAddresses(at),
       };
       await restoreFleet(
-        { ...restoring, access: agent.access, quotas: agent.quotas, stores: agent.stores },
+        {
+          ...restoring,
+          access: agent.access,
+          quotas: agent.quotas,
+          stores: agent.stores,
+          documents: agent.documents,
+        },
         restored,
         dataDirectory,
       ).catch(async (error: unknown) => {

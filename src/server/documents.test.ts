@@ -7,6 +7,8 @@ import { singleContainer } from "../model/deployment/template.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import { documentBytesMax } from "../model/storage/document.ts";
 import type { WatchLine, WatchRequest } from "../model/watch/stream.ts";
+import { savedDocuments } from "../backup/saved-documents.ts";
+import { waitFor } from "../../test/wait-for.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -133,4 +135,69 @@ test("each version keeps its document, and undo restores it", async () => {
   ]);
   await client.steer(spec, { kind: "undo", to: 1 });
   expect((await client.inspect(spec)).spec.template.document).toBe("first");
+});
+
+test("a sealed value in a secret document is not decrypted", async () => {
+  const spec = { namespace: "sealed", name: "a", content: "hunter2", secret: true } as const;
+  await client.documents.put(spec);
+  const { content } = (await client.documents.saved(spec)).document;
+  expect(content).toStartWith("muster-sealed:");
+  for (const name of ["a", "b"]) {
+    await client.documents.put({ ...spec, name, content });
+    expect(await client.documents.get({ ...spec, name })).toMatchObject({ content });
+  }
+});
+
+test("a backup restores documents in a later epoch", async () => {
+  const spec = {
+    namespace: "saved",
+    name: "a",
+    content: "hunter2",
+    secret: true,
+    application: "shop",
+  } as const;
+  const { etag } = await client.documents.put(spec);
+  const documents = (await savedDocuments(client.documents, false)).documents.filter(
+    ({ namespace }) => namespace === "saved",
+  );
+  const other = await createMemoryNode();
+  try {
+    for (const one of [...documents, ...documents]) await other.agent.documents.restore(one);
+    expect(await other.agent.documents.get(spec)).toEqual({ ok: true, value: { ...spec, etag } });
+    expect(await other.agent.documents.saved(spec)).toMatchObject({ value: { document: { epoch: 2 } } });
+  } finally {
+    await other.close();
+  }
+});
+
+test("muster document shows a document, which is absent from deployments and their metrics", async () => {
+  await client.documents.put({ namespace: "cli", name: "Note.a", content: "text" });
+  expect(await client.deployments("cli")).toEqual([]);
+  expect(JSON.stringify(await node.agent.fleet.metrics())).not.toContain("document:");
+  expect((await node.muster("document ls -n cli")).out).toMatch(/cli\/Note.a +- +no +available/);
+  expect((await node.muster("document get cli/Note.a")).out).toBe("text");
+  expect((await node.muster("document rm -n cli Note.a")).code).toBe(0);
+  expect((await node.muster("document get cli/Note.a")).errors).toContain("does not exist");
+});
+
+test("a job's new document is not printed, and starts no run", async () => {
+  const key = { namespace: "default", name: "once" };
+  const manifest = (text: string) => `name: once\nimage: job\njob: {}\ndocument: hunter${text}\n`;
+  expect(await node.muster("apply -f -", manifest("1"))).toMatchObject({ code: 0 });
+  await waitFor("the run ends", async () => (await client.inspect(key)).job?.last !== undefined);
+  const runs = await client.runs(key);
+  expect((await node.muster("plan -f -", manifest("2"))).out).toContain("checksum");
+  for (const command of [
+    "plan -f -",
+    "manifest -f -",
+    "apply -f -",
+    "events once",
+    "rollout history once",
+    "inspect once --manifest",
+  ]) {
+    const { out } = await node.muster(command, manifest("2"));
+    expect(out, command).not.toMatch(/^$|hunter/);
+  }
+  expect((await client.inspect(key)).spec.template.document).toBe("hunter2");
+  expect((await client.runs(key)).runs).toEqual(runs.runs);
 });

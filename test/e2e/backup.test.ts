@@ -98,6 +98,9 @@ describe.skipIf(missing.length > 0)("a backup", () => {
 
   test("contains all deployments, is readable only by its owner, and never overwrites a file", async () => {
     await fleet.text("n1", "apply", "-f", manifest, "--wait");
+    await fleet
+      .client("n1")
+      .documents.put({ namespace: "notes", name: "a", content: "hunter2", secret: true });
     prefix = await fleetOf("n1");
     oldInvite = (await fleet.text("n1", "invite", "--token")).trim();
     const result = await backup("n2", file);
@@ -113,6 +116,7 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     const restored = await up("n1", "--restore", file, "--memory", "1Mi");
     expect([restored.code, restored.errors]).toEqual([0, ""]);
     expect(await fleetOf("n1")).toBe(prefix);
+    expect(await fleet.text("n1", "document", "get", "notes/a")).toBe("hunter2");
     const known = await fleet.json<readonly DeploymentView[]>("n1", "ps", "-A");
     expect(known.map(({ name, desired, epoch }) => [name, desired, epoch])).toEqual([
       ["web", 3, 2],

@@ -178,6 +178,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster store set web key.pem --secret --file key.pem",
     "muster store ls",
   ],
+  document: [
+    "muster document ls",
+    "muster document get shop/ConfigMap.web",
+    "muster document rm shop/ConfigMap.web",
+  ],
   volume: [
     "muster volume ls",
     "muster volume move db --to n2",

@@ -19,7 +19,7 @@ export interface RemoteCommand<T> {
 }
 
 /** Limits for a remote command. The size limit must fit a backup, which is the largest output. */
-const limits = { timeoutMs: 120_000, bytesMax: 64 * 1024 * 1024 };
+const limits = { timeoutMs: 120_000, bytesMax: 160 * 1024 * 1024 };
 /** Marks the start of the output, because an account's shell startup files may print before it. */
 const mark = "-- muster begins --";
 const notFound = 127;

@@ -248,7 +248,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       ...{ deployment, namespace, name, group, epoch, founder, voters, deleted: false },
       // Equals the record version that the cohort's first leader will compute.
       version: 1 + (declaration?.specVersion ?? 0),
-      ...omitUndefined({ ancestry, declaration }),
+      ...omitUndefined({ ancestry, declaration, documentName: declared.documentName }),
     };
   }
 

@@ -17,6 +17,7 @@ export interface Declared {
    * an earlier attempt.
    */
   readonly random: string;
+  readonly documentName?: string;
   /** Set when the deployment is recovered after quorum loss. */
   readonly ancestry?: Ancestry;
   /** The spec to store in the directory record, if all directory nodes support that. */

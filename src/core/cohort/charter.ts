@@ -5,6 +5,7 @@ import { pinsField } from "../../model/images/pin.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CohortState } from "./state.ts";
 import { isReturn, lastThatRan } from "./versions/versions.ts";
+import { documentNameField } from "../../model/storage/document-cohort.ts";
 
 /**
  * Maximum length of a declaration as JSON, in characters. A larger declaration is left out of the directory
@@ -80,6 +81,8 @@ export function declarationIn({
   specVersion,
   declaredMs,
 }: CharterDeclaration): CharterDeclaration | undefined {
+  // Avoid serializing a large document only to measure it.
+  if ((spec.template.document?.length ?? 0) > declarationMax) return undefined;
   const isSmall = JSON.stringify(spec).length <= declarationMax;
   return isSmall ? { spec, templateHash, ...pinsField(pins), specVersion, declaredMs } : undefined;
 }
@@ -90,6 +93,7 @@ export function charterOf(state: CohortState): Charter {
     deployment: state.deployment,
     namespace: state.spec.namespace,
     name: state.spec.name,
+    ...documentNameField(state.spec),
     group: state.group,
     epoch: state.epoch,
     version: state.charterVersion,

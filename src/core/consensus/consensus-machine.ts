@@ -215,7 +215,7 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
         return;
       }
       case "snapshot-taken":
-        this.#saveSnapshot(input.index, input.data);
+        this.#saveSnapshot(input.index, input.data, input.tailEntries);
         return;
       case "unreachable":
         raw.reportUnreachable(input.peer);
@@ -306,14 +306,14 @@ export class ConsensusMachine implements Machine<ConsensusInput, ConsensusEffect
   }
 
   /** Stores a snapshot and compacts the log. Ignores a snapshot that is not newer than the current one. */
-  #saveSnapshot(index: number, data: Uint8Array): void {
+  #saveSnapshot(index: number, data: Uint8Array, tailEntries = this.#options.tailEntries): void {
     const { log } = this.#raw;
     if (index <= log.snapshot.index) return;
     this.#isSnapshotRequested = false;
     assert(index <= log.applied, "a snapshot covers only applied entries");
     const conf = this.#confs.findLast((known) => known.index <= index)?.conf;
     assert(conf !== undefined, "the configuration at a snapshot's index is known");
-    const compactTo = Math.max(index - this.#options.tailEntries, log.firstIndex - 1);
+    const compactTo = Math.max(index - tailEntries, log.firstIndex - 1);
     const snapshot = this.#raw.saveSnapshot(data, index, conf, compactTo);
     this.#confs = this.#confs.filter((known) => known.index >= index || known.conf === conf);
     this.#effects.push({

@@ -46,7 +46,13 @@ export type ConsensusInput =
    * A snapshot of the state machine after applying `index`, which must come from an "apply" or "restore"
    * effect.
    */
-  | { readonly kind: "snapshot-taken"; readonly index: number; readonly data: Uint8Array }
+  | {
+      readonly kind: "snapshot-taken";
+      readonly index: number;
+      readonly data: Uint8Array;
+      /** Overrides the option of the same name. */
+      readonly tailEntries?: number | undefined;
+    }
   /** The transport failed to deliver a message to `peer`. */
   | { readonly kind: "unreachable"; readonly peer: MemberId }
   /**

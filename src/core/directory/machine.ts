@@ -30,6 +30,7 @@ import {
 } from "./record.ts";
 import { digestOf, Replicator } from "./replicator.ts";
 import { sizeOf } from "./record-store.ts";
+import { boundedPage } from "./page-size.ts";
 
 interface Put {
   readonly requestId: number;
@@ -224,7 +225,12 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       const here = this.#replicator.copyOf(held, now, copy.record);
       if (isNews(copy.record, here.record)) newer.push(here);
     }
-    this.#outbox.send(from, { kind: "stored", sequence: message.sequence, digests, newer });
+    this.#outbox.send(from, {
+      kind: "stored",
+      sequence: message.sequence,
+      digests,
+      newer: boundedPage(newer),
+    });
   }
 
   #stored(from: NodeId, message: MessageOf<"stored">, now: Instant): void {

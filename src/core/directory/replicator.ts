@@ -21,6 +21,7 @@ import {
   type RecordRef,
 } from "./record.ts";
 import { hashOf, RecordStore, sizeOf, type StoredRecord } from "./record-store.ts";
+import { boundedPage } from "./page-size.ts";
 
 /** Delay between the response to a full batch of digests and sending the next batch. */
 const NEXT_PAGE_MS = 50;
@@ -183,7 +184,7 @@ export class Replicator {
         copies.push(this.copyOf(held, now));
       }
     }
-    this.#parts.outbox.send(from, { kind: "compared", same, wanted, copies });
+    this.#parts.outbox.send(from, { kind: "compared", same, wanted, copies: boundedPage(copies) });
   }
 
   onCompared(
@@ -200,7 +201,11 @@ export class Replicator {
       if (held !== undefined) copies.push(this.copyOf(held, now));
     }
     if (copies.length > 0)
-      this.#parts.outbox.send(from, { kind: "store", sequence: this.nextSequence(), copies });
+      this.#parts.outbox.send(from, {
+        kind: "store",
+        sequence: this.nextSequence(),
+        copies: boundedPage(copies),
+      });
     const isFullPage = message.same.length + message.wanted.length >= this.#options.batch;
     if (isFullPage) this.#retryAt = Math.min(this.#retryAt, now + NEXT_PAGE_MS);
   }

@@ -13,6 +13,8 @@ export interface Charter {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
+  /** The name of the cohort's document, so that an unavailable document can be listed. */
+  readonly documentName?: string;
   readonly group: GroupId;
   /**
    * Incremented each time the deployment's cohort is created or recovered. A higher epoch supersedes a lower

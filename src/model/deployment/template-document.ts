@@ -52,3 +52,8 @@ function checksum(text: string): string {
   }
   return [high, low].map((half) => (half >>> 0).toString(16).padStart(8, "0")).join("");
 }
+
+/** Returns the time that a request with this template may take longer, enough for a link of 4 Mbit/s. */
+export function documentTransferMs({ document = "" }: ReplicaTemplate): number {
+  return Math.floor(document.length / 500);
+}

@@ -38,3 +38,9 @@ export function storedDocumentOf(spec: DeploymentSpec): Document | undefined {
 export function documentViewOf({ content: _content, ...view }: Document): DocumentView {
   return view;
 }
+
+/** Returns the field `documentName` of the cohort's directory record. */
+export function documentNameField(spec: DeploymentSpec): { readonly documentName?: string } {
+  const documentName = isDocument(spec) ? spec.template.document?.split("\n", 1)[0] : undefined;
+  return documentName === undefined ? {} : { documentName };
+}

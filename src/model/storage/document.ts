@@ -51,3 +51,15 @@ export interface DocumentWritten {
   readonly etag: string;
   readonly changed: boolean;
 }
+
+/** A document in a backup. Secret content is sealed. */
+export interface SavedDocument extends DocumentSpec {
+  readonly epoch: number;
+}
+
+export const documentLabelPrefix = "the document ";
+
+/** Names a document in a message. */
+export function formatDocument({ namespace, name }: DocumentKey): string {
+  return `${documentLabelPrefix}${namespace}/${name}`;
+}

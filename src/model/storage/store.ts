@@ -1,6 +1,7 @@
 /** Stores: small versioned values of a namespace. Each store is a cohort without replicas (docs/internals/protocols/stores.md). */
 import type { Holding } from "./lock.ts";
 import type { Problem } from "../problems/problem.ts";
+import { formatDocument } from "./document.ts";
 
 export interface StoreKey {
   readonly namespace: string;
@@ -55,7 +56,8 @@ export function storeName({ namespace, name }: StoreKey): string {
 export const storeLabelPrefix = "the store ";
 
 /** Names any cohort in a message: `shop/web`, or `the store shop/web`. */
-export function formatCohortName(cohort: StoreKey): string {
+export function formatCohortName(cohort: StoreKey & { readonly documentName?: string }): string {
+  if (cohort.documentName !== undefined) return formatDocument({ ...cohort, name: cohort.documentName });
   return isStore(cohort) ? `${storeLabelPrefix}${storeName(storeKeyOf(cohort))}` : storeName(cohort);
 }
 

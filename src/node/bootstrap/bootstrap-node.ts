@@ -46,6 +46,8 @@ import {
 import type { Groups } from "../cohorts/groups.ts";
 import type { WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
+import { documentNameField } from "../../model/storage/document-cohort.ts";
+import { documentTransferMs } from "../../model/deployment/template-document.ts";
 
 export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
   readonly directory: Directory;
@@ -126,6 +128,7 @@ class BootstrapNode {
       isExclusive: spec.guarantee === "exclusive",
       ...ancestry,
       ...declaration,
+      ...documentNameField(spec),
     });
     return this.#result.promise;
   }
@@ -218,7 +221,8 @@ class BootstrapNode {
     const first = defined(this.#first, "the initial placement");
     this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
     const request = { charter, snapshot: this.#initialState.snapshot, lead };
-    const calls = peers.callEach(nodes, methods.found, request, bootstrapTimeoutMs);
+    const timeoutMs = bootstrapTimeoutMs + documentTransferMs(this.#request.spec.template);
+    const calls = peers.callEach(nodes, methods.found, request, timeoutMs);
     for (const [at, node] of nodes.entries())
       defined(calls[at], "a call for each node").then(
         () => this.#driver.feed({ kind: "durable", node }),

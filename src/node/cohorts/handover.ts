@@ -15,6 +15,7 @@ import type { Group } from "./group.ts";
 import type { Groups } from "./groups.ts";
 import type { Peers } from "../peers/peers.ts";
 import { formatCohortName, storeLabelPrefix } from "../../model/storage/store.ts";
+import { documentLabelPrefix } from "../../model/storage/document.ts";
 
 export interface HandoverPorts {
   readonly clock: Clock;
@@ -72,7 +73,9 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
   return {
     code: "no-quorum",
     message: `${node} has not left: too few other voters are up, so ${which} would lose quorum and could not be changed or deleted`,
-    ...advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeLabelPrefix) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`,
+    ...(first.startsWith(documentLabelPrefix)
+      ? { next: "start the machines that are down and run the command again; use --force to leave anyway" }
+      : advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeLabelPrefix) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`),
   };
 }
 

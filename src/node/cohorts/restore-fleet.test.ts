@@ -52,7 +52,12 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
       addresses: [],
     };
     await restoreFleet(
-      { ...ports, stores: node.agent.stores, restore: (one) => deployments.restore(one) },
+      {
+        ...ports,
+        stores: node.agent.stores,
+        documents: node.agent.documents,
+        restore: (one) => deployments.restore(one),
+      },
       saved,
       node.directory,
     );
@@ -90,7 +95,7 @@ test("a CSI driver is restored after the records of its volumes, and before the 
       addresses: [],
     };
     await restoreFleet(
-      { ...ports, stores: { restore }, restore: ({ spec }) => restore(spec) },
+      { ...ports, stores: { restore }, documents: { restore }, restore: ({ spec }) => restore(spec) },
       saved,
       node.directory,
     );

@@ -1,5 +1,5 @@
 /**
- * Recreation of the deployments, stores, grants and quotas of a fleet that is restored from a backup.
+ * Recreation of the deployments, stores, documents, grants and quotas of a fleet that is restored from a backup.
  * Deployments are created concurrently, so that they share disk commits.
  */
 import type { AccessView } from "../../model/permissions/access.ts";
@@ -10,6 +10,7 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { deleteRestored, type Restored, type SavedDeployment } from "../identity/pending-restore.ts";
 import type { SavedStore } from "../../model/storage/store.ts";
+import type { SavedDocument } from "../../model/storage/document.ts";
 
 const concurrency = 32;
 /**
@@ -26,6 +27,7 @@ export interface RestoringPorts {
   readonly restore: (one: SavedDeployment) => Promise<Outcome<unknown, Problem> | undefined>;
   /** Does nothing if the fleet already has the store. */
   readonly stores: { restore(one: SavedStore): Promise<Outcome<unknown, Problem>> };
+  readonly documents: { restore(one: SavedDocument): Promise<Outcome<unknown, Problem>> };
   readonly access: { restore(saved: AccessView): Promise<void> };
   readonly quotas: {
     restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void>;
@@ -40,7 +42,7 @@ export interface RestoringPorts {
  */
 export async function restoreFleet(
   ports: RestoringPorts,
-  { deployments, missing, addresses, people: users, quotas, stores = [] }: Restored,
+  { deployments, missing, addresses, people: users, quotas, stores = [], documents = [] }: Restored,
   dataDirectory: string,
 ): Promise<void> {
   // CSI drivers come last, because a replica that mounted before its volume's record was restored could get
@@ -58,6 +60,7 @@ export async function restoreFleet(
     drivers,
     stores.filter(({ namespace }) => !namespaces.has(namespace)),
   );
+  await restoreEach(ports.clock, documents, (one) => ports.documents.restore(one));
   if (users !== undefined) await ports.access.restore(users);
   if (quotas !== undefined)
     await ports.quotas.restore(quotas, new Set(deployments.map(({ spec }) => spec.namespace)));
@@ -75,14 +78,22 @@ async function restoreCohorts(
   deployments: readonly SavedDeployment[],
   stores: readonly SavedStore[],
 ): Promise<void> {
-  const rest = deployments.values();
-  const work = async (): Promise<void> => {
-    for (const one of rest) await retryUntilCreated(ports.clock, () => ports.restore(one));
-  };
-  await Promise.all(Array.from({ length: concurrency }, work));
+  await restoreEach(ports.clock, deployments, ports.restore);
   // Restore stores after the deployments. The first cohort in a namespace determines whether the namespace is
   // open to other namespaces, and that must be a deployment.
   for (const one of stores) await retryUntilCreated(ports.clock, () => ports.stores.restore(one));
+}
+
+async function restoreEach<Saved>(
+  clock: Clock,
+  all: readonly Saved[],
+  restore: (one: Saved) => ReturnType<RestoringPorts["restore"]>,
+): Promise<void> {
+  const rest = all.values();
+  const work = async (): Promise<void> => {
+    for (const one of rest) await retryUntilCreated(clock, () => restore(one));
+  };
+  await Promise.all(Array.from({ length: concurrency }, work));
 }
 
 async function retryUntilCreated(

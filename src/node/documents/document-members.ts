@@ -24,10 +24,10 @@ export interface DocumentMembersPorts {
 type Request = v.InferOutput<typeof methods.readDocuments.request>;
 type Response = v.InferOutput<typeof methods.readDocuments.response>;
 export type Part = Request["part"];
-export type MemberRead = Extract<Response, { readonly kind: "read" }>;
+export type MemberRead = Extract<Response, { readonly kind: "read" }> & { readonly isStale: boolean };
 
 /** Long enough to transfer the largest document at 5 Mbit/s. */
-export const transferTimeoutMs = 4_000;
+const transferTimeoutMs = 4_000;
 
 export function serveDocumentReads({ peers, groups }: DocumentMembersPorts): void {
   peers.handle(methods.readDocuments, (_from, { group, part, isStale }): Response => {
@@ -39,6 +39,7 @@ export function serveDocumentReads({ peers, groups }: DocumentMembersPorts): voi
       kind: "read",
       isDeleted: state.status !== "active",
       specVersion: state.specVersion,
+      epoch: state.epoch,
     } as const;
     if (read.isDeleted) return read;
     if (!isStale && !member.isCurrentSteward)
@@ -68,12 +69,16 @@ export async function readFromCohort(
   const call = async (node: NodeId, timeoutMs: number, isStale = false) => {
     const request = { group: charter.group, part, isStale };
     const response = await peers.call(node, methods.readDocuments, request, timeoutMs).catch(failedCall);
-    return response.kind === "read" ? ({ kind: "done", value: response } as const) : response;
+    return response.kind === "read" ? ({ kind: "done", value: { ...response, isStale } } as const) : response;
   };
   const voters = ports.groups.get(charter.group)?.state?.voters ?? charter.voters;
   const live = voters.filter((node) => mayRespond(view, node));
   if (2 * live.length > voters.length) {
-    const response = await callStewardForUser(ports, { ...charter, voters: live }, call);
+    // A directory record omits the spec only if the spec is large.
+    const isLarge = part !== "metadata" && charter.declaration === undefined;
+    const response = await callStewardForUser(ports, { ...charter, voters: live }, (node, timeoutMs) =>
+      call(node, isLarge ? transferTimeoutMs : timeoutMs),
+    );
     if (response.ok) return response.value;
   }
   const members = new Set([peers.self, ...live, ...charter.voters.filter((node) => mayRespond(view, node))]);

@@ -1,23 +1,19 @@
 /** The errors of requests for documents. */
 import type { Problem } from "../../model/problems/problem.ts";
-import { documentsMax, type DocumentKey } from "../../model/storage/document.ts";
-
-function subject({ namespace, name }: DocumentKey): string {
-  return `the document ${namespace}/${name}`;
-}
+import { formatDocument, documentsMax, type DocumentKey } from "../../model/storage/document.ts";
 
 export function noDocument(key: DocumentKey): Problem {
-  return { code: "not-found", message: `${subject(key)} does not exist` };
+  return { code: "not-found", message: `${formatDocument(key)} does not exist` };
 }
 
 export function documentExists(key: DocumentKey): Problem {
-  return { code: "already-exists", message: `${subject(key)} already exists` };
+  return { code: "already-exists", message: `${formatDocument(key)} already exists` };
 }
 
 export function documentChanged(key: DocumentKey): Problem {
   return {
     code: "changed",
-    message: `${subject(key)} was changed or deleted since it was read`,
+    message: `${formatDocument(key)} was changed or deleted since it was read`,
     next: "read it again, and repeat the change",
   };
 }
@@ -25,7 +21,7 @@ export function documentChanged(key: DocumentKey): Problem {
 export function unknownDocument(key: DocumentKey, silent: readonly string[]): Problem {
   return {
     code: "no-quorum",
-    message: `cannot determine whether ${subject(key)} exists: its directory nodes cannot be reached (${silent.join(", ")})`,
+    message: `cannot determine whether ${formatDocument(key)} exists: its directory nodes cannot be reached (${silent.join(", ")})`,
     next: "retry from another node, or when the listed nodes respond",
   };
 }
@@ -33,15 +29,15 @@ export function unknownDocument(key: DocumentKey, silent: readonly string[]): Pr
 export function unavailableDocument(key: DocumentKey, voters: readonly string[]): Problem {
   return {
     code: "no-steward",
-    message: `${subject(key)} is unavailable: no node that stores it responds (${voters.join(", ")})`,
-    next: "start one of these machines; if they are lost permanently, forget them and delete the document",
+    message: `${formatDocument(key)} is unavailable: no node that stores it responds (${voters.join(", ")})`,
+    next: "start one of these machines; if they are lost permanently, delete the document",
   };
 }
 
 export function unconfirmedWrite(key: DocumentKey, voters: readonly string[]): Problem {
   return {
     code: "no-steward",
-    message: `${subject(key)} has no leader among ${voters.join(", ")}; the write may still take effect`,
+    message: `${formatDocument(key)} has no leader among ${voters.join(", ")}; the write may still take effect`,
     next: "check that these machines are up, and try again",
   };
 }
@@ -49,15 +45,23 @@ export function unconfirmedWrite(key: DocumentKey, voters: readonly string[]): P
 export function damagedDocument(key: DocumentKey): Problem {
   return {
     code: "internal",
-    message: `the content of ${subject(key)} is damaged`,
+    message: `the content of ${formatDocument(key)} is damaged`,
     next: "write the document again, or delete it",
   };
 }
 
 export function tooManyDocuments(key: DocumentKey): Problem {
   return {
-    code: "invalid-request",
-    message: `${subject(key)} was not created: its namespace has ${documentsMax} documents, which is the limit`,
+    code: "over-quota",
+    message: `${formatDocument(key)} was not created: its namespace has ${documentsMax} documents, which is the limit`,
     next: "delete unused documents, or use another namespace",
+  };
+}
+
+export function incompleteList(silent: readonly string[]): Problem {
+  return {
+    code: "no-quorum",
+    message: `cannot list all documents: the directory nodes of a document cannot be reached (${silent.join(", ")})`,
+    next: "retry from another node, or when the listed nodes respond",
   };
 }

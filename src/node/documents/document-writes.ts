@@ -15,7 +15,7 @@ import {
   storedDocumentOf,
 } from "../../model/storage/document-cohort.ts";
 import {
-  documentBytesMax,
+  type SavedDocument,
   documentsMax,
   type DocumentKey,
   type DocumentSpec,
@@ -26,11 +26,15 @@ import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
 import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
-import { specAcceptanceProblem } from "../requests/deployments/spec-acceptance.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
-import { transferTimeoutMs } from "./document-members.ts";
+import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";
+import { documentTransferMs } from "../../model/deployment/template-document.ts";
+import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
+import { behindProblem, documentsSince } from "../../model/fleet/protocol.ts";
+import { mayRespond } from "../cohorts/views/deployment-views.ts";
+import { lookUp } from "../requests/deployments/look-up.ts";
 
 type Written = Outcome<Pick<WriteResponse, "changed">, Problem>;
 
@@ -50,8 +54,8 @@ export class DocumentWrites {
 
   async put(stored: DocumentSpec, options: DocumentWriteOptions): ReturnType<DocumentsApi["put"]> {
     const spec = cohortSpecOf(stored, documentCohortName(stored.name));
-    const unsupported = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
-    if (unsupported !== undefined) return refused(unsupported);
+    const behind = outdatedNodeNames(fleetOf(this.#ports.fleet()), documentsSince);
+    if (behind.length > 0) return refused(behindProblem(behind));
     const { ifMatch, createOnly = false } = options;
     const documentDigest = digestIn(ifMatch);
     const basis = documentDigest === undefined ? undefined : { templateHash, replicas: 0, documentDigest };
@@ -74,9 +78,33 @@ export class DocumentWrites {
     const absent = options.ifMatch === undefined ? ok({ changed: false }) : refused(documentChanged(key));
     return this.#retried(key, options, async (charter) => {
       if (charter?.deleted !== false) return absent;
+      if (options.ifMatch === undefined && (await this.#isLost(charter))) {
+        await this.#ports.directory.publish({ ...charter, version: charter.version + 1, deleted: true });
+        return ok({ changed: true });
+      }
       const written = await this.#change(key, charter, change, options);
       return written.ok ? ok({ changed: written.value.changed }) : written;
     });
+  }
+
+  /** Creates the document in a later epoch than the saved one, unless an interrupted restore already has. */
+  restore(saved: SavedDocument): Promise<Written> {
+    const id = documentIdOf(saved);
+    return this.#writes.run(id, async () => {
+      const { charter } = await lookUp(this.#ports, id);
+      if ((charter?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
+      const spec = cohortSpecOf(saved, documentCohortName(saved.name));
+      return this.#create(saved, spec, saved.epoch + 1, { requestId: "restore" });
+    });
+  }
+
+  /** Returns whether no live node has the content, so that the cohort cannot be recovered. */
+  async #isLost(charter: Charter): Promise<boolean> {
+    return (
+      charter.declaration === undefined &&
+      !charter.voters.some((node) => mayRespond(this.#ports.view, node)) &&
+      (await readFromCohort(this.#ports, charter, "metadata")) === undefined
+    );
   }
 
   /** Calls `write` with the current directory record, and again after a race or while no leader responds. */
@@ -107,14 +135,19 @@ export class DocumentWrites {
     return entries.filter(({ isPresent }) => isPresent).length >= documentsMax;
   }
 
-  #create(
+  async #create(
     key: DocumentKey,
     spec: DeploymentSpec,
     epoch: number,
     { requestId, by }: DocumentWriteOptions,
   ): Promise<Written> {
     const request = { deployment: documentIdOf(key), spec, templateHash, epoch, requestId };
-    return bootstrapCohort(this.#ports, { ...request, volunteers: undefined, ...byField(by) });
+    const created = await bootstrapCohort(this.#ports, { ...request, volunteers: undefined, ...byField(by) });
+    // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
+    // machine depend on the index, so wait for it here.
+    const member = created.ok ? await this.#ports.groups.createdOf(request.deployment) : undefined;
+    if (member?.charter.epoch === epoch) await this.#ports.directory.confirm(member.charter);
+    return created;
   }
 
   async #change(
@@ -124,8 +157,7 @@ export class DocumentWrites {
     { requestId, by }: DocumentWriteOptions,
   ): Promise<Written> {
     const request = { group: charter.group, requestId, change, ...byField(by) };
-    const length = change.kind === "declare" ? (change.spec.template.document?.length ?? 0) : 0;
-    const transferMs = Math.round((transferTimeoutMs * length) / documentBytesMax);
+    const transferMs = change.kind === "declare" ? documentTransferMs(change.spec.template) : 0;
     const response = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );

@@ -4,20 +4,26 @@ import type { DocumentsApi, DocumentWriteOptions } from "../../api/documents.ts"
 import type { Charter } from "../../model/cohort/charter.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentId } from "../../model/ids.ts";
-import { ok, refused } from "../../model/outcome.ts";
+import { type Outcome, ok, refused } from "../../model/outcome.ts";
 import { documentViewOf } from "../../model/storage/document-cohort.ts";
 import {
+  type Document,
+  type SavedDocument,
   isDocument,
   type DocumentKey,
   type DocumentSpec,
   type DocumentView,
 } from "../../model/storage/document.ts";
 import { noSteward } from "../cohorts/routing/no-steward.ts";
-import { livingCharter, lookUp } from "../requests/deployments/look-up.ts";
+import { missingDirectoryNodes, livingCharter, lookUp } from "../requests/deployments/look-up.ts";
 import { lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort, serveDocumentReads, type MemberRead, type Part } from "./document-members.ts";
-import { damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
+import { incompleteList, damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
 import { DocumentWrites } from "./document-writes.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+
+/** Each lookup can return a record of 128 KiB, and the transport drops messages when its queue is full. */
+const listConcurrency = 16;
 
 export class Documents implements DocumentsApi {
   readonly #ports: DocumentsPorts;
@@ -35,24 +41,36 @@ export class Documents implements DocumentsApi {
     for (const { charter } of await groups.allCreated())
       if (isDocument(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
-    const views = await Promise.all([...ids].map((id) => this.#viewOf(id)));
-    return views
-      .filter((view) => view !== undefined)
-      .sort((a, b) => (deploymentName(a) < deploymentName(b) ? -1 : 1));
+    const views: DocumentView[] = [];
+    const rest = ids.values();
+    const work = async (): Promise<void> => {
+      for (const id of rest) {
+        const view = await this.#viewOf(id);
+        if (view !== undefined) views.push(view);
+      }
+    };
+    await Promise.all(Array.from({ length: listConcurrency }, work));
+    return views.sort((a, b) => (deploymentName(a) < deploymentName(b) ? -1 : 1));
   }
 
   async get(key: DocumentKey): ReturnType<DocumentsApi["get"]> {
-    const found = await lookUpDocument(this.#ports, key);
-    if (!found.ok) return found;
-    const charter = found.value;
-    if (charter?.deleted !== false) return refused(noDocument(key));
-    const read = await this.#read(charter, "content");
-    if (read === undefined) return refused(unavailableDocument(key, voterNamesOf(this.#ports, charter)));
-    if (read.isDeleted) return refused(noDocument(key));
-    const { document } = read;
-    if (document === undefined) return refused(damagedDocument(key));
+    const stored = await this.#stored(key);
+    if (!stored.ok) return stored;
+    const { document } = stored.value;
     const content = document.secret === true ? this.#ports.seal.open(document.content) : document.content;
     return content === undefined ? refused(damagedDocument(key)) : ok({ ...document, content });
+  }
+
+  async saved(key: DocumentKey): ReturnType<DocumentsApi["saved"]> {
+    const stored = await this.#stored(key);
+    if (!stored.ok) return stored;
+    const { document, epoch, isStale } = stored.value;
+    const { etag: _etag, ...spec } = document;
+    return ok({ document: { ...spec, epoch }, isStale });
+  }
+
+  restore(saved: SavedDocument): Promise<Outcome<unknown, Problem>> {
+    return this.#writes.restore(saved);
   }
 
   put(spec: DocumentSpec, options: DocumentWriteOptions): ReturnType<DocumentsApi["put"]> {
@@ -75,13 +93,28 @@ export class Documents implements DocumentsApi {
       : ok(read.versions ?? []);
   }
 
+  async #stored(key: DocumentKey): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
+    const found = await lookUpDocument(this.#ports, key);
+    if (!found.ok) return found;
+    const charter = found.value;
+    if (charter?.deleted !== false) return refused(noDocument(key));
+    const read = await this.#read(charter, "content");
+    if (read === undefined) return refused(unavailableDocument(key, voterNamesOf(this.#ports, charter)));
+    if (read.isDeleted) return refused(noDocument(key));
+    const { document } = read;
+    return document === undefined ? refused(damagedDocument(key)) : ok({ ...read, document });
+  }
+
   async #viewOf(id: DeploymentId): Promise<DocumentView | undefined> {
-    const { charter } = await lookUp(this.#ports, id);
+    const { charter, respondents } = await lookUp(this.#ports, id);
+    const silent =
+      charter === undefined ? missingDirectoryNodes(this.#ports.membership, id, respondents) : [];
+    if (silent.length > 0) throw new ProblemError(incompleteList(silent));
     if (charter?.deleted !== false) return undefined;
     const read = await this.#read(charter, "metadata");
     if (read?.isDeleted === true) return undefined;
     if (read?.document !== undefined) return documentViewOf(read.document);
-    return { namespace: charter.namespace, name: charter.name };
+    return { namespace: charter.namespace, name: charter.documentName ?? charter.name };
   }
 
   /** Reads from the cohort, or from its successor if the cohort was just deleted or recovered. */

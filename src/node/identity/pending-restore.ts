@@ -20,6 +20,8 @@ import { identityDirectory } from "./identity.ts";
 import type { SavedStore } from "../../model/storage/store.ts";
 import { savedStoreSchema } from "./saved-store.ts";
 import type { NodeId } from "../../model/ids.ts";
+import type { SavedDocument } from "../../model/storage/document.ts";
+import { savedDocumentSchema } from "../../wire/views/documents.ts";
 
 /** A deployment as its leader reported it for a backup. */
 export interface SavedDeployment {
@@ -43,6 +45,7 @@ export interface Restored {
   readonly people?: AccessView;
   readonly quotas?: readonly NamedQuota[];
   readonly stores?: readonly SavedStore[];
+  readonly documents?: readonly SavedDocument[];
 }
 
 const fileName = "restored.json";
@@ -78,6 +81,7 @@ const restoredSchema = v.object({
   people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
+  documents: v.exactOptional(v.array(savedDocumentSchema)),
 });
 
 /** Returns the extra files to pass to `saveIdentity`. */

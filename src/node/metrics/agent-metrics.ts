@@ -4,6 +4,7 @@ import { single, type MetricFamily, type MetricSample } from "../../model/usage/
 import { instancePhases, type InstancePhase } from "../../model/cohort/promise.ts";
 import type { NodeView, StatusView } from "../../model/views.ts";
 import type { GroupStatus } from "../cohorts/raft/group-status.ts";
+import { isDocument } from "../../model/storage/document.ts";
 
 export interface AgentParts {
   readonly status: StatusView;
@@ -97,10 +98,12 @@ function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[
 function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
   const leaderCount = all.filter(({ isSteward }) => isSteward).length;
   const each = (value: (status: GroupStatus) => number): readonly MetricSample[] =>
-    all.map((cohort) => ({
-      labels: { namespace: cohort.charter.namespace, deployment: cohort.charter.name },
-      value: value(cohort.status()),
-    }));
+    all
+      .filter(({ charter }) => !isDocument(charter))
+      .map((cohort) => ({
+        labels: { namespace: cohort.charter.namespace, deployment: cohort.charter.name },
+        value: value(cohort.status()),
+      }));
   return [
     {
       type: "gauge",

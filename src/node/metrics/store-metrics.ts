@@ -1,9 +1,10 @@
-/** The availability of key-value stores, as a metric. */
+/** The availability of key-value stores and documents, as metrics. */
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { NodeView } from "../../model/views.ts";
+import { isDocument } from "../../model/storage/document.ts";
 
 interface Cohort {
   readonly charter: Charter;
@@ -22,9 +23,7 @@ export function storeLeaders(
 ): MetricFamily {
   // Check that the leader is up, because a Raft learner never starts an election and so keeps naming a dead
   // leader.
-  const up = new Set(
-    nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
-  );
+  const up = idsOfLive(nodes);
   const samples = [
     ...directoryRecords.filter(({ deleted }) => !deleted).map((charter) => ({ charter, steward: undefined })),
     ...cohorts.filter(({ state }) => state?.status === "active"),
@@ -41,4 +40,38 @@ export function storeLeaders(
     help: "1 if this node is a member of a key-value store and knows a live leader, else 0.",
     samples: [...new Map(samples).values()],
   };
+}
+
+/** Returns the metric `muster_documents_without_leader`, which has one sample for each namespace. */
+export function leaderlessDocuments(
+  cohorts: readonly Cohort[],
+  directoryRecords: readonly Charter[],
+  nodes: readonly NodeView[],
+): MetricFamily {
+  const up = idsOfLive(nodes);
+  const documents = new Map<string, { readonly namespace: string; readonly hasLeader: boolean }>();
+  for (const { deployment, namespace, voters, deleted } of directoryRecords.filter(isDocument)) {
+    const hasLeader = 2 * voters.filter((node) => up.has(node)).length > voters.length;
+    if (!deleted) documents.set(deployment, { namespace, hasLeader });
+  }
+  for (const { charter, state, steward } of cohorts) {
+    if (!isDocument(charter) || state?.status !== "active") continue;
+    const hasLeader = steward !== undefined && up.has(steward);
+    documents.set(charter.deployment, { namespace: charter.namespace, hasLeader });
+  }
+  return {
+    type: "gauge",
+    name: "muster_documents_without_leader",
+    help: "Documents without a live leader, among those for which this node is a member or a directory node.",
+    samples: [...Map.groupBy(documents.values(), ({ namespace }) => namespace)].map(([namespace, all]) => ({
+      labels: { namespace },
+      value: all.filter(({ hasLeader }) => !hasLeader).length,
+    })),
+  };
+}
+
+function idsOfLive(nodes: readonly NodeView[]): ReadonlySet<NodeId> {
+  return new Set(
+    nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
+  );
 }

@@ -12,7 +12,7 @@ import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
 import { agentMetrics, deadMembers } from "../metrics/agent-metrics.ts";
 import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
-import { storeLeaders } from "../metrics/store-metrics.ts";
+import { leaderlessDocuments, storeLeaders } from "../metrics/store-metrics.ts";
 import { FailoverMetrics } from "../metrics/failover-metrics.ts";
 import { ScrapedDeployments, type ScrapedDeploymentsPorts } from "../metrics/scraped-deployments.ts";
 import { machineTargets, replicaTargets } from "../metrics/targets.ts";
@@ -135,6 +135,7 @@ export class FleetRequests implements FleetApi {
       declaredDeployments(directory.guarded().filter((charter) => isDeployment(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
+      leaderlessDocuments(groups.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),
       ...containerMetrics(promiseTable.entries(), usage.containers),

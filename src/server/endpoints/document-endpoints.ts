@@ -69,6 +69,15 @@ export const documentEndpoints = [
     handle: async (call) => valueOf(await call.api.documents.get(keyIn(call))),
   }),
   endpoint({
+    method: "GET",
+    path: "/v1/documents/:namespace/:name/backup",
+    needs: "operate",
+    summary: "Get a document for a backup, with secret content encrypted",
+    takes: noInput,
+    response: json("documentBackup"),
+    handle: async (call) => valueOf(await call.api.documents.saved(keyIn(call))),
+  }),
+  endpoint({
     method: "PUT",
     path: "/v1/documents/:namespace/:name",
     needs: "change",

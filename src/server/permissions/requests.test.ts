@@ -55,7 +55,7 @@ function specIn(namespace: string): DeploymentSpec {
     probes: { liveness },
     preStop: { kind: "exec", command: ["exit", "0", password] },
   });
-  return { namespace, name: "web", replicas: 1, template };
+  return { namespace, name: "web", replicas: 1, template: { ...template, document: password } };
 }
 
 beforeAll(async () => {
@@ -67,6 +67,7 @@ beforeAll(async () => {
     });
     await root.client.setNamespace(spec.namespace, true);
     await root.client.stores.put(spec, "key", password);
+    await root.client.documents.put({ ...spec, content: password, secret: true });
   }
   // Wait for the next sample, so that the usage history contains both namespaces.
   await pause(node.world.clock, pastStepMs);
@@ -123,6 +124,9 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "GET /v1/usage/past": { query: `namespace=${namespace}` },
     "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage` },
     "POST /v1/watch": { body: { namespace, kinds: ["deployment", "event"] } },
+    "GET /v1/documents": { query: `namespace=${namespace}` },
+    "PUT /v1/documents/NAMESPACE/NAME": { body: password },
+    "DELETE /v1/documents/NAMESPACE/NAME": { name: "absent" },
     "GET /v1/stores": { query: `namespace=${namespace}` },
     "DELETE /v1/stores/NAMESPACE/NAME": { name: "absent" },
     "POST /v1/stores/NAMESPACE/NAME/recovery": { body: {} },

@@ -286,6 +286,7 @@ function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["docum
     get: (key) => api.get(key),
     put: (spec, options) => api.put(spec, options),
     delete: (key, options) => api.delete(key, options),
+    saved: operatorsOnly(caller),
     ofVersions: (key) => api.ofVersions(key),
   };
 }

@@ -3,12 +3,25 @@ import * as v from "valibot";
 import type { VersionDocument } from "../../model/deployment/template-document.ts";
 import type { Document, DocumentView, DocumentWritten } from "../../model/storage/document.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
-import { documentEntries, documentViewEntries, versionDocumentEntries } from "../../wire/views/documents.ts";
+import {
+  savedDocumentSchema,
+  documentEntries,
+  documentViewEntries,
+  versionDocumentEntries,
+} from "../../wire/views/documents.ts";
 
 const document: Checked<Document> = v.strictObject(documentEntries);
 const documents: Checked<readonly DocumentView[]> = v.array(v.strictObject(documentViewEntries));
 const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), changed: v.boolean() });
+const documentBackup = v.strictObject({ document: savedDocumentSchema, isStale: v.boolean() });
 const documentDeleted = v.strictObject({ changed: v.boolean() });
 const versionDocuments: Checked<readonly VersionDocument[]> = v.array(v.strictObject(versionDocumentEntries));
 
-export const documentResponses = { document, documents, documentWritten, documentDeleted, versionDocuments };
+export const documentResponses = {
+  document,
+  documents,
+  documentWritten,
+  documentDeleted,
+  documentBackup,
+  versionDocuments,
+};

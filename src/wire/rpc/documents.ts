@@ -18,6 +18,7 @@ export const readDocuments = {
       kind: v.literal("read"),
       isDeleted: v.boolean(),
       specVersion: countSchema,
+      epoch: countSchema,
       document: v.exactOptional(v.object(documentEntries)),
       versions: v.exactOptional(v.array(v.object(versionDocumentEntries))),
     }),

@@ -255,6 +255,7 @@ export const charterSchema = v.object({
   deployment: idSchema,
   namespace: nameSchema,
   name: nameSchema,
+  documentName: v.exactOptional(textSchema),
   group: groupIdSchema,
   epoch: countSchema,
   version: countSchema,

@@ -1,5 +1,6 @@
 /** Schemas of documents, for peers and for the API. */
 import * as v from "valibot";
+import { countSchema } from "../schemas/scalars.ts";
 
 const metadata = {
   namespace: v.string(),
@@ -11,3 +12,4 @@ const metadata = {
 export const documentViewEntries = { ...metadata, etag: v.exactOptional(v.string()) };
 export const documentEntries = { ...metadata, etag: v.string(), content: v.string() };
 export const versionDocumentEntries = { version: v.number(), templateHash: v.string(), document: v.string() };
+export const savedDocumentSchema = v.strictObject({ ...metadata, content: v.string(), epoch: countSchema });

@@ -29,6 +29,8 @@ import type { SavedStore } from "../../../model/storage/store.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { savedStores } from "../../../backup/saved-stores.ts";
 import type { CopiesView } from "../../../model/storage/replication.ts";
+import type { SavedDocument } from "../../../model/storage/document.ts";
+import { savedDocuments } from "../../../backup/saved-documents.ts";
 
 /**
  * How long to wait for a deployment's leader. An election takes a second or two, so a longer delay needs an
@@ -43,6 +45,8 @@ export interface BackupResult {
   readonly deployments: number;
   /** Omitted if there are no stores. */
   readonly stores?: number;
+  /** Omitted if there are no documents. */
+  readonly documents?: number;
   /** The number of users with access. Omitted if no user was ever granted access. */
   readonly people?: number;
   readonly encrypted: boolean;
@@ -69,7 +73,7 @@ export function registerBackup(program: Program, context: CliContext): void {
     )
     .addHelpText(
       "after",
-      "\nIncluded: the fleet's keys, user access, quotas, stores, and the specs of all deployments in all namespaces.\nNot included: volume data, images, logs and events.\n",
+      "\nIncluded: the fleet's keys, user access, quotas, stores, documents, and the specs of all deployments in all namespaces.\nNot included: volume data, images, logs and events.\n",
     )
     .action(async (file, options, command) => {
       const flags = command.optsWithGlobals();
@@ -88,7 +92,7 @@ export function registerBackup(program: Program, context: CliContext): void {
       const fleet = await (context.remote === undefined
         ? keysOf(client, dataDirectoryOf(flags, context))
         : remoteKeysOf(context.remote));
-      const content = await withStores(client, options.partial === true);
+      const content = await collectContent(client, options.partial === true);
       const members = (await client.nodes())
         .filter(({ status }) => status !== "left")
         .map(({ name, addresses }) => ({ name, addresses }));
@@ -105,6 +109,7 @@ export function registerBackup(program: Program, context: CliContext): void {
         bytes: bytes.byteLength,
         deployments: content.deployments.length,
         ...(content.stores && { stores: content.stores.length }),
+        ...(content.documents && { documents: content.documents.length }),
         ...(users && { people: users.access.length }),
         encrypted: passphrase !== undefined,
         stale: content.stale,
@@ -119,6 +124,7 @@ function formatResult({
   path,
   deployments,
   stores = 0,
+  documents = 0,
   people: users = 0,
   encrypted,
   stale,
@@ -128,6 +134,7 @@ function formatResult({
   const lines = [
     `${path === "-" ? "standard output" : path}: ${count} and the keys of the fleet`,
     ...(stores === 0 ? [] : [`with ${stores === 1 ? "1 store" : `${stores} stores`}`]),
+    ...(documents === 0 ? [] : [`with ${documents === 1 ? "1 document" : `${documents} documents`}`]),
     ...(users === 0 ? [] : [`with the access of ${users === 1 ? "1 user" : `${users} users`}`]),
     ...stale.map((name) => `possibly out of date (a member's last known copy): ${name}`),
     ...missing.map((name) => `not included: ${name}`),
@@ -177,16 +184,19 @@ interface BackupContent {
   readonly missing: readonly string[];
   readonly quotas?: readonly NamedQuota[];
   readonly stores?: readonly SavedStore[];
+  readonly documents?: readonly SavedDocument[];
 }
 
-async function withStores(client: MusterClient, isPartial: boolean): Promise<BackupContent> {
+async function collectContent(client: MusterClient, isPartial: boolean): Promise<BackupContent> {
   const content = await collectSpecs(client, isPartial);
   const { stores, stale, missing } = await savedStores(client.stores, isPartial);
+  const saved = await savedDocuments(client.documents, isPartial);
   return {
     ...content,
-    stale: [...content.stale, ...stale],
-    missing: [...content.missing, ...missing],
+    stale: [...content.stale, ...stale, ...saved.stale],
+    missing: [...content.missing, ...missing, ...saved.missing],
     ...(stores.length === 0 ? {} : { stores }),
+    ...(saved.documents.length === 0 ? {} : { documents: saved.documents }),
   };
 }
 

@@ -25,6 +25,7 @@ import { isServing, type PromiseRecord, type CohortState } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { storageNeedOf } from "../../../model/storage/replication.ts";
+import { withoutDocument } from "../../../model/deployment/template-document.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -137,7 +138,7 @@ export function prepareEffect(
   const volumes = sharedVolumesOf(spec);
   return {
     ...{ kind: "prepare", to, replaces: id, deployment },
-    template: spec.template,
+    template: withoutDocument(spec.template),
     ...pinsField(pins.get(templateHash)),
     ...(volumes.length === 0 ? {} : { volumes }),
     name: deploymentName(spec),

@@ -25,6 +25,11 @@ export const charter: Kind<Charter> = {
  * because a copy on an older node would otherwise never compare equal. Omitting `declaration` hides no
  * difference, since the record's `version` determines that field.
  */
-function text({ declaration: _declaration, ancestry: _ancestry, ...rest }: Charter): string {
+function text({
+  declaration: _declaration,
+  ancestry: _ancestry,
+  documentName: _documentName,
+  ...rest
+}: Charter): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));
 }

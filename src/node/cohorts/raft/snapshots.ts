@@ -11,12 +11,20 @@ export interface SnapshotsPorts {
   readonly cohort: Pick<CohortMachine, "state">;
 }
 
+/**
+ * A cohort with a document discards its whole log at this size. Each change logs the complete document, so a
+ * limit on the number of entries alone would allow gigabytes.
+ */
+const documentLogBytesMax = 256 * 1024;
+
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
   readonly #entriesPerSnapshot: number;
   /** Index of the last log entry that Raft has applied, including entries that carry no cohort command. */
   #appliedIndex: number;
   #appliedSinceLast = 0;
+  /** Bytes applied since the whole log was last discarded. */
+  #appliedBytes = 0;
 
   constructor(
     ports: SnapshotsPorts,
@@ -31,7 +39,12 @@ export class Snapshots {
   applied(entries: readonly Entry[]): void {
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#appliedSinceLast += entries.length;
-    if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();
+    for (const entry of entries) this.#appliedBytes += "data" in entry ? entry.data.byteLength : 0;
+    const hasDocument = this.#ports.cohort.state?.spec.template.document !== undefined;
+    if (hasDocument && this.#appliedBytes >= documentLogBytesMax) {
+      this.#appliedBytes = 0;
+      this.take(0);
+    } else if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();
   }
 
   restored({ index }: Snapshot): void {
@@ -43,14 +56,14 @@ export class Snapshots {
    * snapshot's index also covers Raft configuration changes, which do not alter the cohort's state: a new
    * learner needs a snapshot whose configuration includes that learner.
    */
-  take(): void {
+  take(tailEntries?: number): void {
     const { consensusLane, cohortLane, cohort } = this.#ports;
     this.#appliedSinceLast = 0;
     const index = this.#appliedIndex;
     cohortLane.feedWith(() => {
       const { state } = cohort;
       if (state !== undefined)
-        consensusLane.feed({ kind: "snapshot-taken", index, data: snapshotDataOf(state) });
+        consensusLane.feed({ kind: "snapshot-taken", index, data: snapshotDataOf(state), tailEntries });
       return undefined;
     });
   }

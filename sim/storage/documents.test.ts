@@ -1,0 +1,223 @@
+/** Documents in simulated fleets: races, quorum loss, and large content. */
+import { afterEach, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { Outcome } from "../../src/model/outcome.ts";
+import type { Problem } from "../../src/model/problems/problem.ts";
+import { documentsMax, type DocumentConditions } from "../../src/model/storage/document.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { isLong } from "../../test/rounds.ts";
+import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+
+const seeds = Array.from({ length: isLong ? 30 : 3 }, (_, at) => at + 1);
+/** Too large for a directory record. */
+const padding = " ".repeat(140 * 1024);
+let world: World;
+let requests = 0;
+
+async function boot(nodes: number, seed = 1): Promise<void> {
+  world = new World({
+    seed,
+    nodes,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+    recoverAfterMs: 5_000,
+  });
+  await world.boot();
+  await world.run(2_000);
+}
+afterEach(async () => {
+  await world.close();
+  expect(world.failures).toEqual([]);
+});
+
+const agentOf = (node: SimulatedNode) => defined(node.agent, "an agent");
+const settled = async <T>(request: Promise<T>): Promise<T> =>
+  defined(await world.settle(request, 30_000), "a response");
+const codeOf = (outcome: Outcome<unknown, Problem>): string => (outcome.ok ? "ok" : outcome.error.code);
+const options = () => ({ requestId: `r${++requests}` });
+
+function keyOf(path: string) {
+  const [namespace = "", name = ""] = path.split("/");
+  return { namespace, name };
+}
+
+function startPut(node: SimulatedNode, path: string, content: string, conditions: DocumentConditions = {}) {
+  return agentOf(node).documents.put({ ...keyOf(path), content }, { ...options(), ...conditions });
+}
+
+async function put(...args: Parameters<typeof startPut>): Promise<void> {
+  expect(await settled(startPut(...args))).toMatchObject({ ok: true });
+}
+
+async function remove(node: SimulatedNode, path: string): Promise<void> {
+  expect(await settled(agentOf(node).documents.delete(keyOf(path), options()))).toEqual({
+    ok: true,
+    value: { changed: true },
+  });
+}
+
+/** Returns the content without padding, or the error code. */
+async function get(node: SimulatedNode, path: string): Promise<string> {
+  const read = await settled(agentOf(node).documents.get(keyOf(path)));
+  return read.ok ? read.value.content.trim() : read.error.code;
+}
+
+async function contents(node: SimulatedNode): Promise<Record<string, string>> {
+  const all: Record<string, string> = {};
+  for (const { namespace, name } of await settled(agentOf(node).documents.list(undefined)))
+    all[`${namespace}/${name}`] = await get(node, `${namespace}/${name}`);
+  return all;
+}
+
+async function declare(node: SimulatedNode, path: string, document: string): Promise<void> {
+  const spec = { ...keyOf(path), replicas: 1, template: { ...singleContainer({ image: "web" }), document } };
+  expect(
+    await settled(agentOf(node).deployments.declare(spec, { ...options(), createOnly: false })),
+  ).toMatchObject({ ok: true });
+}
+
+test.each(seeds)(
+  "seed %d: one of two concurrent writers wins, and every node sees its write",
+  async (seed) => {
+    await boot([3, 2, 7][seed % 3] ?? 3, seed);
+    const writers = [world.node(1), world.node(2)];
+    const race = async (text: string, conditions: DocumentConditions, loss: string) => {
+      const results = await settled(
+        Promise.all(writers.map((node, at) => startPut(node, "shop/a", `${text}${at}`, conditions))),
+      );
+      expect(results.map(codeOf).toSorted()).toEqual([loss, "ok"]);
+      for (const node of world.nodes.toReversed())
+        expect(await contents(node)).toEqual({ "shop/a": `${text}${results.findIndex(({ ok }) => ok)}` });
+      return results.find((result) => result.ok)?.value.etag;
+    };
+    for (let round = 0; round < 3; round++) {
+      const ifMatch = await race("created", { createOnly: true }, "already-exists");
+      await race("changed", { ifMatch }, "changed");
+      await remove(world.node(2), "shop/a");
+      expect(await contents(world.node(1))).toEqual({});
+    }
+  },
+);
+
+test.each(seeds)(
+  "seed %d: the last of three machines serves all requests, and its changes persist",
+  async (seed) => {
+    await boot(3, seed);
+    const pad = seed % 2 === 1 ? padding : "";
+    const survivor = world.node(1 + (seed % 3));
+    const others = world.nodes.filter((node) => node !== survivor);
+    for (const path of ["shop/web", "shop/old"]) await declare(world.node(1), path, `1${pad}`);
+    for (const name of ["kept", "changed", "deleted", "again"])
+      await put(world.node(1), `shop/${name}`, `1${pad}`);
+    await put(world.node(1), "shop/kept", `2${pad}`);
+    for (const node of others) world.powerOff(node);
+
+    expect(await get(survivor, "shop/kept")).toBe("2");
+    expect([await get(survivor, "shop/new"), await get(survivor, "bank/new")]).toEqual([
+      "not-found",
+      "not-found",
+    ]);
+    await put(survivor, "shop/changed", `3${pad}`);
+    await remove(survivor, "shop/deleted");
+    await remove(survivor, "shop/again");
+    for (const path of ["shop/again", "bank/new"]) await put(survivor, path, `4${pad}`, { createOnly: true });
+    const { deployments } = agentOf(survivor);
+    expect(await settled(deployments.list("blog"))).toEqual([]);
+    for (const path of ["shop/web", "blog/web"]) await declare(survivor, path, "5");
+    expect(codeOf(await settled(deployments.delete(keyOf("shop/old"), options())))).toBe("ok");
+    const expected = { "shop/kept": "2", "shop/changed": "3", "shop/again": "4", "bank/new": "4" };
+    expect(await contents(survivor)).toEqual(expected);
+
+    for (const node of others) await world.startAgent(node);
+    await world.run(40_000);
+    const web = { name: "web", running: 1, spec: { template: { document: "5" } } };
+    for (const node of world.nodes) {
+      expect(await contents(node)).toEqual(expected);
+      expect(await settled(agentOf(node).deployments.list(undefined))).toMatchObject([web, web]);
+    }
+    world.powerOff(survivor);
+    for (const node of others) expect(await contents(node)).toEqual(expected);
+  },
+);
+
+test.each(["kept", "deleted"])(
+  "a large document without live members is unavailable, and can be %s",
+  async (choice) => {
+    await boot(5);
+    await put(world.node(1), "shop/a", "small");
+    await put(world.node(1), "shop/a", `large${padding}`);
+    await world.run(1_000);
+    const members = world.nodes.filter((node) => agentOf(node).cohorts().length > 0);
+    for (const node of members) world.powerOff(node);
+    await world.run(30_000);
+    const other = defined(world.live[0], "a live node");
+    expect(await contents(other)).toEqual({ "shop/a": "no-steward" });
+    const metrics = await settled(agentOf(other).fleet.metrics());
+    expect(metrics.find(({ name }) => name === "muster_documents_without_leader")).toMatchObject({
+      samples: [{ value: 1 }],
+    });
+    if (choice === "deleted") await remove(other, "shop/a");
+    for (const node of members) await world.startAgent(node);
+    await world.run(40_000);
+    for (const node of world.nodes)
+      expect(await contents(node)).toEqual(choice === "kept" ? { "shop/a": "large" } : {});
+  },
+);
+
+test("a document survives when its machines leave one by one", async () => {
+  await boot(4);
+  await put(world.node(1), "shop/a", `1${padding}`);
+  for (const node of world.nodes.slice(0, 3)) {
+    world.leave(node);
+    await world.run(15_000);
+  }
+  expect(await contents(world.node(4))).toEqual({ "shop/a": "1" });
+});
+
+test("the log of a large document stays short, and a follower catches up from the snapshot", async () => {
+  await boot(3);
+  await put(world.node(1), "shop/a", "0");
+  world.powerOff(world.node(3));
+  for (let count = 1; count <= 20; count++) await put(world.node(1), "shop/a", `${count}${padding}`);
+  await world.startAgent(world.node(3));
+  await world.run(15_000);
+  for (const node of world.nodes) {
+    const { id, state } = defined(agentOf(node).cohorts()[0], "a member");
+    expect(state?.spec.template.document?.trim()).toEndWith("20");
+    expect(state?.rollout).toBeUndefined();
+    const stored = await settled(defined(node.store, "a store").readLog(id));
+    expect(stored.length).toBeLessThan(10);
+  }
+});
+
+test("documents are refused while an older agent is in the fleet", async () => {
+  await boot(2);
+  const older = world.addNode();
+  older.protocolVersions = [2, 3];
+  await world.startAgent(older);
+  await world.run(5_000);
+  expect(codeOf(await settled(startPut(world.node(1), "shop/a", "1")))).toBe("unsupported");
+  world.powerOff(older);
+  await world.run(20_000);
+  expect(codeOf(await settled(startPut(world.node(1), "shop/a", "1")))).toBe("unsupported");
+});
+
+test.if(isLong)("a new machine receives more directory records than fit in one message", async () => {
+  await boot(1);
+  for (let at = 0; at < 150; at++) await put(world.node(1), `shop/d${at}`, "x".repeat(120 * 1024));
+  const added = world.addNode();
+  await world.startAgent(added);
+  await world.run(40_000);
+  world.powerOff(world.node(1));
+  await world.run(20_000);
+  expect(Object.values(await contents(added)).filter((text) => text.startsWith("x")).length).toBe(150);
+});
+
+test.if(isLong)("a full namespace refuses only new documents", async () => {
+  await boot(1);
+  for (let at = 0; at < documentsMax; at++) await put(world.node(1), `shop/d${at}`, "1");
+  expect(codeOf(await settled(startPut(world.node(1), "shop/more", "1")))).toBe("over-quota");
+  for (const path of ["shop/d0", "bank/more"]) await put(world.node(1), path, "2");
+});
