@@ -1,0 +1,92 @@
+/** The objects of a namespace, indexed so that a lookup does not scan all workloads. */
+import { order } from "../../manifest/canonical.ts";
+import { idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
+import { isWorkload } from "../resources.ts";
+import { withDefaults } from "../schema/defaults.ts";
+import { Field } from "./field.ts";
+import { matches, type Selector } from "./selectors.ts";
+import { referencesOf, workloadOf, type Workload } from "./workload.ts";
+
+export class MultiMap<Key, Value> {
+  private readonly lists = new Map<Key, Value[]>();
+
+  add(key: Key, value: Value): void {
+    const list = this.lists.get(key) ?? [];
+    list.push(value);
+    this.lists.set(key, list);
+  }
+
+  get(key: Key): readonly Value[] {
+    return this.lists.get(key) ?? [];
+  }
+}
+
+export function rootOf(object: KubernetesObject, diagnostics: Diagnostic[]): Field {
+  // An object without a spec has no defaults that matter here, and may be large.
+  return new Field("spec" in object ? withDefaults(object) : object, keyOf(object), diagnostics);
+}
+
+export class ObjectIndex {
+  /** Sorted by kind and name, so that the order of the input has no effect. */
+  readonly roots: readonly Field[];
+  readonly workloads: readonly Workload[];
+  private readonly byName = new Map<string, Field>();
+  private readonly workloadsByName = new MultiMap<string, Workload>();
+  /** Has the keys `KEY` and `KEY=VALUE`. */
+  private readonly byLabel = new MultiMap<string, Workload>();
+  private readonly byReference = new MultiMap<string, Workload>();
+  private readonly selections = new Map<string, readonly Workload[]>();
+
+  constructor(objects: readonly KubernetesObject[], diagnostics: Diagnostic[]) {
+    this.roots = objects
+      .map((object) => rootOf(object, diagnostics))
+      .sort((a, b) => order(idOf(a.object), idOf(b.object)));
+    this.workloads = this.roots.filter(({ object }) => isWorkload(object)).map(workloadOf);
+    for (const root of this.roots) this.byName.set(`${root.object.kind}/${root.object.name}`, root);
+    for (const workload of this.workloads) {
+      this.workloadsByName.add(workload.name, workload);
+      for (const [kind, name] of referencesOf(workload)) this.byReference.add(`${kind}/${name}`, workload);
+      for (const [key, value] of workload.labels) {
+        this.byLabel.add(key, workload);
+        this.byLabel.add(`${key}=${value}`, workload);
+      }
+    }
+  }
+
+  get<T>(kind: string, name = ""): Field<T> | undefined {
+    return this.byName.get(`${kind}/${name}`)?.as<T>();
+  }
+
+  ofKind<T>(kind: string): Field<T>[] {
+    return this.roots.filter(({ object }) => object.kind === kind).map((root) => root.as<T>());
+  }
+
+  workloadsNamed(name = ""): readonly Workload[] {
+    return this.workloadsByName.get(name);
+  }
+
+  /** Returns the workloads that refer to a ConfigMap, Secret or claim. */
+  usersOf(kind: string, name: string): readonly Workload[] {
+    return this.byReference.get(`${kind}/${name}`);
+  }
+
+  /** Returns the workloads whose pods match. Tests only those that meet the most selective requirement. */
+  select(selector: Selector): readonly Workload[] {
+    const id = JSON.stringify(selector);
+    const known = this.selections.get(id);
+    if (known !== undefined) return known;
+    const size = (lists: readonly (readonly Workload[])[]): number =>
+      lists.reduce((sum, { length }) => sum + length, 0);
+    const candidates = selector
+      .filter(({ isNegated }) => !isNegated)
+      .map(({ key, values }) =>
+        (values?.map((value) => `${key}=${value}`) ?? [key]).map((label) => this.byLabel.get(label)),
+      )
+      .reduce((best, lists) => (size(lists) < size(best) ? lists : best), [this.workloads]);
+    const selected = [...new Set(candidates.flat())]
+      .filter(({ labels }) => matches(selector, labels))
+      .sort((a, b) => order(a.name, b.name));
+    this.selections.set(id, selected);
+    return selected;
+  }
+}

@@ -1,0 +1,208 @@
+/** Translates node selectors, affinities and tolerations into `place`. */
+import type { NodeSelectorTerm, PodAffinityTerm } from "kubernetes-types/core/v1";
+import { taintPattern } from "../../../manifest/values/labels-and-taints.ts";
+import { constraintsMax } from "../../../model/scheduling/constraints.ts";
+import type { Draft } from "../draft.ts";
+import { isEmpty, type Field } from "../field.ts";
+import type { ObjectIndex } from "../object-index.ts";
+import { matches, selectorOf, type Selector } from "../selectors.ts";
+import type { Workload } from "../workload.ts";
+
+const required = "requiredDuringSchedulingIgnoredDuringExecution";
+const preferred = "preferredDuringSchedulingIgnoredDuringExecution";
+
+const builtInLabels: ReadonlyMap<string | undefined, string> = new Map([
+  ["kubernetes.io/hostname", "node"],
+  ["metadata.name", "node"],
+  ["topology.kubernetes.io/zone", "zone"],
+  ["failure-domain.beta.kubernetes.io/zone", "zone"],
+  ["kubernetes.io/arch", "arch"],
+  ["beta.kubernetes.io/arch", "arch"],
+]);
+const architectures = ["amd64", "arm64"];
+
+type Constraint = Field<string>;
+
+interface Rules {
+  readonly on: Constraint[];
+  readonly prefer: { readonly weight: number; readonly constraints: readonly Constraint[] }[];
+  perNode?: Draft;
+}
+
+function constraintsOf(
+  origin: Field,
+  key: string,
+  operator: string,
+  values: readonly string[],
+  isRequired: boolean,
+): Constraint[] {
+  const reject = (reason: string): Constraint[] =>
+    (isRequired ? origin.error(reason) : origin.note(`is ignored: ${reason}`)) ?? [];
+  if (/^(beta\.)?kubernetes\.io\/os$/.test(key)) {
+    const holds = operator === "Exists" || operator === (values.includes("linux") ? "In" : "NotIn");
+    return holds ? [] : reject("all nodes run Linux: remove this requirement");
+  }
+  const label = builtInLabels.get(key) ?? key;
+  switch (operator) {
+    case "Exists":
+      return [origin.with(label)];
+    case "DoesNotExist":
+      return [origin.with(`!${label}`)];
+    case "NotIn":
+      return values.map((value) => origin.with(`${label}!=${value}`));
+    case "In": {
+      const known = label === "arch" ? architectures.filter((one) => values.includes(one)) : [];
+      if (known.length === architectures.length) return [];
+      const choices = known.length > 0 ? known : values;
+      if (isRequired && choices.length !== 1)
+        return reject(
+          "alternative values are not supported: give the nodes a common label, and require that",
+        );
+      return choices.map((value) => origin.with(`${label}=${value}`));
+    }
+    default:
+      return reject("the operator must be In, NotIn, Exists or DoesNotExist");
+  }
+}
+
+function termConstraints(term: Field<NodeSelectorTerm>, isRequired: boolean): Constraint[] {
+  return [...term.get("matchExpressions").items(), ...term.get("matchFields").items()].flatMap((one) =>
+    constraintsOf(
+      one,
+      one.get("key").value ?? "",
+      one.get("operator").value ?? "",
+      one.get("values").value ?? [],
+      isRequired,
+    ),
+  );
+}
+
+function nodeRulesOf({ pod }: Workload): Rules {
+  const affinity = pod.get("affinity").get("nodeAffinity");
+  const terms = affinity.get(required).get("nodeSelectorTerms");
+  const [weakest = [], ...others] = terms
+    .items()
+    .filter(({ value }) => !isEmpty(value))
+    .map((term) => termConstraints(term, true))
+    .sort((a, b) => a.length - b.length);
+  // A term that includes the weakest one admits no further node.
+  if (
+    !others.every((other) =>
+      new Set(other.map(({ value }) => value)).isSupersetOf(new Set(weakest.map(({ value }) => value))),
+    )
+  )
+    terms.error("alternative terms are not supported: give the nodes a common label, and require that");
+  return {
+    on: [
+      pod.get("nodeName").map((name) => `node=${name}`),
+      ...pod
+        .get("nodeSelector")
+        .entries()
+        .flatMap(([key, field]) => constraintsOf(field, key, "In", [field.value ?? ""], true)),
+      ...weakest,
+    ],
+    prefer: affinity
+      .get(preferred)
+      .items()
+      .map((term) => ({
+        weight: term.get("weight").value ?? 0,
+        constraints: termConstraints(term.get("preference"), false),
+      })),
+  };
+}
+
+interface PodTerm {
+  readonly term: Field<PodAffinityTerm>;
+  readonly selector: Selector;
+  readonly isAnti: boolean;
+  /** Undefined for a required term. */
+  readonly weight: number | undefined;
+}
+
+/** Returns the pod affinity and anti-affinity terms. A term without a selector matches no pod, and is omitted. */
+export function podTermsOf({ pod }: Workload): readonly PodTerm[] {
+  return [false, true].flatMap((isAnti) => {
+    const affinity = pod.get("affinity").get(isAnti ? "podAntiAffinity" : "podAffinity");
+    return [
+      ...affinity
+        .get(required)
+        .items()
+        .map((term) => ({ term, weight: undefined })),
+      ...affinity
+        .get(preferred)
+        .items()
+        .map((item) => ({ term: item.get("podAffinityTerm"), weight: item.get("weight").value ?? 0 })),
+    ]
+      .filter(({ term }) => term.get("labelSelector").isSet)
+      .map(({ term, weight }) => ({ term, weight, isAnti, selector: selectorOf(term.get("labelSelector")) }));
+  });
+}
+
+function addPodTerm(
+  rules: Rules,
+  { term, selector, isAnti, weight }: PodTerm,
+  workload: Workload,
+  index: ObjectIndex,
+): void {
+  const namespaces = term.get("namespaces");
+  if (namespaces.value?.some((name) => name !== workload.namespace)) {
+    namespaces.note("pods of other namespaces are not considered");
+    if (!namespaces.value.includes(workload.namespace)) return;
+  }
+  const selectsItself = matches(selector, workload.labels);
+  const topology = builtInLabels.get(term.get("topologyKey").value);
+  if (topology !== "node") {
+    if (topology === "zone" && isAnti && selectsItself && weight !== undefined) return;
+    return term
+      .get("topologyKey")
+      .note(
+        "the term is ignored, because only kubernetes.io/hostname is supported; Muster spreads replicas over zones by itself",
+      );
+  }
+  // The list may stop once it is too long for `place`, even without the workload itself.
+  const others = index
+    .select(selector)
+    .slice(0, constraintsMax + 2)
+    .filter((other) => other !== workload);
+  const servers = others.filter(({ isJob }) => !isJob);
+  const constraints = (isAnti && weight === undefined ? others : servers).map(({ name }) =>
+    term.with(`runs${isAnti ? "!=" : "="}${name}`),
+  );
+  if (weight !== undefined) rules.prefer.push({ weight, constraints });
+  else if (isAnti) {
+    rules.on.push(...constraints);
+    if (selectsItself) rules.perNode = term.with(1);
+  } else if (selectsItself && !workload.isJob) {
+    term.note("is only a preference, because the term selects the workload's own pods");
+    rules.prefer.push({ weight: 100, constraints: [...constraints, term.with(`runs=${workload.name}`)] });
+  } else if (constraints.length === 0) term.note("matches no workload yet, so the pods may run on any node");
+  else if (constraints.length > 1)
+    term.error("selects several workloads, but alternatives are not supported: select one");
+  else rules.on.push(...constraints);
+}
+
+export function placeOf(workload: Workload, index: ObjectIndex): Draft {
+  const { pod } = workload;
+  const rules = nodeRulesOf(workload);
+  for (const term of podTermsOf(workload)) addPodTerm(rules, term, workload, index);
+  const prefer = rules.prefer
+    .toSorted((a, b) => b.weight - a.weight)
+    .flatMap(({ constraints }) => constraints);
+  prefer[constraintsMax]?.note(`only the ${constraintsMax} preferences with the highest weights are used`);
+  const tolerate = pod
+    .get("tolerations")
+    .items()
+    .map((toleration) => {
+      const key = toleration.get("key");
+      if (!key.isSet) toleration.note("a toleration without a key is ignored: name each taint");
+      // No node can have a taint with an invalid name.
+      return key.map((name) => (taintPattern.test(name) ? name : undefined));
+    });
+  return pod.with({
+    on: pod.get("affinity").or(pod.get("nodeSelector")).with(rules.on),
+    prefer: prefer.slice(0, constraintsMax),
+    tolerate: pod.get("tolerations").with(tolerate),
+    perNode: rules.perNode,
+    everywhere: workload.kind === "DaemonSet",
+  });
+}

@@ -1,0 +1,211 @@
+/** Translates a pod into the fields of a replica and its containers. */
+import type { StatefulSetSpec } from "kubernetes-types/apps/v1";
+import type { Container, PodSpec, ResourceRequirements } from "kubernetes-types/core/v1";
+import { containersMax, stopTimeoutMsMax } from "../../../manifest/values/fields.ts";
+import { memoryBytesMin } from "../../../manifest/values/quantity.ts";
+import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
+import type { Draft, DraftMap } from "../draft.ts";
+import { atMost, choose, isEmpty, type Field } from "../field.ts";
+import { digestOf, kindLabel, metadataLabel } from "../names.ts";
+import type { PublishedPort } from "../network/services.ts";
+import { isSidecar, runningContainers, type Workload } from "../workload.ts";
+import { quantityOf } from "./downward-api.ts";
+import { Environment } from "./environment.ts";
+import { portsOf } from "./ports.ts";
+import { lifecycleOf } from "./probes.ts";
+import type { References } from "./references.ts";
+import { securityOf } from "./security.ts";
+import type { Volumes } from "./volumes.ts";
+
+export function podFields(
+  workload: Workload,
+  references: References,
+  volumes: Volumes,
+  published: readonly PublishedPort[],
+): DraftMap {
+  const { pod } = workload;
+  const [main, init] = [pod.get("containers"), pod.get("initContainers")];
+  if (isEmpty(main.value))
+    return (
+      main.error(
+        "a pod needs at least one container; if this file is a patch, apply the output of kustomize build",
+      ) ?? {}
+    );
+  for (const list of [main, init])
+    if (list.items().length > containersMax) return list.error(`more than ${containersMax} containers`) ?? {};
+  for (const policy of main.items().map((container) => container.get("restartPolicy")))
+    if (policy.isSet && policy.value !== pod.get("restartPolicy").value)
+      policy.error("must equal the pod's restartPolicy; a sidecar belongs in initContainers");
+
+  function containerFields(container: Field<Container>): DraftMap {
+    const environment = new Environment(container, workload, references);
+    if (!container.get("image").isSet)
+      container
+        .get("image")
+        .error("image is missing; if this file is a patch, apply the output of kustomize build");
+    return {
+      name: container.get("name"),
+      image: container.get("image"),
+      pull: choose(container.get("imagePullPolicy"), {
+        Always: "always",
+        IfNotPresent: "missing",
+        Never: "never",
+      }),
+      workingDir: container.get("workingDir"),
+      resources: resourcesOf(container.get("resources")),
+      ...securityOf(container, pod),
+      ...lifecycleOf(container, workload, environment),
+      ...volumes.fieldsOf(container, environment),
+      ...environment.fields(),
+    };
+  }
+
+  const ports = portsOf(workload, published);
+  const containers = runningContainers(workload).map((container, at) =>
+    container.with({
+      ...containerFields(container),
+      ports: container.get("ports").with(ports[at]),
+      stdin: container.get("stdin"),
+      tty: container.get("tty"),
+      sidecar: container.get("restartPolicy").with(at >= main.items().length),
+    }),
+  );
+  const initContainers = initContainersOf(pod).map((container) => container.with(containerFields(container)));
+  const host = (field: Field<boolean>): Draft => field.map((isShared) => (isShared ? "host" : undefined));
+  const sysctls = pod.get("securityContext").get("sysctls");
+  return {
+    containers: main.with(containers),
+    initContainers: init.with(initContainers),
+    labels: labelsOf(workload),
+    stopTimeout: atMost(pod.get("terminationGracePeriodSeconds"), stopTimeoutMsMax / 1000),
+    runtime: runtimeOf(pod.get("runtimeClassName")),
+    sharedMemory: volumes.sharedMemory,
+    network: host(pod.get("hostNetwork")),
+    pid: host(pod.get("hostPID")),
+    ipc: host(pod.get("hostIPC")),
+    sysctls: sysctls.with(
+      Object.fromEntries(
+        sysctls
+          .items()
+          .map((one) => [
+            one.get("name").value?.replaceAll("/", ".") ?? "",
+            one.with(one.get("value").value ?? ""),
+          ]),
+      ),
+    ),
+    ...nameFields(workload),
+  };
+}
+
+/** Returns the init containers that are not sidecars. */
+function initContainersOf(pod: Field<PodSpec>): readonly Field<Container>[] {
+  const all = pod.get("initContainers").items();
+  const last = all.findLastIndex((container) => !isSidecar(container));
+  return all.slice(0, last + 1).filter((container) => {
+    const policy = choose(container.get("restartPolicy"), { Always: true });
+    if (policy.isSet)
+      return policy.error(
+        "sidecars start after all init containers: move this one to the end of initContainers",
+      );
+    const hostPorts = container
+      .get("ports")
+      .items()
+      .map((port) => port.get("hostPort"));
+    for (const field of [container.get("stdin"), container.get("tty"), ...hostPorts])
+      if (field.value) field.note("is ignored in an init container");
+    return true;
+  });
+}
+
+function resourcesOf(resources: Field<ResourceRequirements>): Draft {
+  const [limits, requests] = [resources.get("limits"), resources.get("requests")];
+  for (const [name, amount] of [...limits.entries(), ...requests.entries()])
+    if (!["cpu", "memory", "ephemeral-storage"].includes(name) && quantityOf(amount).value !== 0)
+      amount.error(
+        "only cpu, memory and ephemeral-storage are supported: remove it, or use devices in a Muster manifest",
+      );
+  const disk = limits.get("ephemeral-storage");
+  const reservedDisk = quantityOf(requests.get("ephemeral-storage"));
+  // A Pod's requests default to its limits.
+  if (reservedDisk.value && reservedDisk.value !== quantityOf(disk).value)
+    reservedDisk.note("is ignored: Muster does not reserve disk space");
+  return resources.with({
+    cpu: limits.get("cpu"),
+    memory: limits.get("memory"),
+    disk,
+    cpuReservation: requests.get("cpu"),
+    memoryReservation: quantityOf(requests.get("memory")).map(
+      (bytes) => bytes && Math.max(bytes, memoryBytesMin),
+    ),
+  });
+}
+
+function runtimeOf(runtimeClass: Field<string>): Draft {
+  return runtimeClass.map((runtime) => {
+    if (runtime === "gvisor") return "runsc";
+    if (runtimeKindOf({ runtime }) !== "executable") return runtime;
+    return runtimeClass.error(
+      "is not one of Muster's runtimes: use runc, crun, gvisor, runsc, vm, wasm, containerd, docker, process or a containerd shim",
+    );
+  });
+}
+
+function labelsOf(workload: Workload): DraftMap {
+  const { kind, labels, annotations } = workload;
+  const port =
+    annotations.get("prometheus.io/port") ??
+    runningContainers(workload).flatMap(({ value }) => value?.ports ?? [])[0]?.containerPort;
+  const path = annotations.get("prometheus.io/path")?.replace(/^\/?/, "/") ?? "";
+  return {
+    [kindLabel]: kind,
+    // Labeling a Pod must not restart it.
+    [metadataLabel]: kind === "Pod" ? undefined : digestOf([...labels], [...annotations]),
+    metrics:
+      annotations.get("prometheus.io/scrape") === "true" && port !== undefined ? `${port}${path}` : undefined,
+  };
+}
+
+/** Returns the fields for the replica's host name and name resolution. */
+function nameFields({ kind, name, pod, spec }: Workload): DraftMap {
+  const dns = pod.get("dnsConfig");
+  const servers = dns.get("nameservers");
+  const ownsServers = choose(pod.get("dnsPolicy"), {
+    ClusterFirst: false,
+    ClusterFirstWithHostNet: false,
+    Default: false,
+    None: true,
+  });
+  // Kubernetes lists these servers after the cluster's own, so they answer only while that one is down.
+  if (!isEmpty(servers.value) && ownsServers.value !== true)
+    servers.note("replace the node's name servers for names outside the fleet");
+  const usesHost = pod.get("hostNetwork").value === true;
+  const isStateful = kind === "StatefulSet";
+  return {
+    hostname:
+      usesHost || isStateful
+        ? undefined
+        : pod.get("hostname").or(pod.with(kind === "Pod" ? name : undefined)),
+    subdomain: isStateful ? spec.as<StatefulSetSpec>().get("serviceName") : pod.get("subdomain"),
+    extraHosts: pod.get("hostAliases").with(
+      pod
+        .get("hostAliases")
+        .items()
+        .flatMap((alias) =>
+          alias
+            .get("hostnames")
+            .items()
+            .map((host) => host.with(`${host.value}:${alias.get("ip").value ?? ""}`)),
+        ),
+    ),
+    dns: dns.with({
+      servers: servers.with(servers.items()),
+      search: dns.get("searches").items(),
+      options: dns
+        .get("options")
+        .items()
+        .map((option) =>
+          option.with([option.get("name").value, option.get("value").value].filter(Boolean).join(":")),
+        ),
+    }),
+  };
+}

@@ -1,0 +1,80 @@
+/** Resolves a workload's references to other objects, and collects its own configs. */
+import type { ConfigMap } from "kubernetes-types/core/v1";
+import { contentOfBytes, type FileContent } from "../../../model/container/file-content.ts";
+import { formatKey } from "../../object.ts";
+import type { Draft } from "../draft.ts";
+import type { Field } from "../field.ts";
+import { configNameOf } from "../names.ts";
+import type { ObjectIndex } from "../object-index.ts";
+
+export type DataKind = "ConfigMap" | "Secret";
+
+/** One key of a ConfigMap or Secret. */
+export interface DataEntry extends FileContent {
+  readonly key: string;
+  readonly origin: Field;
+}
+
+export interface DataReference {
+  readonly kind: DataKind;
+  readonly name: Field<string>;
+  readonly optional: Field<boolean>;
+}
+
+export function dataReference(
+  kind: DataKind,
+  field: Field<{ name?: string; optional?: boolean }>,
+): DataReference {
+  return { kind, name: field.get("name"), optional: field.get("optional") };
+}
+
+const sections = ["data", "binaryData"] as const;
+
+function entryOf(key: string, origin: Field<string>): DataEntry {
+  const isEncoded = origin.object.kind === "Secret" || origin.path[0] === "binaryData";
+  return { key, origin, ...contentOfBytes(Buffer.from(origin.value ?? "", isEncoded ? "base64" : "utf8")) };
+}
+
+export class References {
+  readonly missing = new Set<string>();
+  readonly configs = new Map<string, Draft>();
+  private readonly index: ObjectIndex;
+
+  constructor(index: ObjectIndex) {
+    this.index = index;
+  }
+
+  object<T>(kind: string, name: Field<string>, isOptional = false): Field<T> | undefined {
+    if (name.value === undefined)
+      return isOptional ? undefined : name.error(`the name of the ${kind} is missing`);
+    const object = this.index.get<T>(kind, name.value);
+    if (object === undefined && !isOptional) this.missing.add(formatKey({ kind, name: name.value }));
+    return object;
+  }
+
+  entries({ kind, name, optional }: DataReference): readonly DataEntry[] {
+    const object = this.object<ConfigMap>(kind, name, optional.value);
+    return sections
+      .flatMap((section) => object?.get(section).entries() ?? [])
+      .map(([key, origin]) => entryOf(key, origin));
+  }
+
+  entry({ kind, name, optional }: DataReference, { value: key = "" }: Field<string>): DataEntry | undefined {
+    const object = this.object<ConfigMap>(kind, name, optional.value);
+    if (object === undefined) return undefined;
+    const section = sections
+      .map((one) => object.get(one))
+      .find(({ value = {} }) => Object.hasOwn(value, key));
+    if (section !== undefined) return entryOf(key, section.get(key));
+    if (optional.value !== true) this.missing.add(`key ${key} of ${formatKey(object.object)}`);
+    return undefined;
+  }
+
+  /** Adds the entry to the workload's configs, and returns a name that does not depend on the content. */
+  addConfig({ key, origin, content, binary }: DataEntry): string {
+    const { kind, name } = origin.object;
+    const config = configNameOf(kind, name, key);
+    this.configs.set(config, origin.with({ content, binary, secret: kind === "Secret" }));
+    return config;
+  }
+}

@@ -1,0 +1,52 @@
+/** Translates the security contexts of a pod and its container. The container's fields take precedence. */
+import type { Capabilities, Container, PodSpec } from "kubernetes-types/core/v1";
+import { capabilityNames, parseCapability } from "../../../model/container/capability.ts";
+import type { Draft, DraftMap } from "../draft.ts";
+import { choose, type Field } from "../field.ts";
+
+export function securityOf(container: Field<Container>, pod: Field<PodSpec>): DraftMap {
+  const [own, shared] = [container.get("securityContext"), pod.get("securityContext")];
+  const user = own.get("runAsUser").or(shared.get("runAsUser"));
+  const group = own.get("runAsGroup").or(shared.get("runAsGroup"));
+  const nonRoot = own.get("runAsNonRoot").or(shared.get("runAsNonRoot"));
+  if (nonRoot.value === true && user.value === 0)
+    user.error("is root, which runAsNonRoot forbids: change one of the two");
+  if (nonRoot.value === true && !user.isSet)
+    nonRoot.note("is not checked against the image's user: set runAsUser");
+  if (group.isSet && !user.isSet) group.note("is only a supplementary group unless you set runAsUser");
+  const seccomp = own.get("seccompProfile").get("type").or(shared.get("seccompProfile").get("type"));
+  const privileged = own.get("privileged");
+  return {
+    user: user.map((id) => (group.isSet ? `${id}:${group.value}` : id)),
+    groups: [
+      shared.get("fsGroup"),
+      ...shared.get("supplementalGroups").items(),
+      user.isSet ? undefined : group,
+    ],
+    privileged,
+    // A privileged container has all capabilities in Kubernetes too, whatever it drops.
+    capabilities: privileged.value === true ? undefined : capabilitiesOf(own.get("capabilities")),
+    readOnlyRoot: own.get("readOnlyRootFilesystem"),
+    allowNewPrivileges: own.get("allowPrivilegeEscalation").value ?? true,
+    allSystemCalls: choose(seccomp, { RuntimeDefault: false, Localhost: false, Unconfined: true }),
+    userNamespace: pod.get("hostUsers").map((usesHost) => !usesHost),
+  };
+}
+
+/** In Kubernetes, dropping a capability overrides adding it. Muster adds last, so the overlap is removed. */
+function capabilitiesOf(capabilities: Field<Capabilities>): Draft {
+  const namesOf = (key: "add" | "drop"): Field<string>[] =>
+    capabilities
+      .get(key)
+      .items()
+      .map((item) => item.map((name) => parseCapability(name) ?? name));
+  const drop = namesOf("drop");
+  const dropped = new Set(drop.map(({ value }) => value));
+  const spellsOutAll = dropped.size > 0 && !dropped.has("ALL");
+  const add = namesOf("add")
+    .flatMap((item) =>
+      item.value === "ALL" && spellsOutAll ? capabilityNames.map((name) => item.with<string>(name)) : item,
+    )
+    .filter(({ value }) => !dropped.has(value));
+  return capabilities.with({ add, drop });
+}

@@ -1,0 +1,159 @@
+/** The rules for the fields of each kind. */
+import { claimSpec, labelSelector, podSpec, pullSecrets } from "./pod-rules.ts";
+import { each, ignored, refused, supported, unenforced, type Rule, type Rules } from "./rule.ts";
+
+/** The object store handles an object's metadata. */
+const header = each("apiVersion kind metadata status", "informational");
+
+function withSpec(spec: Rules): Rules {
+  return { ...header, spec };
+}
+
+const template: Rules = { metadata: "supported", spec: podSpec };
+const controller: Rules = { template, selector: labelSelector, minReadySeconds: "supported" };
+const replicaSet: Rules = { ...controller, replicas: "supported" };
+const revisionHistoryLimit = ignored("Muster keeps up to 10 versions", 10);
+const strategy: Rules = { type: "supported", rollingUpdate: supported("maxSurge maxUnavailable") };
+const runHistory = "muster runs shows the job's recent runs";
+
+const job: Rules = {
+  ...supported(
+    "parallelism completions completionMode backoffLimit backoffLimitPerIndex activeDeadlineSeconds suspend",
+  ),
+  ...each("selector manualSelector", "informational"),
+  template,
+  ...each(
+    "podFailurePolicy successPolicy",
+    refused("remove the field; every completion must succeed within backoffLimit"),
+  ),
+  ttlSecondsAfterFinished: ignored("a finished Job stays until you delete it"),
+  maxFailedIndexes: ignored("the run fails when one index has used all its attempts", 0),
+  podReplacementPolicy: ignored(
+    "an attempt is replaced when it ends or its node is lost",
+    "TerminatingOrFailed",
+  ),
+  managedBy: refused("Muster runs every Job itself; remove the field", "kubernetes.io/job-controller"),
+};
+
+const backend: Rules = {
+  service: { name: "supported", port: supported("name number") },
+  resource: refused("use a Service as the backend"),
+};
+
+function withoutEffect(reason: string): Rule {
+  return (root) => root.note(`is stored, but has no effect: ${reason}`);
+}
+
+export const otherKinds = withoutEffect("Muster has no controller for this kind");
+
+export const kindRules: Rules = {
+  Pod: withSpec(podSpec),
+  ReplicaSet: withSpec(replicaSet),
+  ReplicationController: withSpec({ ...replicaSet, selector: "supported" }),
+  Deployment: withSpec({
+    ...replicaSet,
+    ...supported("paused progressDeadlineSeconds"),
+    strategy,
+    revisionHistoryLimit,
+  }),
+  DaemonSet: withSpec({ ...controller, updateStrategy: strategy, revisionHistoryLimit }),
+  StatefulSet: withSpec({
+    ...replicaSet,
+    ...supported("serviceName podManagementPolicy"),
+    revisionHistoryLimit,
+    updateStrategy: {
+      type: "supported",
+      rollingUpdate: {
+        partition: "supported",
+        maxUnavailable: ignored("one replica is replaced at a time", 1),
+      },
+    },
+    volumeClaimTemplates: withSpec(claimSpec),
+    persistentVolumeClaimRetentionPolicy: each(
+      "whenDeleted whenScaled",
+      ignored("the data stays until you run muster volume rm", "Retain"),
+    ),
+    ordinals: { start: refused("replicas are numbered from 0; remove the field", 0) },
+  }),
+  Job: withSpec(job),
+  CronJob: withSpec({
+    ...supported("schedule timeZone concurrencyPolicy startingDeadlineSeconds suspend"),
+    jobTemplate: { metadata: "informational", spec: job },
+    successfulJobsHistoryLimit: ignored(runHistory, 3),
+    failedJobsHistoryLimit: ignored(runHistory, 1),
+  }),
+  Service: withSpec({
+    ...supported("type selector clusterIP clusterIPs publishNotReadyAddresses loadBalancerSourceRanges"),
+    ports: { ...supported("name port targetPort nodePort protocol"), appProtocol: "informational" },
+    // The type ExternalName is refused, and other types do not use this field.
+    externalName: "informational",
+    externalIPs: refused("use the type LoadBalancer, which publishes the port on every node"),
+    ...each(
+      "sessionAffinity sessionAffinityConfig",
+      ignored("each connection may reach another replica", "None"),
+    ),
+    ...each(
+      "externalTrafficPolicy internalTrafficPolicy trafficDistribution",
+      ignored("a connection may reach a replica on any node", "Cluster"),
+    ),
+    ...each(
+      "ipFamilies ipFamilyPolicy",
+      ignored("a Service's name resolves to IPv4 only", ["IPv4"], "SingleStack", "PreferDualStack"),
+    ),
+    ...each(
+      "loadBalancerIP loadBalancerClass healthCheckNodePort",
+      ignored("the ports are published on the addresses of all nodes", 0),
+    ),
+    allocateLoadBalancerNodePorts: ignored("a LoadBalancer always has node ports", true),
+  }),
+  Ingress: withSpec({
+    ingressClassName: ignored("Muster's ingress serves every Ingress", "muster"),
+    defaultBackend: backend,
+    rules: { host: "supported", http: { paths: { ...supported("path pathType"), backend } } },
+    tls: {
+      hosts: "supported",
+      secretName: ignored(
+        "the ingress obtains its own certificate; upload yours with muster ingress certificate",
+      ),
+    },
+  }),
+  NetworkPolicy: withSpec({
+    ...supported("policyTypes egress"),
+    podSelector: labelSelector,
+    ingress: {
+      ports: supported("port endPort protocol"),
+      from: {
+        ...each("podSelector namespaceSelector", labelSelector),
+        ipBlock: unenforced("Muster admits pods by workload, not by address, and published ports stay open"),
+      },
+    },
+  }),
+  HorizontalPodAutoscaler: withSpec({
+    ...supported("minReplicas maxReplicas metrics"),
+    scaleTargetRef: { ...supported("kind name"), apiVersion: "informational" },
+    behavior: ignored("Muster scales up at once, and down after five minutes"),
+  }),
+  PersistentVolumeClaim: withSpec(claimSpec),
+  // Validation enforces `immutable`, and moves `stringData` into `data`.
+  ConfigMap: { ...header, ...supported("data binaryData"), immutable: "informational" },
+  Secret: { ...header, data: "supported", ...each("type immutable stringData", "informational") },
+  Namespace: withSpec({ finalizers: "informational" }),
+  ServiceAccount: {
+    ...header,
+    ...each(
+      "secrets automountServiceAccountToken",
+      ignored("pods get no token for the Kubernetes API", false),
+    ),
+    imagePullSecrets: pullSecrets,
+  },
+  ...each(
+    "Role ClusterRole RoleBinding ClusterRoleBinding",
+    withoutEffect("pods get no token, and users have Muster's roles"),
+  ),
+  PodDisruptionBudget: withoutEffect("a drain does not consult it"),
+  PriorityClass: withoutEffect("pods have Muster's normal priority"),
+  StorageClass: withoutEffect("only the built-in class replicated changes how a claim is stored"),
+  PersistentVolume: withoutEffect("each claim gets a new, empty volume"),
+  IngressClass: withoutEffect("Muster's ingress serves every Ingress"),
+  ...each("LimitRange ResourceQuota", withoutEffect("limit a namespace with muster namespace quota")),
+};

@@ -1,0 +1,216 @@
+/** The rules for the fields of a pod and of a claim. */
+import { each, ignored, refused, supported, unenforced, type Rules } from "./rule.ts";
+
+const requirement = supported("key operator values");
+export const labelSelector: Rules = { matchLabels: "supported", matchExpressions: requirement };
+
+const downwardValue: Rules = {
+  fieldRef: { fieldPath: "supported", apiVersion: refused("use v1", "v1") },
+  resourceFieldRef: supported("containerName resource divisor"),
+};
+
+const host = refused("requests go to the pod's own address; remove the field, or use exec");
+const actions: Rules = {
+  exec: supported("command"),
+  httpGet: { ...supported("path port scheme"), httpHeaders: supported("name value"), host },
+};
+
+const probe: Rules = {
+  ...actions,
+  ...supported("initialDelaySeconds periodSeconds timeoutSeconds successThreshold failureThreshold"),
+  tcpSocket: { port: "supported", host },
+  grpc: supported("port service"),
+  terminationGracePeriodSeconds: ignored("a probe has no grace period of its own"),
+};
+
+const security: Rules = {
+  ...supported("runAsUser runAsGroup runAsNonRoot"),
+  seccompProfile: { type: "supported", localhostProfile: unenforced("Muster's own seccomp filter applies") },
+  seLinuxOptions: ignored("Muster sets no SELinux labels"),
+  appArmorProfile: ignored("a pod cannot choose its AppArmor profile", { type: "RuntimeDefault" }),
+  windowsOptions: "informational",
+};
+
+const deviceClaims = refused("remove the field, or use devices in a Muster manifest");
+
+const container: Rules = {
+  ...supported("name image imagePullPolicy command args workingDir stdin tty restartPolicy"),
+  ...each("startupProbe readinessProbe livenessProbe", probe),
+  env: {
+    ...supported("name value"),
+    valueFrom: {
+      ...downwardValue,
+      ...each("configMapKeyRef secretKeyRef", supported("name key optional")),
+      fileKeyRef: refused("read the file in the container's command"),
+    },
+  },
+  envFrom: { prefix: "supported", ...each("configMapRef secretRef", supported("name optional")) },
+  ports: supported("name containerPort protocol hostPort hostIP"),
+  resources: { ...supported("limits requests"), claims: deviceClaims },
+  lifecycle: {
+    stopSignal: "supported",
+    postStart: refused("run the command in an init container, or in the container's own command"),
+    preStop: {
+      ...actions,
+      sleep: ignored("Muster stops routing to a replica before it sends the stop signal"),
+      tcpSocket: ignored("Kubernetes does not run such a hook either"),
+    },
+  },
+  securityContext: {
+    ...security,
+    ...supported("privileged readOnlyRootFilesystem allowPrivilegeEscalation"),
+    capabilities: supported("add drop"),
+    procMount: refused("only a privileged container has an unmasked /proc", "Default"),
+  },
+  volumeMounts: {
+    ...supported("name mountPath readOnly subPath subPathExpr mountPropagation"),
+    recursiveReadOnly: unenforced(
+      "nested mounts are read-only only if the node supports it",
+      "Disabled",
+      "IfPossible",
+    ),
+  },
+  volumeDevices: refused("mount the volume as a file system"),
+  resizePolicy: ignored("a change of resources replaces the replicas"),
+  restartPolicyRules: refused("use the pod's restartPolicy"),
+  stdinOnce: ignored("standard input stays open after a client detaches", false),
+  terminationMessagePath: ignored(
+    "muster logs --previous shows a failed container's output",
+    "/dev/termination-log",
+  ),
+  terminationMessagePolicy: "informational",
+};
+
+export const claimSpec: Rules = {
+  ...supported("accessModes storageClassName"),
+  resources: {
+    requests: "supported",
+    limits: ignored("only a replicated volume has a size, which requests sets"),
+  },
+  volumeMode: refused("use Filesystem", "Filesystem"),
+  ...each("dataSource dataSourceRef", refused("a volume starts empty; fill it in an init container")),
+  ...each(
+    "volumeName selector",
+    ignored("the claim gets a new, empty volume, not the data of a PersistentVolume"),
+  ),
+  volumeAttributesClassName: ignored("volumes have no attribute classes"),
+};
+
+const keys: Rules = { optional: "supported", items: supported("key path mode") };
+const downwardFiles: Rules = { items: { ...downwardValue, ...supported("path mode") } };
+
+const volume: Rules = {
+  name: "supported",
+  emptyDir: supported("medium sizeLimit"),
+  hostPath: {
+    path: "supported",
+    type: ignored(
+      "Muster does not create the path, and runs the pod on a node that has it",
+      "Directory",
+      "File",
+      "Socket",
+      "CharDevice",
+      "BlockDevice",
+    ),
+  },
+  persistentVolumeClaim: supported("claimName readOnly"),
+  ephemeral: {
+    volumeClaimTemplate: {
+      metadata: "informational",
+      spec: {
+        ...claimSpec,
+        accessModes: "informational",
+        ...each(
+          "resources storageClassName",
+          ignored("an ephemeral volume is a directory on the node, like an emptyDir"),
+        ),
+      },
+    },
+  },
+  configMap: { ...keys, ...supported("name defaultMode") },
+  secret: { ...keys, ...supported("secretName defaultMode") },
+  downwardAPI: { ...downwardFiles, defaultMode: "supported" },
+  projected: {
+    defaultMode: "supported",
+    sources: {
+      ...each("configMap secret", { ...keys, name: "supported" }),
+      downwardAPI: downwardFiles,
+      serviceAccountToken: ignored("pods get no token for the Kubernetes API"),
+      ...each("clusterTrustBundle podCertificate", refused("put the certificates in a Secret")),
+    },
+  },
+  ...each(
+    `awsElasticBlockStore azureDisk azureFile cephfs cinder csi fc flexVolume flocker gcePersistentDisk gitRepo
+    glusterfs image iscsi nfs photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume`,
+    (field) =>
+      field.error(
+        "this volume type is not supported: use a PersistentVolumeClaim, or a network or CSI volume in a Muster manifest",
+      ),
+  ),
+};
+
+const nodeTerm = each("matchExpressions matchFields", requirement);
+const podTerm: Rules = {
+  ...supported("topologyKey namespaces"),
+  labelSelector,
+  namespaceSelector: (field) => field.note("is ignored: only pods of the same namespace are considered"),
+  ...each("matchLabelKeys mismatchLabelKeys", ignored("only labelSelector selects the pods")),
+};
+
+export const pullSecrets = ignored("each node pulls images with its own registry logins");
+
+export const podSpec: Rules = {
+  ...supported(`restartPolicy terminationGracePeriodSeconds activeDeadlineSeconds runtimeClassName nodeName
+    nodeSelector hostNetwork hostPID hostIPC hostUsers hostname subdomain dnsPolicy serviceAccount
+    serviceAccountName automountServiceAccountToken`),
+  containers: container,
+  initContainers: container,
+  volumes: volume,
+  securityContext: {
+    ...security,
+    ...supported("fsGroup supplementalGroups"),
+    sysctls: supported("name value"),
+    ...each("fsGroupChangePolicy seLinuxChangePolicy", "informational"),
+    supplementalGroupsPolicy: unenforced("the user keeps its groups from the image", "Merge"),
+  },
+  affinity: {
+    nodeAffinity: {
+      requiredDuringSchedulingIgnoredDuringExecution: { nodeSelectorTerms: nodeTerm },
+      preferredDuringSchedulingIgnoredDuringExecution: { weight: "supported", preference: nodeTerm },
+    },
+    ...each("podAffinity podAntiAffinity", {
+      requiredDuringSchedulingIgnoredDuringExecution: podTerm,
+      preferredDuringSchedulingIgnoredDuringExecution: { weight: "supported", podAffinityTerm: podTerm },
+    }),
+  },
+  tolerations: {
+    key: "supported",
+    // Muster's taints have only a name.
+    ...each("operator value effect", "informational"),
+    tolerationSeconds: ignored("a toleration does not expire", 300),
+  },
+  topologySpreadConstraints: ignored("Muster spreads replicas over zones and nodes by itself"),
+  hostAliases: supported("ip hostnames"),
+  dnsConfig: { ...supported("nameservers searches"), options: supported("name value") },
+  // A reference to one of these variables gets its own note.
+  enableServiceLinks: "informational",
+  imagePullSecrets: pullSecrets,
+  ...each(
+    "priorityClassName priority preemptionPolicy",
+    ignored("the pods have Muster's normal priority", 0, "PreemptLowerPriority"),
+  ),
+  schedulerName: ignored("Muster places the replicas itself", "default-scheduler"),
+  readinessGates: ignored("only probes decide whether a pod is ready"),
+  overhead: ignored("Muster accounts for the overhead of its runtimes itself"),
+  resources: unenforced("set resources on each container"),
+  os: { name: refused("all nodes run Linux", "linux") },
+  shareProcessNamespace: refused(
+    "each container has its own PID namespace; remove the field and any container that signals another",
+    false,
+  ),
+  resourceClaims: deviceClaims,
+  schedulingGates: refused("remove the gates, and scale the workload to 0 until it may run"),
+  ephemeralContainers: refused("use kubectl exec"),
+  setHostnameAsFQDN: refused("remove the field; hostname -f prints the full name", false),
+  hostnameOverride: refused("use hostname"),
+};

@@ -1,0 +1,160 @@
+/**
+ * The pure function from a namespace's objects to deployment specs. Services, Ingresses, policies and
+ * autoscalers become fields of the workloads that they select.
+ */
+import type { RoleBinding } from "kubernetes-types/rbac/v1";
+import { canStartFirst } from "../../model/deployment/template.ts";
+import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
+import { scalingOf, translateAutoscalers, type Autoscaler } from "./autoscalers.ts";
+import { affectedBy, dependentsOf } from "./dependencies.ts";
+import { parseDraft } from "./draft.ts";
+import { jobFields } from "./jobs.ts";
+import { translateIngresses, type Host } from "./network/ingresses.ts";
+import { accessOf, translatePolicies, type Policy } from "./network/policies.ts";
+import { translateServices, type Services } from "./network/services.ts";
+import { ObjectIndex, type MultiMap } from "./object-index.ts";
+import { allowsManyPods, checkClaim, claimTemplatesOf, replicationOf } from "./pod/claims.ts";
+import { placeOf } from "./pod/placement.ts";
+import { podFields } from "./pod/pod.ts";
+import { declaredPortsOf } from "./pod/ports.ts";
+import { References } from "./pod/references.ts";
+import { Volumes } from "./pod/volumes.ts";
+import { rolloutOf, type Rollout } from "./rollouts.ts";
+import { checkObject } from "./rules/check-object.ts";
+import type { TranslatedWorkload, Translation, TranslationInput } from "./translation.ts";
+import { serviceAccountOf, type Workload } from "./workload.ts";
+
+interface Context extends Services {
+  readonly index: ObjectIndex;
+  readonly diagnostics: readonly Diagnostic[];
+  readonly hosts: MultiMap<Workload, Host>;
+  readonly policies: MultiMap<Workload, Policy>;
+  readonly autoscalers: MultiMap<Workload, Autoscaler>;
+  /** The service accounts that have a role, as `NAMESPACE/NAME`. */
+  readonly boundAccounts: ReadonlySet<string>;
+}
+
+export function translate({ objects, changed }: TranslationInput): Translation {
+  const diagnostics: Diagnostic[] = [];
+  const index = new ObjectIndex(objects, diagnostics);
+  const context: Context = {
+    index,
+    diagnostics,
+    ...translateServices(index),
+    hosts: translateIngresses(index),
+    policies: translatePolicies(index),
+    autoscalers: translateAutoscalers(index),
+    boundAccounts: boundAccountsOf(index),
+  };
+  const written = new Set((changed ?? objects).map((object) => idOf(keyOf(object))));
+  const affected = changed === undefined ? new Set(index.workloads) : affectedBy(changed, index);
+  const covered = index.roots.filter(
+    (root) =>
+      written.has(idOf(root.object)) || dependentsOf(root, index).some((workload) => affected.has(workload)),
+  );
+  for (const root of covered) checkObject(root, index);
+
+  // A spec must not run without the restrictions of an object that is refused.
+  const refused = new Set(diagnostics.filter(isError).map(({ object }) => object));
+  const blocked = new Set(
+    covered.filter(({ object }) => refused.has(object)).flatMap((root) => dependentsOf(root, index)),
+  );
+  const workloads = index.workloads
+    .filter((workload) => affected.has(workload))
+    .flatMap((workload) => {
+      const translated = translateWorkload(workload, context);
+      return translated === undefined || blocked.has(workload) ? [] : translated;
+    });
+  const coveredKeys = new Set(covered.map(({ object }) => object));
+  const relevant = diagnostics.filter(({ severity, object }) =>
+    severity === "note" ? written.has(idOf(object)) : coveredKeys.has(object),
+  );
+  return { workloads, diagnostics: withoutRepeats(relevant) };
+}
+
+function isError({ severity }: Diagnostic): boolean {
+  return severity === "error";
+}
+
+/** Keeps a field's first error, and an object's first note about fields of the same name. */
+function withoutRepeats(diagnostics: readonly Diagnostic[]): readonly Diagnostic[] {
+  const groups = Map.groupBy(diagnostics, ({ severity, object, path, message }) =>
+    JSON.stringify([
+      severity,
+      idOf(object),
+      severity === "note" ? path.at(-1) : path,
+      severity === "error" || message,
+    ]),
+  );
+  return [...groups.values()].flatMap((group) => group.slice(0, 1));
+}
+
+function boundAccountsOf(index: ObjectIndex): ReadonlySet<string> {
+  const bindings = ["RoleBinding", "ClusterRoleBinding"].flatMap((kind) => index.ofKind<RoleBinding>(kind));
+  return new Set(
+    bindings.flatMap(({ value, object }) =>
+      (value?.subjects ?? [])
+        .filter(({ kind }) => kind === "ServiceAccount")
+        .map(({ namespace, name }) => `${namespace || object.namespace}/${name}`),
+    ),
+  );
+}
+
+function translateWorkload(workload: Workload, context: Context): TranslatedWorkload | undefined {
+  const { index, diagnostics } = context;
+  const { root, namespace, pod } = workload;
+  const start = diagnostics.length;
+  const hasFailed = (): boolean => diagnostics.slice(start).some(isError);
+  const name = root.as<KubernetesObject>().get("metadata").get("name");
+  const other = index.workloadsNamed(workload.name).find((one) => one !== workload);
+  if (other !== undefined)
+    name.error(
+      `${formatKey(other)} has the same name, and each workload becomes a deployment of its name: rename one`,
+    );
+  const account = serviceAccountOf(workload);
+  if (
+    pod.get("automountServiceAccountToken").value !== false &&
+    context.boundAccounts.has(`${namespace}/${account.value}`)
+  )
+    account.note(
+      "the service account has a role, but the pods get no token: calls to the Kubernetes API fail",
+    );
+  for (const claim of claimTemplatesOf(workload)) checkClaim(claim, [workload]);
+
+  const references = new References(index);
+  const volumes = new Volumes(workload, references);
+  const [published, hosts] = [context.published.get(workload), context.hosts.get(workload)];
+  const hostPorts = declaredPortsOf(workload).filter((port) => port.published !== undefined);
+  const replica = podFields(workload, references, volumes, published);
+  const claims = [...volumes.claims.values()];
+  const scaling = scalingOf(workload, context.autoscalers.get(workload));
+  const rollout: Rollout = workload.isJob ? { fields: jobFields(workload) } : rolloutOf(workload);
+  const draft = root.with({
+    name,
+    ...replica,
+    ...scaling.fields,
+    ...rollout.fields,
+    ...replicationOf(claims, workload, scaling.replicasMax),
+    ...accessOf(workload, context.policies.get(workload), [...published, ...hostPorts, ...hosts]),
+    place: placeOf(workload, index),
+    aliases: context.aliases.get(workload),
+    hosts: hosts.at(-1)?.item.with(hosts.map(({ item }) => item)),
+    configs: references.configs.size === 0 ? undefined : pod.with(Object.fromEntries(references.configs)),
+  });
+  const spec = hasFailed() ? undefined : parseDraft(draft, namespace);
+  if (spec === undefined || hasFailed()) return undefined;
+
+  // Two versions share a claim only if its access mode says that the program expects other pods.
+  const wantsOverlap = claims.length > 0 ? claims.every(allowsManyPods) : rollout.needsSurge === true;
+  const overlaps =
+    wantsOverlap &&
+    !workload.isJob &&
+    spec.update?.order === undefined &&
+    canStartFirst(spec.template, "start-first");
+  return {
+    key: root.object,
+    spec: overlaps ? { ...spec, update: { ...spec.update, order: "start-first" } } : spec,
+    missing: [...references.missing].sort(),
+    isPaused: rollout.isPaused === true,
+  };
+}
