@@ -9,6 +9,10 @@ export interface ObjectRecord {
   readonly managers?: Readonly<Record<string, unknown>>;
   /** For a workload: the required objects that do not exist, such as `secret/db`. */
   readonly missing?: readonly string[];
+  /** The workload has lacked an object since its creation, so its deployment has no replicas. */
+  readonly isHeld?: true;
+  /** The workload has asked to pause its updates. */
+  readonly isPaused?: true;
 }
 
 export interface StoredObject extends ObjectRecord {

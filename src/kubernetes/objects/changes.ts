@@ -1,0 +1,152 @@
+/** Computes the document and deployment writes that follow from a change to a namespace's objects. */
+import { documentBytesMax, type Document, type DocumentSpec } from "../../model/storage/document.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../object.ts";
+import { isWorkload } from "../resources.ts";
+import { assignPorts, publishedPortsOf } from "../translate/node-ports.ts";
+import { translate } from "../translate/translate.ts";
+import { deploymentChangeOf, type DeploymentChange } from "./deployment-change.ts";
+import { escalationErrors } from "./escalation.ts";
+import { canonicalJson, documentKeyOf, formatRecord, specOf } from "./records.ts";
+import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+import type { ObjectRecord } from "./stored-object.ts";
+
+export interface Put extends ObjectRecord {
+  /** Defaults to the object's current application. */
+  readonly application?: string | undefined;
+}
+
+export interface ObjectChanges {
+  readonly put: readonly Put[];
+  readonly remove: readonly ObjectKey[];
+}
+
+export interface DocumentChange {
+  readonly key: ObjectKey;
+  readonly spec: DocumentSpec;
+  readonly before?: Document | undefined;
+}
+
+/** The lists include writes that change nothing. The caller deletes the removed objects. */
+export interface PlannedChanges {
+  readonly documents: readonly DocumentChange[];
+  readonly deployments: readonly DeploymentChange[];
+  readonly diagnostics: readonly Diagnostic[];
+}
+
+/** Without any changes, returns the deployments of all workloads. */
+export function planChanges(
+  snapshot: NamespaceSnapshot,
+  { put, remove }: ObjectChanges,
+  context: ChangeContext,
+): PlannedChanges {
+  const diagnostics: Diagnostic[] = remove.flatMap(removalNotes);
+  const records = new Map<string, Put>(snapshot.objects.map((one) => [idOf(keyOf(one.object)), one]));
+  for (const key of remove) {
+    records.delete(idOf(key));
+    // A renamed Service takes over the ports of the one that it replaces.
+    for (const port of portsOf(snapshot.get(key)?.object)) context.takenPorts.delete(port);
+  }
+  for (const { object } of records.values()) reservePorts(object, context);
+  const written = new Map<string, Put>();
+  for (const sent of put) {
+    const record = completed(sent, snapshot.get(keyOf(sent.object)), context, diagnostics);
+    for (const map of [records, written]) map.set(idOf(keyOf(sent.object)), record);
+  }
+  const replaced = [...remove, ...put.map(({ object }) => keyOf(object))].flatMap(
+    (key) => snapshot.get(key) ?? [],
+  );
+  const changed = [...replaced, ...written.values()].map(({ object }) => object);
+  const objects = [
+    ...records.values().map(({ object }) => object),
+    ...context.clusterObjects.filter((object) => !records.has(idOf(keyOf(object)))),
+  ];
+  const translation = translate(put.length + remove.length === 0 ? { objects } : { objects, changed });
+  const deployments = translation.workloads.flatMap((workload) => {
+    const record = records.get(idOf(workload.key));
+    if (record === undefined) return [];
+    const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
+    const errors = escalationErrors(change, workload, { snapshot, objects, context });
+    diagnostics.push(...errors, ...takeoverNotes(change));
+    return errors.length === 0 ? [change] : [];
+  });
+  const documents = [...written.values()]
+    .filter(({ object }) => !isWorkload(object))
+    .map((record) => documentChangeOf(record, snapshot));
+  return {
+    documents,
+    deployments,
+    diagnostics: [...diagnostics, ...translation.diagnostics, ...documents.flatMap(sizeErrors)],
+  };
+}
+
+/** Returns the record with the values that a server assigns. */
+function completed(
+  sent: Put,
+  current: Put | undefined,
+  context: ChangeContext,
+  diagnostics: Diagnostic[],
+): Put {
+  let { object } = sent;
+  if (object.kind === "Service") {
+    const assigned = assignPorts(object, current?.object, (port, protocol) =>
+      context.takenPorts.has(`${port}/${protocol}`),
+    );
+    object = assigned.service;
+    diagnostics.push(...assigned.diagnostics);
+    reservePorts(object, context);
+  }
+  const { resourceVersion: _version, managedFields: _fields, ...metadata } = object.metadata;
+  const {
+    uid = context.newUid(),
+    creationTimestamp = new Date(context.nowMs).toISOString().replace(/\.\d+/, ""),
+    generation: last = 0,
+  } = current?.object.metadata ?? {};
+  const isSameSpec =
+    current !== undefined && canonicalJson(specOf(current.object)) === canonicalJson(specOf(object));
+  const generation = isSameSpec ? last : last + 1;
+  return {
+    object: { ...object, metadata: { ...metadata, uid, creationTimestamp, generation } },
+    ...omitUndefined({ managers: sent.managers ?? current?.managers }),
+    application: sent.application ?? current?.application,
+  };
+}
+
+function portsOf(object: KubernetesObject | undefined): readonly string[] {
+  return object?.kind === "Service"
+    ? publishedPortsOf(object).map(({ port, protocol }) => `${port}/${protocol}`)
+    : [];
+}
+
+function reservePorts(object: KubernetesObject, { takenPorts }: ChangeContext): void {
+  for (const port of portsOf(object)) takenPorts.add(port);
+}
+
+function documentChangeOf(record: Put, snapshot: NamespaceSnapshot): DocumentChange {
+  const key = keyOf(record.object);
+  const spec: DocumentSpec = {
+    ...documentKeyOf(key),
+    content: formatRecord(record),
+    ...(key.kind === "Secret" ? { secret: true } : {}),
+    ...omitUndefined({ application: record.application }),
+  };
+  return { key, spec, before: snapshot.documents.get(spec.name) };
+}
+
+function sizeErrors({ key, spec }: DocumentChange): readonly Diagnostic[] {
+  if (Buffer.byteLength(spec.content) <= documentBytesMax) return [];
+  const message = `${formatKey(key)} is larger than ${documentBytesMax / 1024} KiB when stored; split it`;
+  return [{ severity: "error", object: key, path: [], message }];
+}
+
+function takeoverNotes({ key, before }: DeploymentChange): readonly Diagnostic[] {
+  if (before === undefined || before.spec.template.document !== undefined) return [];
+  const message = `replaces the deployment ${key.name}, which was not created from a Kubernetes object`;
+  return [{ severity: "note", object: key, path: ["metadata", "name"], message }];
+}
+
+function removalNotes(key: ObjectKey): readonly Diagnostic[] {
+  if (key.kind !== "PersistentVolumeClaim") return [];
+  const message = `the data of ${formatKey(key)} stays, and a new claim of that name gets it; muster volume rm deletes it`;
+  return [{ severity: "warning", object: key, path: [], message }];
+}

@@ -1,0 +1,79 @@
+/** Combines a translated workload with its current deployment. */
+import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { reachOf } from "../../model/network/reach.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import type { ObjectKey } from "../object.ts";
+import type { TranslatedWorkload } from "../translate/translation.ts";
+import { canonicalJson, formatRecord, lacksReplicaCount, specOf } from "./records.ts";
+import type { NamespaceSnapshot } from "./snapshot.ts";
+import type { ObjectRecord, StoredObject } from "./stored-object.ts";
+
+export interface DeploymentChange {
+  readonly key: ObjectKey;
+  readonly spec: DeploymentSpec;
+  readonly before?: DeploymentView | undefined;
+  /** Whether to pause the deployment's updates before the write. */
+  readonly isPaused: boolean;
+  /** Whether to resume them, because the workload no longer asks for a pause. */
+  readonly resumes: boolean;
+  readonly missing: readonly string[];
+}
+
+/** `isWritten` is false if the workload itself is unchanged, and only its namespace's other objects changed. */
+export function deploymentChangeOf(
+  workload: TranslatedWorkload,
+  { object, managers, application }: Omit<StoredObject, "revision">,
+  snapshot: NamespaceSnapshot,
+  isWritten: boolean,
+): DeploymentChange {
+  const { key, isPaused } = workload;
+  const [before, current] = [snapshot.deployments.get(key.name), snapshot.get(key)];
+  const started = current?.isHeld === true ? undefined : before?.spec;
+  const isFinal = started !== undefined && current !== undefined && isSameRun(current, { object });
+  const missing = isFinal ? [] : workload.missing;
+  const isHeld = started === undefined && missing.length > 0;
+  const keepsTemplate = started !== undefined && (isFinal || missing.length > 0);
+  const spec = keepsTemplate ? withTemplateOf(started, workload.spec) : workload.spec;
+  const text = formatRecord({
+    object,
+    ...omitUndefined({ managers }),
+    ...(missing.length > 0 ? { missing } : {}),
+    ...(isHeld ? { isHeld } : {}),
+    ...(isPaused ? { isPaused } : {}),
+  });
+  // `current` has the deployment's replica count, which is no reason to rewrite the document.
+  const isSameRecord = current !== undefined && text === formatRecord(current);
+  const document = (isSameRecord ? before?.spec.template.document : undefined) ?? text;
+  const keepsCount = started !== undefined && !isWritten && lacksReplicaCount(key);
+  const replicas = isHeld ? 0 : keepsCount ? started.replicas : spec.replicas;
+  return {
+    key,
+    spec: withCurrentReplicaCount(started, {
+      ...spec,
+      replicas,
+      template: { ...spec.template, document },
+      ...omitUndefined({ application }),
+    }),
+    before,
+    isPaused: isPaused && started !== undefined,
+    resumes: !isPaused && current?.isPaused === true,
+    missing,
+  };
+}
+
+/** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */
+function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRecord): boolean {
+  if (after.kind === "Job") return true;
+  const { restartPolicy = "Always" } = specOf(after);
+  const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
+  return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);
+}
+
+/** Returns `running` with those fields of `wanted` that do not depend on the template. */
+function withTemplateOf(running: DeploymentSpec, wanted: DeploymentSpec): DeploymentSpec {
+  const { allow: _allow, private: _private, aliases: _aliases, programs: _programs, ...kept } = running;
+  const { replicas, programs, job } = wanted;
+  return { ...kept, ...reachOf(wanted), ...omitUndefined({ programs, job }), replicas };
+}

@@ -1,0 +1,159 @@
+import { afterAll, beforeAll, expect, test } from "bun:test";
+import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
+import { waitFor } from "../../../test/wait-for.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { defined } from "../../model/assert.ts";
+import { keyOf, type KubernetesObject } from "../object.ts";
+import { validateObject } from "../schema/validate.ts";
+import { openObjectStore } from "./object-store.ts";
+import { reconcile } from "./reconcile.ts";
+import { documentKeyOf, formatRecord } from "./records.ts";
+
+let node: MemoryNode;
+let client: MusterClient;
+beforeAll(async () => {
+  node = await createMemoryNode();
+  client = new MusterClient(node.socketPath);
+});
+afterAll(() => node.close());
+
+const labels = { app: "web" };
+const pod = (container = {}, more = {}) => ({
+  metadata: { labels },
+  spec: { containers: [{ name: "main", image: "web", ...container }], ...more },
+});
+const deployment = (container = {}, more = {}) => ({
+  ...{ apiVersion: "apps/v1", kind: "Deployment", metadata: { name: "web" } },
+  spec: { replicas: 2, selector: { matchLabels: labels }, template: pod(container), ...more },
+});
+const secret = (PASSWORD: string) => ({
+  apiVersion: "v1",
+  kind: "Secret",
+  metadata: { name: "db" },
+  stringData: { PASSWORD },
+});
+const usesSecret = { envFrom: [{ secretRef: { name: "db" } }] };
+const service = (name: string, more = {}) => ({
+  ...{ apiVersion: "v1", kind: "Service", metadata: { name } },
+  spec: { selector: labels, ports: [{ port: 80 }], ...more },
+});
+
+const objectOf = (namespace: string, value: object): KubernetesObject =>
+  defined(validateObject(value, { namespace }).object, "a valid object");
+const open = (as = client) => openObjectStore(as, (line) => expect(line).toBe(""));
+const web = (namespace: string) => client.inspect({ namespace, name: "web" });
+
+/** Writes the objects through a store of their own, and reconciles. */
+async function put(namespace: string, ...values: object[]) {
+  const store = open();
+  try {
+    for (const object of values.map((value) => objectOf(namespace, value)))
+      await store.write(keyOf(object), () => ({ object }));
+  } finally {
+    await store.close();
+  }
+}
+
+async function remove(kind: string, namespace: string | undefined, name: string) {
+  const store = open();
+  return store.delete({ kind, namespace, name }).finally(() => store.close());
+}
+
+test("a workload waits for its Secret, and keeps running when the Secret is deleted", async () => {
+  const key = { kind: "Deployment", namespace: "late", name: "web" };
+  await put("late", deployment(usesSecret));
+  expect((await web("late")).desired).toBe(0);
+  expect(await open().get(key)).toMatchObject({ missing: ["secret/db"], object: { spec: { replicas: 2 } } });
+  await put("late", secret("one"));
+  const { templateHash } = await web("late");
+  await waitFor("two replicas run", async () => (await web("late")).running === 2);
+  await remove("Secret", "late", "db");
+  await put("late", service("front"));
+  expect(await web("late")).toMatchObject({
+    templateHash,
+    desired: 2,
+    spec: { aliases: [{ name: "front" }] },
+  });
+  expect((await open().get(key))?.missing).toEqual(["secret/db"]);
+});
+
+test("the count of muster scale appears in the object, and survives a reconciliation", async () => {
+  await put("scaled", deployment());
+  await client.scale({ namespace: "scaled", name: "web" }, 3);
+  await put("scaled", service("front"));
+  expect((await web("scaled")).desired).toBe(3);
+  const stored = await open().get({ kind: "Deployment", namespace: "scaled", name: "web" });
+  expect(stored?.object["spec"]).toMatchObject({ replicas: 3 });
+});
+
+test("a changed Secret updates a Deployment, and does not run a Job again", async () => {
+  const template = pod({ image: "job", ...usesSecret }, { restartPolicy: "Never" });
+  const job = { apiVersion: "batch/v1", kind: "Job", metadata: { name: "once" }, spec: { template } };
+  const once = () => client.inspect({ namespace: "jobs", name: "once" });
+  await put("jobs", job, deployment(usesSecret), secret("one"));
+  await waitFor("the job has run", async () => (await once()).job?.last !== undefined);
+  const [jobBefore, webBefore] = [await once(), await web("jobs")];
+  await put("jobs", secret("two"), job);
+  expect((await once()).spec).toEqual(jobBefore.spec);
+  expect((await web("jobs")).templateHash).not.toBe(webBefore.templateHash);
+});
+
+test("concurrent writers leave a spec that reflects all their objects", async () => {
+  const values = [service("a"), deployment(usesSecret), service("b"), secret("one"), service("c")];
+  await Promise.all(values.map((value) => put("race", value)));
+  const aliases = [{ name: "a" }, { name: "b" }, { name: "c" }];
+  expect((await web("race")).spec).toMatchObject({ replicas: 2, aliases });
+});
+
+test("a visit repairs the write of a server that died before it reconciled", async () => {
+  await put("broken", deployment());
+  const object = objectOf("broken", service("front"));
+  await client.documents.put({ ...documentKeyOf(keyOf(object)), content: formatRecord({ object }) }, {});
+  await client.documents.put({ namespace: "broken", name: "Service.junk", content: "{" }, {});
+  const store = open();
+  store.visit("broken");
+  await store.close();
+  expect((await web("broken")).spec.aliases).toMatchObject([{ name: "front" }]);
+});
+
+test("a refused write and a dry run store nothing", async () => {
+  await expect(put("refused", service("out", { externalIPs: ["192.0.2.1"] }))).rejects.toThrow();
+  const [store, object] = [open(), objectOf("refused", secret("one"))];
+  expect((await store.write(keyOf(object), () => ({ object }), { dryRun: true })).isCreated).toBe(true);
+  await store.close();
+  expect(await client.documents.list("refused")).toEqual([]);
+});
+
+test("the field paused pauses and resumes updates", async () => {
+  await put("paused", deployment(), deployment({}, { paused: true }));
+  expect((await web("paused")).rollout?.status).toBe("paused");
+  await put("paused", deployment());
+  expect((await web("paused")).rollout?.status).not.toBe("paused");
+});
+
+test("a deleted workload can be created again at once", async () => {
+  await put("again", deployment());
+  const { id } = await web("again");
+  await remove("Deployment", "again", "web");
+  await put("again", deployment());
+  expect((await web("again")).id).not.toBe(id);
+});
+
+test("deleting a namespace deletes its objects, and names the deployments that stay", async () => {
+  await put("gone", deployment(), service("front"));
+  expect((await node.muster("run web --name other -n gone")).code).toBe(0);
+  expect((await remove("Namespace", undefined, "gone"))?.diagnostics[0]?.message).toContain("(other)");
+  expect(await client.documents.list("gone")).toEqual([]);
+  const active = (await client.deployments("gone")).filter(({ status }) => status === "active");
+  expect(active.map(({ name }) => name)).toEqual(["other"]);
+});
+
+test("an operator's reconciliation grants no privileges that only the stored object has", async () => {
+  await put("altered", deployment());
+  const { spec } = await web("altered");
+  const object = objectOf("altered", deployment({ securityContext: { privileged: true } }));
+  const template = { ...spec.template, document: formatRecord({ object }) };
+  await client.declare({ ...spec, template }, { createOnly: false });
+  await expect(reconcile(client, "altered")).rejects.toThrow("asks for privileges that its deployment lacks");
+  expect((await web("altered")).spec.template.containers[0]?.privileged).toBeUndefined();
+});

@@ -1,0 +1,237 @@
+/** Reads and writes single objects, for the API server. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { defined } from "../../model/assert.ts";
+import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
+import { isWorkload } from "../resources.ts";
+import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
+import { NamespaceQueue } from "./namespace-queue.ts";
+import { checkDeployment, isConcurrentWrite, writeDeployment } from "./reconcile.ts";
+import { documentKeyOf, objectInDeployment, objectInDocument, revisionOf } from "./records.ts";
+import {
+  findDeployment,
+  hasCode,
+  isHelmRelease,
+  NamespaceSnapshot,
+  readChangeContext,
+  readNamespace,
+} from "./snapshot.ts";
+import {
+  InvalidObject,
+  type ObjectRecord,
+  type ObjectStore,
+  type ObjectWrite,
+  type StoredObject,
+  type WriteOptions,
+} from "./stored-object.ts";
+
+const attemptsMax = 6;
+/** A new workload waits this long for the replicas of a deleted one with its name to stop. */
+const deletionWaitMs = 50_000;
+
+type DeleteOptions = NonNullable<Parameters<ObjectStore["delete"]>[1]>;
+
+export function openObjectStore(client: MusterClient, log: (line: string) => void): ObjectStore {
+  return new FleetObjectStore(client, log);
+}
+
+class FleetObjectStore implements ObjectStore {
+  readonly #client: MusterClient;
+  readonly #log: (line: string) => void;
+  readonly #queues = new Map<string, NamespaceQueue>();
+
+  constructor(client: MusterClient, log: (line: string) => void) {
+    this.#client = client;
+    this.#log = log;
+  }
+
+  async get(key: ObjectKey): Promise<StoredObject | undefined> {
+    return (await this.#readOne(key)).get(key);
+  }
+
+  async write(
+    key: ObjectKey,
+    update: (current: StoredObject | undefined) => ObjectRecord,
+    { dryRun = false }: WriteOptions = {},
+  ): Promise<ObjectWrite> {
+    if (isWorkload(key) && !dryRun) await this.#awaitDeletion(key);
+    return this.#attempt(key, async (snapshot, queue) => {
+      const current = snapshot.get(key);
+      const record = update(current);
+      const context = await readChangeContext(this.#client, [record.object]);
+      const planned = planChanges(snapshot, { put: [record], remove: [] }, context);
+      await this.#check(planned);
+      const [document] = planned.documents;
+      const workload = planned.deployments.find((one) => isWorkload(key) && one.key.name === key.name);
+      if (!dryRun) {
+        if (isHelmRelease(key))
+          queue.isReleasePending = record.object.metadata.labels?.["status"]?.startsWith("pending") === true;
+        else queue.markDirty();
+        if (document !== undefined) await this.#put(document, snapshot);
+        if (workload !== undefined) await writeDeployment(this.#client, workload);
+        if (workload !== undefined) snapshot.isOutdated = true;
+      }
+      const stored = document
+        ? objectInDocument(document.spec)
+        : workload && objectInDeployment(workload.spec);
+      const { diagnostics } = planned;
+      return { stored: defined(stored, "the written object"), isCreated: current === undefined, diagnostics };
+    });
+  }
+
+  delete(key: ObjectKey, options: DeleteOptions = {}): Promise<ObjectWrite | undefined> {
+    return this.#attempt(key, async (read, queue) => {
+      const isNamespace = key.kind === "Namespace";
+      const snapshot = isNamespace ? await readNamespace(this.#client, key.name) : read;
+      const stored = snapshot.get(key) ?? (isNamespace ? implicitNamespace(snapshot) : undefined);
+      if (stored === undefined) return undefined;
+      options.check?.(stored);
+      const remove = isNamespace ? contentsOf(snapshot) : [key];
+      const planned = planChanges(snapshot, { put: [], remove }, await readChangeContext(this.#client, []));
+      // An object can always be deleted, unless that would change a workload that the caller may not change.
+      const owned = remove.filter(isWorkload).flatMap(({ name }) => snapshot.deployments.get(name) ?? []);
+      for (const change of planned.deployments)
+        await checkDeployment(this.#client, change).catch(throwIfForbidden);
+      for (const { spec } of owned) await this.#client.sealed(spec).catch(throwIfForbidden);
+      if (options.dryRun !== true) {
+        if (!isHelmRelease(key)) queue.markDirty();
+        if (isNamespace) queue.snapshot = undefined;
+        for (const one of remove) await this.#remove(one, snapshot);
+      }
+      const warnings = planned.diagnostics.filter(({ severity }) => severity !== "note");
+      return {
+        stored,
+        isCreated: false,
+        diagnostics: [...warnings, ...(isNamespace ? leftoverNotes(snapshot) : [])],
+      };
+    });
+  }
+
+  visit(namespace: string): void {
+    if (this.#queues.has(namespace)) return;
+    const queue = this.#queueOf(namespace);
+    void queue.run(async () => queue.markDirty());
+  }
+
+  async close(): Promise<void> {
+    await Promise.all(this.#queues.values().map((queue) => queue.close()));
+  }
+
+  #queueOf(namespace: string): NamespaceQueue {
+    const queue = this.#queues.get(namespace) ?? new NamespaceQueue(this.#client, namespace, this.#log);
+    this.#queues.set(namespace, queue);
+    return queue;
+  }
+
+  /** Runs a read-modify-write in the namespace's queue, and again after a concurrent write. */
+  #attempt<Result>(
+    key: ObjectKey,
+    change: (snapshot: NamespaceSnapshot, queue: NamespaceQueue) => Promise<Result>,
+  ): Promise<Result> {
+    const queue = this.#queueOf(documentKeyOf(key).namespace);
+    return queue.run(async () => {
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await change(await this.#readFor(key, queue), queue);
+        } catch (error) {
+          queue.snapshot = undefined;
+          if (!isConcurrentWrite(error) || attempt === attemptsMax) throw error;
+          await Bun.sleep(50 * attempt);
+        }
+      }
+    });
+  }
+
+  /**
+   * Reads what a write needs. A workload needs the current namespace, because its spec takes effect at once. For
+   * any other object, the namespace serves only as a check, so consecutive writes share one read.
+   */
+  async #readFor(key: ObjectKey, queue: NamespaceQueue): Promise<NamespaceSnapshot> {
+    if (key.namespace === undefined || isHelmRelease(key)) return this.#readOne(key);
+    const previous = queue.snapshot;
+    if (previous === undefined || previous.isOutdated || isWorkload(key))
+      queue.snapshot = await readNamespace(this.#client, key.namespace, {
+        skipsHelmReleases: true,
+        previous,
+      });
+    return this.#readOne(key, queue.snapshot);
+  }
+
+  async #readOne(
+    key: ObjectKey,
+    snapshot = new NamespaceSnapshot(documentKeyOf(key).namespace),
+  ): Promise<NamespaceSnapshot> {
+    const { namespace, name } = documentKeyOf(key);
+    if (!isWorkload(key)) snapshot.setDocument(name, await this.#client.documents.get({ namespace, name }));
+    else snapshot.setDeployment(key.name, await findDeployment(this.#client, { namespace, name: key.name }));
+    return snapshot;
+  }
+
+  async #check({ diagnostics, deployments }: PlannedChanges): Promise<void> {
+    const errors = diagnostics.filter(({ severity }) => severity === "error");
+    if (errors.length > 0) throw new InvalidObject(errors);
+    for (const change of deployments) await checkDeployment(this.#client, change);
+  }
+
+  async #put({ spec, before }: DocumentChange, snapshot: NamespaceSnapshot): Promise<void> {
+    if (before?.content === spec.content) return;
+    const { etag } = await this.#client.documents.put(
+      spec,
+      before ? { ifMatch: before.etag } : { createOnly: true },
+    );
+    snapshot.setDocument(spec.name, { ...before, ...spec, etag });
+  }
+
+  async #remove(key: ObjectKey, snapshot: NamespaceSnapshot): Promise<void> {
+    const { namespace, name } = documentKeyOf(key);
+    if (isWorkload(key)) {
+      await this.#client.delete({ namespace, name: key.name });
+      snapshot.setDeployment(key.name, undefined);
+    } else {
+      const ifMatch = defined(snapshot.documents.get(name), "the object's document").etag;
+      await this.#client.documents.delete({ namespace, name }, { ifMatch });
+      snapshot.setDocument(name, undefined);
+    }
+  }
+
+  async #awaitDeletion({ namespace = "", name }: ObjectKey): Promise<void> {
+    for (
+      const untilMs = performance.now() + deletionWaitMs;
+      performance.now() < untilMs;
+      await Bun.sleep(200)
+    ) {
+      // The write reports any error.
+      const found = await this.#client.find({ namespace, name }).catch(() => undefined);
+      if (found?.status !== "deleting") return;
+    }
+  }
+}
+
+function throwIfForbidden(error: unknown): void {
+  if (hasCode(error, "forbidden")) throw error;
+}
+
+/** Returns the object of a namespace that exists only through its contents. */
+function implicitNamespace({ namespace, objects }: NamespaceSnapshot): StoredObject | undefined {
+  const object = { apiVersion: "v1", kind: "Namespace", metadata: { name: namespace } };
+  return objects.length === 0 ? undefined : { object, revision: revisionOf(object) };
+}
+
+/** Returns the objects that a namespace's deletion removes: first the workloads, and last the Namespace. */
+function contentsOf({ namespace, objects, unknown }: NamespaceSnapshot): readonly ObjectKey[] {
+  if (namespace === "default" || namespace === "muster")
+    throw new ProblemError({ code: "forbidden", message: `the namespace ${namespace} cannot be deleted` });
+  for (const name of unknown) throw new ProblemError(unknownProblem({ namespace, name }));
+  const rank = (key: ObjectKey): number => (isWorkload(key) ? 0 : key.kind === "Namespace" ? 2 : 1);
+  return objects.map(({ object }) => keyOf(object)).toSorted((a, b) => rank(a) - rank(b));
+}
+
+function leftoverNotes({ namespace, deployments }: NamespaceSnapshot): readonly Diagnostic[] {
+  const names = [...deployments.values()]
+    .filter(({ spec }) => !objectInDeployment(spec))
+    .map(({ name }) => name);
+  const message = `the deployments without a Kubernetes object stay (${names.join(", ")}); muster delete removes them`;
+  const object = { kind: "Namespace", name: namespace };
+  return names.length === 0 ? [] : [{ severity: "warning", object, path: [], message }];
+}

@@ -1,0 +1,91 @@
+/** Brings a namespace's deployments in line with its stored objects. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { planChanges } from "./changes.ts";
+import type { DeploymentChange } from "./deployment-change.ts";
+import { objectInDeployment, specOf } from "./records.ts";
+import { hasCode, readChangeContext, readNamespace, type NamespaceSnapshot } from "./snapshot.ts";
+import { InvalidObject } from "./stored-object.ts";
+
+const passesMax = 8;
+
+/**
+ * Repeats until a pass finds nothing to write. Of several concurrent writers, the last one therefore checks
+ * the final state. A workload that fails does not block the others; the first failure is thrown at the end.
+ */
+export async function reconcile(client: MusterClient, namespace: string): Promise<void> {
+  const context = await readChangeContext(client, []);
+  let snapshot: NamespaceSnapshot | undefined;
+  for (let pass = 0; pass < passesMax; pass++) {
+    snapshot = await readNamespace(client, namespace, { skipsHelmReleases: true, previous: snapshot });
+    if (snapshot.objects.length === 0) return;
+    const { deployments, diagnostics } = planChanges(snapshot, { put: [], remove: [] }, context);
+    const errors = diagnostics.filter(({ severity }) => severity === "error");
+    const failures: unknown[] = errors.length === 0 ? [] : [new InvalidObject(errors)];
+    for (const name of snapshot.unknown)
+      failures.push(new ProblemError(unknownProblem({ namespace, name }, "it may lack recent changes")));
+    let isSettled = true;
+    for (const change of deployments) {
+      try {
+        if (await writeDeployment(client, change)) isSettled = false;
+      } catch (error) {
+        if (isConcurrentWrite(error)) isSettled = false;
+        // An editor leaves an operator's workloads to the operator.
+        else if (!hasCode(error, "forbidden")) failures.push(error);
+      }
+    }
+    if (isSettled && failures.length > 0) throw failures[0];
+    if (isSettled) return;
+  }
+  const message = `other writers keep changing the namespace ${namespace}`;
+  throw new ProblemError({ code: "changed", message, next: "apply again when they have finished" });
+}
+
+export function isConcurrentWrite(error: unknown): boolean {
+  return hasCode(error, "changed", "already-exists", "not-found");
+}
+
+/** Has the agent check a change. Returns the spec in its stored form, or undefined if it changes nothing. */
+export async function checkDeployment(
+  client: MusterClient,
+  { spec, before }: DeploymentChange,
+): Promise<DeploymentSpec | undefined> {
+  const isCurrent = (one: DeploymentSpec): boolean => {
+    if (before === undefined) return false;
+    const followsNodes = isEverywhere(one.place) && one.replicas > 0 && before.spec.replicas > 0;
+    return Bun.deepEquals(followsNodes ? { ...one, replicas: before.spec.replicas } : one, before.spec);
+  };
+  if (isCurrent(spec)) return undefined;
+  const sealed = await client.sealed(spec);
+  return isCurrent(sealed) ? undefined : sealed;
+}
+
+/** Declares a spec unless the deployment has changed since it was read. Returns whether the spec was new. */
+export async function writeDeployment(client: MusterClient, change: DeploymentChange): Promise<boolean> {
+  const { spec, before } = change;
+  const sealed = await checkDeployment(client, change);
+  if (sealed === undefined) return false;
+  await steerBeforeWrite(client, change, sealed);
+  const options = before === undefined ? { createOnly: true } : { createOnly: false, basis: before };
+  return (await client.declare(spec, options)).changed;
+}
+
+/** Pauses or resumes updates. This precedes the write, so that a writer that dies in between leaves work to redo. */
+export async function steerBeforeWrite(
+  client: MusterClient,
+  { before, isPaused, resumes }: DeploymentChange,
+  sealed: DeploymentSpec,
+): Promise<void> {
+  if (resumes) await client.steer(sealed, { kind: "resume" });
+  if (!isPaused || before === undefined) return;
+  const isUpdate = !Bun.deepEquals(
+    { ...sealed.template, document: "" },
+    { ...before.spec.template, document: "" },
+  );
+  const object = objectInDeployment(sealed)?.object;
+  if (isUpdate || (object !== undefined && specOf(object)["paused"] === true))
+    await client.steer(sealed, { kind: "pause" });
+}

@@ -1,0 +1,155 @@
+/** Reads the objects and deployments of a namespace. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import { readAll } from "../../client/queries/known-views.ts";
+import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { portsOf } from "../../model/deployment/template.ts";
+import { claimedPlaces } from "../../model/network/port-claims.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { Document, DocumentKey } from "../../model/storage/document.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
+import { isWorkload } from "../resources.ts";
+import { objectInDeployment, objectInDocument, objectKeyOf, specOf } from "./records.ts";
+import type { StoredObject } from "./stored-object.ts";
+
+const parallelReads = 8;
+
+export class NamespaceSnapshot {
+  readonly namespace: string;
+  /** The documents and the active deployments, by name, whether or not they store an object. */
+  readonly documents = new Map<string, Document>();
+  readonly deployments = new Map<string, DeploymentView>();
+  /** The deployments of which no cohort member has responded. */
+  readonly unknown = new Set<string>();
+  /** Set after a write that the snapshot does not reflect. */
+  isOutdated = false;
+  readonly #inDocuments = new Map<string, StoredObject>();
+  readonly #workloads = new Map<string, StoredObject>();
+
+  constructor(namespace: string) {
+    this.namespace = namespace;
+  }
+
+  get objects(): readonly StoredObject[] {
+    return [...this.#inDocuments.values(), ...this.#workloads.values()];
+  }
+
+  /** Throws if the object may exist but cannot be read. */
+  get(key: ObjectKey): StoredObject | undefined {
+    if (!isWorkload(key)) return this.#inDocuments.get(idOf(key));
+    if (this.unknown.has(key.name))
+      throw new ProblemError(unknownProblem({ namespace: this.namespace, name: key.name }));
+    const stored = this.#workloads.get(key.name);
+    return stored?.object.kind === key.kind ? stored : undefined;
+  }
+
+  setDocument(name: string, document: Document | undefined): void {
+    const key = objectKeyOf({ namespace: this.namespace, name });
+    if (key !== undefined) assign(this.#inDocuments, idOf(key), document && objectInDocument(document));
+    assign(this.documents, name, document);
+  }
+
+  setDeployment(name: string, listed: ListedDeployment | undefined): void {
+    const isActive = listed?.status === "active";
+    const view = isActive && isKnown(listed) ? listed : undefined;
+    if (isActive && view === undefined) this.unknown.add(name);
+    else this.unknown.delete(name);
+    assign(this.deployments, name, view);
+    assign(this.#workloads, name, view && objectInDeployment(view.spec));
+  }
+}
+
+function assign<Value>(map: Map<string, Value>, key: string, value: Value | undefined): void {
+  if (value === undefined) map.delete(key);
+  else map.set(key, value);
+}
+
+/** Returns whether the object is one of Helm's release Secrets, which are large and affect no workload. */
+export function isHelmRelease({ kind, name }: ObjectKey): boolean {
+  return kind === "Secret" && name.startsWith("sh.helm.release.v1.");
+}
+
+interface ReadOptions {
+  readonly skipsHelmReleases?: boolean;
+  /** An earlier snapshot, whose unchanged documents need not be fetched again. */
+  readonly previous?: NamespaceSnapshot | undefined;
+}
+
+export async function readNamespace(
+  client: MusterClient,
+  namespace: string,
+  { skipsHelmReleases = false, previous }: ReadOptions = {},
+): Promise<NamespaceSnapshot> {
+  const snapshot = new NamespaceSnapshot(namespace);
+  // The deployments come first. A spec that a concurrent writer computed from newer documents then fails
+  // this reader's If-Match, and is not overwritten with a spec from older documents.
+  for (const listed of await readAll(() => client.deployments(namespace)))
+    snapshot.setDeployment(listed.name, listed);
+  const pending = (await client.documents.list(namespace)).values();
+  const read = async (): Promise<void> => {
+    for (const listed of pending) {
+      const key = objectKeyOf(listed);
+      if (key === undefined || (skipsHelmReleases && isHelmRelease(key))) continue;
+      const known = previous?.documents.get(listed.name);
+      const isCurrent = known !== undefined && known.etag === listed.etag;
+      snapshot.setDocument(listed.name, isCurrent ? known : await client.documents.get(listed));
+    }
+  };
+  await Promise.all(Array.from({ length: parallelReads }, read));
+  // Without a workload's labels, the policies of the others would stop allowing its connections.
+  const [name] = snapshot.unknown;
+  if (name !== undefined && snapshot.objects.some(({ object }) => object.kind === "NetworkPolicy"))
+    throw new ProblemError(unknownProblem({ namespace, name }, "the network policies cannot be evaluated"));
+  return snapshot;
+}
+
+/** Returns an active deployment. Returns undefined only if there is none. */
+export async function findDeployment(
+  client: MusterClient,
+  key: DocumentKey,
+): Promise<DeploymentView | undefined> {
+  if (!/^[a-z\d]([a-z\d-]{0,61}[a-z\d])?$/.test(key.name)) return undefined;
+  try {
+    const view = await client.inspect(key);
+    return view.status === "active" ? view : undefined;
+  } catch (error) {
+    if (hasCode(error, "not-found")) return undefined;
+    if (!hasCode(error, "no-quorum")) throw error;
+    // Most directory nodes of the name are away. The namespace's index still says whether the name exists.
+    if ((await client.deployments(key.namespace)).some(({ name }) => name === key.name)) throw error;
+    return undefined;
+  }
+}
+
+export function hasCode(error: unknown, ...codes: readonly ProblemError["problem"]["code"][]): boolean {
+  return error instanceof ProblemError && codes.includes(error.problem.code);
+}
+
+/** The facts from outside the namespace that a change depends on. */
+export interface ChangeContext {
+  readonly nowMs: number;
+  readonly newUid: () => string;
+  /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
+  readonly takenPorts: Set<string>;
+  /** The cluster-scoped objects among those being written. */
+  readonly clusterObjects: readonly KubernetesObject[];
+}
+
+export async function readChangeContext(
+  client: MusterClient,
+  objects: readonly KubernetesObject[],
+): Promise<ChangeContext> {
+  const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
+  const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
+  return {
+    nowMs: Date.now(),
+    newUid: () => crypto.randomUUID(),
+    takenPorts: new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`)),
+    clusterObjects: objects.filter((object) => keyOf(object).namespace === undefined),
+  };
+}
+
+function isPublishedService(object: KubernetesObject): boolean {
+  const { type } = specOf(object);
+  return object.kind === "Service" && (type === "NodePort" || type === "LoadBalancer");
+}
