@@ -39,8 +39,11 @@ export class DocumentsClient {
     return this.#json("GET /v1/documents/:namespace/:name/backup", { key });
   }
 
-  put({ namespace, name, content, secret, application }: DocumentSpec, conditions: DocumentConditions = {}) {
-    const query = omitUndefined({ secret, application });
+  put(
+    { namespace, name, content, secret, byEditor, application }: DocumentSpec,
+    conditions: DocumentConditions = {},
+  ) {
+    const query = omitUndefined({ secret, byEditor, application });
     const sent = { key: { namespace, name }, query, content: new TextEncoder().encode(content) };
     return this.#json("PUT /v1/documents/:namespace/:name", sent, optionsOf(conditions));
   }

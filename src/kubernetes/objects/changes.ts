@@ -124,13 +124,15 @@ function reservePorts(object: KubernetesObject, { takenPorts }: ChangeContext): 
 
 function documentChangeOf(record: Put, snapshot: NamespaceSnapshot): DocumentChange {
   const key = keyOf(record.object);
+  const before = snapshot.documents.get(documentKeyOf(key).name);
   const spec: DocumentSpec = {
     ...documentKeyOf(key),
     content: formatRecord(record),
     ...(key.kind === "Secret" ? { secret: true } : {}),
-    ...omitUndefined({ application: record.application }),
+    // A merge keeps the fields that an editor added, so the flag stays until the object is deleted.
+    ...omitUndefined({ application: record.application, byEditor: before?.byEditor }),
   };
-  return { key, spec, before: snapshot.documents.get(spec.name) };
+  return { key, spec, before };
 }
 
 function sizeErrors({ key, spec }: DocumentChange): readonly Diagnostic[] {

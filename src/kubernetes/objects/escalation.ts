@@ -3,11 +3,13 @@
  * and a later writer translates that object with the writer's own permissions.
  */
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { wildcardsOf } from "../../model/ingress/claims.ts";
 import { declarationProblem, specProblem } from "../../model/permissions/confinement.ts";
-import { formatKey, type Diagnostic, type KubernetesObject } from "../object.ts";
+import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { translate } from "../translate/translate.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
+import { documentKeyOf } from "./records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 
 interface Surroundings {
@@ -20,14 +22,19 @@ interface Surroundings {
 export function escalationErrors(
   change: DeploymentChange,
   workload: TranslatedWorkload,
-  { snapshot }: Surroundings,
+  surroundings: Surroundings,
 ): readonly Diagnostic[] {
-  const message = workloadError(change, workload, snapshot);
+  // The agent checks the permissions of other writers.
+  if (!surroundings.context.isOperator) return [];
+  const message =
+    workloadError(change, workload, surroundings.snapshot) ?? documentError(change, workload, surroundings);
   return message === undefined ? [] : [{ severity: "error", object: change.key, path: [], message }];
 }
 
 function needsOperator(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {
-  return declarationProblem({ isConfined: true }, spec, before) !== undefined;
+  const allowed = before === undefined ? [] : wildcardsOf(before);
+  const addsWildcard = wildcardsOf(spec).some((host) => !allowed.includes(host));
+  return addsWildcard || declarationProblem({ isConfined: true }, spec, before) !== undefined;
 }
 
 /** Checks that a workload's stored object asks for no more than the agent has allowed its deployment. */
@@ -43,7 +50,31 @@ function workloadError(
   const [stored] = translate({ objects: [current.object] }).workloads;
   if (stored === undefined || needsOperator(stored.spec, before.spec))
     return `the stored ${formatKey(key)} asks for privileges that its deployment lacks, so an editor may have altered it; delete it and apply it again`;
-  return missing.length > 0 && current.isHeld !== true
+  const isDeferred = missing.length > 0 && current.isHeld !== true;
+  return isDeferred && declarationProblem({ isConfined: true }, spec, before.spec) !== undefined
     ? `${formatKey(key)} cannot gain privileges while it lacks ${missing.join(", ")}; create that first`
     : undefined;
+}
+
+/** Checks that editors' objects neither add privileges to a workload, nor change one that has host access. */
+function documentError(
+  { key, before }: DeploymentChange,
+  { spec }: TranslatedWorkload,
+  { snapshot, objects }: Surroundings,
+): string | undefined {
+  if (!needsOperator(spec, before?.spec)) return undefined;
+  const trusted = objects.filter(
+    (object) => snapshot.documents.get(documentKeyOf(keyOf(object)).name)?.byEditor !== true,
+  );
+  if (trusted.length === objects.length) return undefined;
+  const changed = trusted.filter(({ kind, metadata }) => kind === key.kind && metadata.name === key.name);
+  const own = translate({ objects: trusted, changed }).workloads.find(
+    (one) => one.key.name === key.name,
+  )?.spec;
+  const isSafe =
+    specProblem(spec) === undefined
+      ? !needsOperator(spec, own)
+      : Bun.deepEquals([spec.template, spec.programs], [own?.template, own?.programs]);
+  if (isSafe) return undefined;
+  return `${formatKey(key)} needs an operator, but depends on an object that an editor wrote; delete that object and apply it again (muster document ls --json marks it with byEditor)`;
 }

@@ -157,3 +157,20 @@ test("an operator's reconciliation grants no privileges that only the stored obj
   await expect(reconcile(client, "altered")).rejects.toThrow("asks for privileges that its deployment lacks");
   expect((await web("altered")).spec.template.containers[0]?.privileged).toBeUndefined();
 });
+
+test("a workload with host access takes nothing from an editor's Secret, even after an operator's change", async () => {
+  await put("mixed", secret("one"), deployment({ securityContext: { privileged: true }, ...usesSecret }));
+  const { spec } = await web("mixed");
+  const object = objectOf("mixed", secret("two"));
+  await client.documents.put({
+    ...documentKeyOf(keyOf(object)),
+    content: formatRecord({ object }),
+    byEditor: true,
+  });
+  await expect(reconcile(client, "mixed")).rejects.toThrow("an object that an editor wrote");
+  await expect(put("mixed", secret("three"))).rejects.toThrow("an object that an editor wrote");
+  expect((await web("mixed")).spec).toEqual(spec);
+  await remove("Secret", "mixed", "db");
+  await put("mixed", secret("three"));
+  expect((await web("mixed")).spec).not.toEqual(spec);
+});

@@ -127,6 +127,7 @@ export function hasCode(error: unknown, ...codes: readonly ProblemError["problem
 
 /** The facts from outside the namespace that a change depends on. */
 export interface ChangeContext {
+  readonly isOperator: boolean;
   readonly nowMs: number;
   readonly newUid: () => string;
   /** The published ports, such as `80/tcp`. `planChanges` adds the ports that it assigns. */
@@ -142,6 +143,7 @@ export async function readChangeContext(
   const all = objects.some(isPublishedService) ? await client.deployments(undefined) : [];
   const ports = all.filter(isKnown).flatMap(({ spec }) => claimedPlaces(portsOf(spec.template)));
   return {
+    isOperator: (await client.self()).role === "operator",
     nowMs: Date.now(),
     newUid: () => crypto.randomUUID(),
     takenPorts: new Set(ports.map(({ port, protocol }) => `${port}/${protocol}`)),

@@ -1,6 +1,6 @@
 /**
  * A document as the spec of its cohort. `template.document` holds four fields, separated by newlines: the
- * name, the application, `secret` or nothing, and the content. One checksum therefore covers all fields, and
+ * name, the application, comma-separated flags, and the content. One checksum therefore covers all fields, and
  * recovery and the merging of lineages treat a document like any other spec.
  */
 import type { DeploymentSpec } from "../deployment/spec.ts";
@@ -11,10 +11,17 @@ import { isDocument, type Document, type DocumentSpec, type DocumentView } from 
 /** The hash never changes, so the cohort keeps no former versions. */
 export const documentTemplateHash = "0".repeat(64);
 
+const flagNames = ["secret", "byEditor"] as const;
+
 /** The content of a secret document must already be sealed. */
 export function cohortSpecOf(stored: DocumentSpec, cohortName: string): DeploymentSpec {
-  const { namespace, name, application = "", secret, content } = stored;
-  const document = [name, application, secret === true ? "secret" : "", content].join("\n");
+  const { namespace, name, application = "", content } = stored;
+  const document = [
+    name,
+    application,
+    flagNames.filter((flag) => stored[flag] === true).join(),
+    content,
+  ].join("\n");
   const template = { ...singleContainer({ image: "document" }), document };
   return { namespace, name: cohortName, replicas: 0, template };
 }
@@ -24,12 +31,13 @@ export function storedDocumentOf(spec: DeploymentSpec): Document | undefined {
   const { namespace, template } = spec;
   if (!isDocument(spec) || template.document === undefined) return undefined;
   const header = template.document.split("\n", 3);
-  const [name = "", application = "", secret] = header;
+  const [name = "", application = "", flags = ""] = header;
   return {
     namespace,
     name,
     ...(application === "" ? {} : { application }),
-    ...(secret === "secret" ? { secret: true } : {}),
+    ...(flags.includes("secret") ? { secret: true } : {}),
+    ...(flags.includes("byEditor") ? { byEditor: true } : {}),
     etag: `"${documentDigestOf(template)}"`,
     content: template.document.slice(header.join("\n").length + 1),
   };

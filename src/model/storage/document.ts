@@ -27,6 +27,11 @@ export interface DocumentSpec extends DocumentKey {
   readonly content: string;
   /** The fleet stores the content encrypted. Editors can read it back. */
   readonly secret?: true;
+  /**
+   * The content is not from an operator, and must not be acted on with an operator's permissions. The agent sets
+   * this for other callers. An operator sets it when keeping part of such content.
+   */
+  readonly byEditor?: true;
   readonly application?: string;
 }
 

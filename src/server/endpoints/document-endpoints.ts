@@ -19,6 +19,7 @@ import { checked, nameSchema, queryFlag } from "../requests/request-schemas.ts";
 const documentName = v.pipe(v.string(), v.regex(documentNamePattern, expected(documentNameRule)));
 const putQuery = closedObject({
   secret: v.exactOptional(queryFlag),
+  byEditor: v.exactOptional(queryFlag),
   application: v.exactOptional(nameSchema),
 });
 
@@ -86,10 +87,16 @@ export const documentEndpoints = [
     headers: [idempotent, ifMatch, ifNoneMatch],
     response: json("documentWritten", { headers: ({ etag }) => ({ etag }) }),
     async handle(call) {
-      const { secret, ...rest } = call.given.query;
+      const { secret, byEditor, ...rest } = call.given.query;
       if (!isUtf8(call.given.content)) refuse("a document must be UTF-8 text; encode binary data as base64");
       const text = Buffer.from(call.given.content).toString();
-      const spec = { ...keyIn(call), ...rest, content: text, ...(secret === true ? { secret } : {}) };
+      const spec = {
+        ...keyIn(call),
+        ...rest,
+        content: text,
+        ...(secret === true ? { secret } : {}),
+        ...(byEditor === true ? { byEditor } : {}),
+      };
       return valueOf(
         await call.api.documents.put(spec, { ...writeOptions(call), ...conditionsOf(call.headers) }),
       );

@@ -284,7 +284,7 @@ function documentsFor(api: NodeApi["documents"], caller: Caller): NodeApi["docum
       return (await Promise.all(wanted.map((one) => api.list(one)))).flat();
     },
     get: (key) => api.get(key),
-    put: (spec, options) => api.put(spec, options),
+    put: (spec, options) => api.put({ ...spec, byEditor: true }, options),
     delete: (key, options) => api.delete(key, options),
     saved: operatorsOnly(caller),
     ofVersions: (key) => api.ofVersions(key),

@@ -6,6 +6,7 @@ const metadata = {
   namespace: v.string(),
   name: v.string(),
   secret: v.exactOptional(v.literal(true)),
+  byEditor: v.exactOptional(v.literal(true)),
   application: v.exactOptional(v.string()),
 };
 
