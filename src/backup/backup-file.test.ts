@@ -103,7 +103,7 @@ describe("a backup file", () => {
     const large = singleContainer({ image: "app:1", env: { A: "x".repeat(backupBytesMax) } });
     const deployments = [{ epoch: 1, spec: { namespace: "n", name: "n", replicas: 1, template: large } }];
     expect(() => writeBackup({ ...backup, deployments }, undefined, 0)).toThrow(
-      "a backup is limited to 32 MiB",
+      "a backup is limited to 128 MiB",
     );
   });
 });

@@ -25,7 +25,7 @@ import { formatPath, type PathKey } from "../manifest/field-path.ts";
 import type { SavedStore } from "../model/storage/store.ts";
 import { savedStoreSchema } from "../node/identity/saved-store.ts";
 import type { SavedDocument } from "../model/storage/document.ts";
-import { savedDocumentSchema } from "../wire/views/documents.ts";
+import { savedDocumentEntries } from "../wire/views/documents.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */
 export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datagramKey" | "chain">;
@@ -98,7 +98,7 @@ const contentSchema = closedObject({
   people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
-  documents: v.exactOptional(v.array(savedDocumentSchema)),
+  documents: v.exactOptional(v.array(v.strictObject(savedDocumentEntries))),
 });
 
 /** Serializes a backup. Throws ProblemError if the result exceeds `backupBytesMax`. */

@@ -58,9 +58,9 @@ import { registerLogs } from "./replicas/logs.ts";
 import { registerStats } from "./replicas/stats.ts";
 import { registerUi } from "./ui.ts";
 import { registerCompletion } from "./usage/completion.ts";
-import { registerStore } from "./stores/store.ts";
+import { storeCommand } from "./stores/store.ts";
 import { configCommands } from "./configs/config.ts";
-import { registerDocument } from "./stores/document.ts";
+import { documentCommand } from "./stores/document.ts";
 
 export interface CommandEntry {
   readonly name: string;
@@ -276,18 +276,8 @@ export const commands: readonly CommandEntry[] = [
     description: "list, move and remove volumes, or abandon the data of a lost machine",
     register: registerVolume,
   },
-  {
-    name: "store",
-    group: groups.files,
-    description: "read and write key-value stores, and list, delete or recover them",
-    register: registerStore,
-  },
-  {
-    name: "document",
-    group: groups.files,
-    description: "list, print or delete documents, such as stored Kubernetes objects",
-    register: registerDocument,
-  },
+  storeCommand,
+  documentCommand,
   ingressCommand,
   {
     name: "net",

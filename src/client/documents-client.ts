@@ -21,8 +21,14 @@ export class DocumentsClient {
     this.#json = json;
   }
 
-  list(namespace: string | undefined) {
-    return this.#json("GET /v1/documents", { query: omitUndefined({ namespace }) });
+  list(namespace: string | undefined): Promise<ResponseOf<"GET /v1/documents">> {
+    return this.#json("GET /v1/documents", { query: omitUndefined({ namespace }) }).catch(
+      (error: unknown) => {
+        // An agent of an older release has no documents, and backups and pruning must still work with it.
+        if (error instanceof ProblemError && error.problem.isUnknownRoute === true) return [];
+        throw error;
+      },
+    );
   }
 
   /** Returns undefined if the document does not exist. Rejects if it may exist but cannot be read. */

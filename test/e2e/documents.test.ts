@@ -5,11 +5,14 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
 
+const missing = missingTools();
+if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
+
 function large(namespace: string, letter: string) {
   return { namespace, name: "large", content: letter.repeat(1_434 * 1024), secret: true } as const;
 }
 
-test.skipIf(!isLong || missingTools().length > 0)(
+test.skipIf(!isLong || missing.length > 0)(
   "the last machine reads and writes documents of 1.4 MiB",
   async () => {
     const fleet = await Fleet.up("documents", 3);

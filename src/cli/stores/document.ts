@@ -14,10 +14,18 @@ import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { formatTable } from "../terminal/table.ts";
+import { groups } from "../usage/groups.ts";
 
 const targetHelp = "NAME or NAMESPACE/NAME";
 
-export function registerDocument(program: Program, context: CliContext): void {
+export const documentCommand = {
+  name: "document",
+  group: groups.files,
+  description: "list, print or delete documents, such as stored Kubernetes objects",
+  register: registerDocument,
+};
+
+function registerDocument(program: Program, context: CliContext): void {
   const document = program.command("document").helpCommand(false);
   document
     .command("ls")

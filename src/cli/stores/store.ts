@@ -22,16 +22,24 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
+import { groups } from "../usage/groups.ts";
 
-const storeCommand = (program: Program) => program.command("store").helpCommand(false);
-type StoreCommand = ReturnType<typeof storeCommand>;
+const createCommand = (program: Program) => program.command("store").helpCommand(false);
+type StoreCommand = ReturnType<typeof createCommand>;
 
 const storeHelp = "NAME or NAMESPACE/NAME";
 const staleHelp = "if the store has no quorum, read the last known state of one of its members";
 const versionHelp = "only if the value currently has this version";
 
-export function registerStore(program: Program, context: CliContext): void {
-  const store = storeCommand(program);
+export const storeCommand = {
+  name: "store",
+  group: groups.files,
+  description: "read and write key-value stores, and list, delete or recover them",
+  register: registerStore,
+};
+
+function registerStore(program: Program, context: CliContext): void {
+  const store = createCommand(program);
   registerReads(store, context);
   registerWrites(store, context);
   store

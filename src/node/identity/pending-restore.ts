@@ -21,7 +21,7 @@ import type { SavedStore } from "../../model/storage/store.ts";
 import { savedStoreSchema } from "./saved-store.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { SavedDocument } from "../../model/storage/document.ts";
-import { savedDocumentSchema } from "../../wire/views/documents.ts";
+import { savedDocumentEntries } from "../../wire/views/documents.ts";
 
 /** A deployment as its leader reported it for a backup. */
 export interface SavedDeployment {
@@ -81,7 +81,7 @@ const restoredSchema = v.object({
   people: v.exactOptional(usersSchema),
   quotas: v.exactOptional(quotasSchema),
   stores: v.exactOptional(v.array(savedStoreSchema)),
-  documents: v.exactOptional(v.array(savedDocumentSchema)),
+  documents: v.exactOptional(v.array(v.strictObject(savedDocumentEntries))),
 });
 
 /** Returns the extra files to pass to `saveIdentity`. */

@@ -4,7 +4,7 @@ import type { VersionDocument } from "../../model/deployment/template-document.t
 import type { Document, DocumentView, DocumentWritten } from "../../model/storage/document.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import {
-  savedDocumentSchema,
+  savedDocumentEntries,
   documentEntries,
   documentViewEntries,
   versionDocumentEntries,
@@ -13,7 +13,10 @@ import {
 const document: Checked<Document> = v.strictObject(documentEntries);
 const documents: Checked<readonly DocumentView[]> = v.array(v.strictObject(documentViewEntries));
 const documentWritten: Checked<DocumentWritten> = v.strictObject({ etag: v.string(), changed: v.boolean() });
-const documentBackup = v.strictObject({ document: savedDocumentSchema, isStale: v.boolean() });
+const documentBackup = v.strictObject({
+  document: v.strictObject(savedDocumentEntries),
+  isStale: v.boolean(),
+});
 const documentDeleted = v.strictObject({ changed: v.boolean() });
 const versionDocuments: Checked<readonly VersionDocument[]> = v.array(v.strictObject(versionDocumentEntries));
 

@@ -17,8 +17,6 @@ import {
   sleepStatusSchema,
   refusalSchema,
   reportSchema,
-  scaleSchema,
-  sleepSchema,
   specSchema,
 } from "../schemas/domain.ts";
 import {
@@ -26,12 +24,10 @@ import {
   countSchema,
   idSchema,
   millisSchema,
-  placeSchema,
   prerequisitesSchema,
   promiseIdSchema,
   textSchema,
   openEnumSchema,
-  reachEntries,
 } from "../schemas/scalars.ts";
 import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { obstacleOf, peerViewRules } from "../views/deployments.ts";
@@ -39,8 +35,8 @@ import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-
 import { storePrefix } from "../../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
 import { slotCopiesSchema, storageRequestSchema, secondaryStepSchema } from "./slot-storage.ts";
+import { hashSchema, specVersionSchema } from "./spec-version.ts";
 
-const hashSchema = v.pipe(v.string(), v.maxLength(128));
 export const requestIdLengthMax = 64;
 export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
 const promiseIdsSchema = v.array(promiseIdSchema);
@@ -74,20 +70,7 @@ const declareChange = {
   pins: v.exactOptional(pinsSchema),
   createOnly: v.boolean(),
   ...declaredOrderEntries,
-  basis: v.exactOptional(
-    v.object({
-      templateHash: hashSchema,
-      replicas: countSchema,
-      scale: v.exactOptional(scaleSchema),
-      sleep: v.exactOptional(sleepSchema),
-      ...reachEntries,
-      reachDigest: v.exactOptional(hashSchema),
-      after: v.exactOptional(prerequisitesSchema),
-      place: v.exactOptional(placeSchema),
-      programsDigest: v.exactOptional(hashSchema),
-      documentDigest: v.exactOptional(hashSchema),
-    }),
-  ),
+  basis: v.exactOptional(specVersionSchema),
   keepsRunning: v.exactOptional(v.literal(true)),
   keepsVersion: v.exactOptional(v.literal(true)),
   endsFailure: v.exactOptional(v.literal(true)),

@@ -13,4 +13,4 @@ const metadata = {
 export const documentViewEntries = { ...metadata, etag: v.exactOptional(v.string()) };
 export const documentEntries = { ...metadata, etag: v.string(), content: v.string() };
 export const versionDocumentEntries = { version: v.number(), templateHash: v.string(), document: v.string() };
-export const savedDocumentSchema = v.strictObject({ ...metadata, content: v.string(), epoch: countSchema });
+export const savedDocumentEntries = { ...metadata, content: v.string(), epoch: countSchema };
