@@ -9,7 +9,8 @@ export function withDefaults<T extends KubernetesObject>(object: T): T {
   return fillField(object, rootField(object)) as T;
 }
 
-function fillField(value: unknown, { shape, type }: Field): unknown {
+/** Returns a field's value with its defaults. */
+export function fillField(value: unknown, { shape, type }: Field): unknown {
   if (shape === "list") return listAt(value).map((item) => fillType(item, type));
   return shape === "map" ? mapValues(mapAt(value), (item) => fillType(item, type)) : fillType(value, type);
 }
