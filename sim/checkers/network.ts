@@ -130,7 +130,11 @@ function servedBy(world: World, state: CohortState | undefined): readonly (reado
   const isPublished = template.containers.some(({ ports }) =>
     ports.some(({ published = 0 }) => published !== 0),
   );
-  const isForAll = isPublished || isPrivate || aliases.length > 0 || state.spec.programs !== undefined;
+  const isForAll =
+    isPublished ||
+    isPrivate ||
+    aliases.length > 0 ||
+    (state.spec.programs ?? state.spec.aliasMaps) !== undefined;
   const allow = callersOf(state.spec)?.join() ?? "";
   const { clientsWait = false } = endpointsOf(state);
   return [[state.deployment, { replicas: replicas.toSorted(), allow, isForAll, clientsWait }]];

@@ -196,6 +196,8 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
     setPeers: async (peers) => call(async () => overlay.setPeers(peers)),
     setService: async (service) => call(async () => overlay.setService(service)),
     removeService: async (deployment) => call(async () => overlay.removeService(deployment)),
+    setAlias: async (alias) => call(async () => overlay.setAlias(alias)),
+    removeAlias: async (id) => call(async () => overlay.removeAlias(id)),
     serviceNetwork: () => overlay.serviceNetwork(),
     setPrivateDeployments: async (deployments) =>
       call(async () => overlay.setPrivateDeployments(deployments)),

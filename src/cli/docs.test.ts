@@ -12,7 +12,7 @@ import { labelsAndTaintsBytesMax } from "../model/fleet/labels-and-taints.ts";
 import { prerequisitesMax } from "../model/deployment/start-order.ts";
 import { constraintsMax } from "../model/scheduling/constraints.ts";
 import { problemCodes } from "../model/problems/problem.ts";
-import { aliasesMax, callersMax } from "../model/network/reach.ts";
+import { aliasesMax, callersMax, entryPortsMax } from "../model/network/reach.ts";
 import { secretBytesMax } from "../model/container/secret-file.ts";
 import { replicasMax } from "../model/deployment/spec.ts";
 import * as stores from "../model/storage/store.ts";
@@ -98,6 +98,7 @@ test("the limits reference matches the constants in the code", () => {
     "Any other string, such as a variable's value": fields.textLengthMax,
     "Content of a file": contentLengthMax,
     "Content of a secret file": secretBytesMax,
+    "Ports of one alias, or ports and ranges of one caller in `allow`": entryPortsMax,
     "Entries in `aliases`": aliasesMax,
     "Entries in `allow`": callersMax,
     "Entries in `after`": prerequisitesMax,

@@ -53,6 +53,7 @@ import {
   sleepTimeMsMin,
   waitMsMax,
 } from "../model/deployment/sleep.ts";
+import type { AliasMap, AllowedPorts } from "../model/network/reach.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });
@@ -287,6 +288,7 @@ const template: fc.Arbitrary<ReplicaTemplate> = fc
       stopTimeoutMs: durationMs,
       runtime: fc.constantFrom("runc", "/usr/bin/crun"),
       hostname: fc.constantFrom("web", "web.example.com"),
+      subdomain: fc.constant("peers"),
       extraHosts: fc.array(fc.constantFrom("db:192.0.2.7", "db:::1", "my_db.example.com:host-gateway"), {
         minLength: 1,
         maxLength: 3,
@@ -327,6 +329,21 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
       allow: fc.array(caller, { maxLength: 3 }),
       isPrivate: fc.boolean(),
       aliases: fc.array(fc.constantFrom("my_db", "db", "db.example.com"), { maxLength: 3 }),
+      aliasMaps: fc.subarray<AliasMap>([
+        { name: "db" },
+        { name: "peers", each: true, unready: true },
+        {
+          name: "web",
+          ports: [
+            { name: "http", port: 80, target: 8080, protocol: "tcp" },
+            { port: 53, target: 53, protocol: "udp" },
+          ],
+        },
+      ]),
+      allowPorts: fc.subarray<AllowedPorts>([
+        { from: "a/*", ports: [{ first: 53, last: 53, protocol: "udp" }] },
+        { from: "a/*", ports: [{ first: 8000, last: 8100, protocol: "tcp" }] },
+      ]),
       application: name,
       update: fc.constantFrom<UpdatePolicy[]>(
         { parallel: 3, watchMs: 90_000, order: "stop-first" },

@@ -21,7 +21,7 @@ import type { Address, Transport } from "../ports/transport.ts";
 import type { FileSeal } from "./identity/file-seal.ts";
 import type { InviteStore } from "./identity/invite-store.ts";
 import type { Keyring } from "./identity/keyring.ts";
-import type { MachineNetwork } from "./network/network.ts";
+import type { MachineNetwork } from "./network/machine-network.ts";
 import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 import type { CsiHost } from "../ports/csi.ts";
 

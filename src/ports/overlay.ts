@@ -13,8 +13,8 @@
 import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
 import type { PacketPlace, BlockingChain, PacketPort } from "../model/network/network-views.ts";
-import type { Caller } from "../model/network/reach.ts";
-import type { PortSpec } from "../model/deployment/spec.ts";
+import type { AllowedPorts, Caller } from "../model/network/reach.ts";
+import type { PortSpec, Protocol } from "../model/deployment/spec.ts";
 import type { Endpoint } from "./fabric.ts";
 
 /** This node's identity and addresses in the overlay. */
@@ -98,11 +98,40 @@ export interface OverlayService {
    * may connect or, for a private deployment, only its own replicas.
    */
   readonly allow?: readonly Caller[];
+  /** Like `allow`, but only for these ports of the replicas, whichever address and port the client used. */
+  readonly allowPorts?: readonly AllowedPorts[];
+  /** Replicas that only an alias may route to. `allow` applies to them. */
+  readonly unready?: readonly OverlayReplica[];
   /**
    * Draining replicas get no new connections. `allow` still applies to them, because a proxy drops a backend
    * later than the kernel does.
    */
   readonly draining?: readonly OverlayReplica[];
+}
+
+export interface AliasBackend extends OverlayReplica {
+  /** The replica's own port. */
+  readonly target: number;
+}
+
+/**
+ * An IPv4 address that is load-balanced across replicas of several services. Set those services first: their
+ * routes and access rules apply.
+ */
+export interface OverlayAlias {
+  /** 32 hex digits that differ from the ID of every deployment. */
+  readonly id: string;
+  /** The name for display, such as `shop/web`. */
+  readonly name: string;
+  readonly ports: readonly {
+    readonly port: number;
+    readonly protocol: Protocol;
+    readonly backends: readonly AliasBackend[];
+  }[];
+  /** The backends for all other ports, which are forwarded unchanged. If empty, those ports are refused. */
+  readonly replicas: readonly OverlayReplica[];
+  /** As for a service. */
+  readonly clientsWait?: true;
 }
 
 export interface ServicePlace {
@@ -225,6 +254,8 @@ export interface Overlay {
   setPeers(peers: readonly OverlayPeer[], blocks?: OtherBlocks): Promise<void>;
   setService(service: OverlayService): Promise<ServicePlace>;
   removeService(deployment: DeploymentId): Promise<void>;
+  setAlias(alias: OverlayAlias): Promise<ServicePlace>;
+  removeAlias(id: string): Promise<void>;
   /**
    * Returns the IPv4 range of services on this node, such as `10.223.0.0/16`, or undefined until it has been
    * chosen.

@@ -3,7 +3,7 @@
  */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { serviceAddress } from "../../src/model/network/address.ts";
-import type { Overlay, OverlayService } from "../../src/ports/overlay.ts";
+import type { Overlay, OverlayAlias, OverlayService } from "../../src/ports/overlay.ts";
 
 export interface OverlayHarness {
   readonly overlay: Overlay;
@@ -13,6 +13,8 @@ export interface OverlayHarness {
   routedAddresses(): Promise<readonly string[]>;
   /** Returns the service IPv4 addresses whose clients wait when there is no replica. */
   waitingAddresses(): Promise<readonly string[]>;
+  /** Returns the mapped ports of aliases, each backend as `ADDRESS PROTOCOL PORT TARGET`, sorted. */
+  mappedPorts(): Promise<readonly string[]>;
   /** Removes everything that the test created. */
   dispose(): Promise<void>;
 }
@@ -29,6 +31,16 @@ function serviceOf(digit: string): OverlayService {
     ipv6: serviceAddress(place.fleetPrefix, deployment),
     replicas: [replica],
     ports: [],
+  };
+}
+
+function aliasOf(digit: string, port: number, target: number): OverlayAlias {
+  const backends = serviceOf("a").replicas.map((replica) => ({ ...replica, target }));
+  return {
+    id: digit.repeat(32),
+    name: `shop/${digit}`,
+    ports: [{ port, protocol: "udp", backends }],
+    replicas: [],
   };
 }
 
@@ -65,6 +77,25 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       expect(await next.setService(serviceOf("a"))).toEqual(kept);
       await next.settled();
       expect(await harness.routedAddresses()).toEqual([kept.ipv4]);
+    });
+
+    test("an alias keeps its own address, and its ports last until they are changed, removed or stale", async () => {
+      const { overlay } = harness;
+      const service = await overlay.setService(serviceOf("a"));
+      const kept = await overlay.setAlias(aliasOf("b", 80, 8080));
+      expect(kept).not.toEqual(service);
+      const stale = await overlay.setAlias(aliasOf("c", 53, 5353));
+      await overlay.setAlias(aliasOf("d", 1, 2));
+      await overlay.removeAlias(aliasOf("d", 1, 2).id);
+      await overlay.setAlias(aliasOf("b", 81, 8081));
+      const next = await harness.reopen();
+      await next.join(place);
+      expect(await harness.mappedPorts()).toEqual([`${kept.ipv4} udp 81 8081`, `${stale.ipv4} udp 53 5353`]);
+      expect(await next.setAlias(aliasOf("b", 81, 9091))).toEqual(kept);
+      const waiting = await next.setAlias({ ...aliasOf("d", 1, 2), ports: [], clientsWait: true });
+      await next.settled();
+      expect(await harness.mappedPorts()).toEqual([`${kept.ipv4} udp 81 9091`]);
+      expect(await harness.waitingAddresses()).toEqual([waiting.ipv4]);
     });
 
     test("clientsWait lasts until it is cleared, or its service is removed or stale", async () => {

@@ -12,10 +12,13 @@ if (canRun("overlay contract: host", networkPrograms))
     const close = async (): Promise<void> => {
       await last.fabric.close();
     };
-    const addressesIn = async (kind: "map" | "set", name: string): Promise<readonly string[]> => {
-      if (!existsSync(join(statePath, "fabric"))) return [];
+    const list = async (kind: "map" | "set", name: string): Promise<string> => {
+      if (!existsSync(join(statePath, "fabric"))) return "";
       const object = [kind, "inet", `muster-${key}-services`, name];
-      const text = await run("nsenter", `--net=${join(statePath, "fabric")}`, "nft", "list", ...object);
+      return run("nsenter", `--net=${join(statePath, "fabric")}`, "nft", "-n", "list", ...object);
+    };
+    const addressesIn = async (kind: "map" | "set", name: string): Promise<readonly string[]> => {
+      const text = await list(kind, name);
       return text.match(/\d+\.\d+\.\d+\.\d+/g)?.toSorted() ?? [];
     };
     return {
@@ -27,6 +30,13 @@ if (canRun("overlay contract: host", networkPrograms))
       },
       routedAddresses: () => addressesIn("map", "service_count4"),
       waitingAddresses: () => addressesIn("set", "service_waiting4"),
+      mappedPorts: async () =>
+        [...(await list("map", "alias_target")).matchAll(/([\d.]+) \. (\d+) \. (\d+) \. \w+ : (\d+)/g)]
+          .map(
+            ([, address, protocol, port, target]) =>
+              `${address} ${protocol === "6" ? "tcp" : "udp"} ${port} ${target}`,
+          )
+          .toSorted(),
       dispose: async () => {
         await last.overlay.leave();
         await close();

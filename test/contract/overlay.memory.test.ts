@@ -8,7 +8,17 @@ runOverlaySuite("memory", async () => {
     reopen: async () => new MemoryOverlay({ routes }),
     routedAddresses: async () => [...routes.services.values()].map(({ ipv4 }) => ipv4).toSorted(),
     waitingAddresses: async () =>
-      [...routes.services.values()].flatMap(({ ipv4, clientsWait }) => (clientsWait ? ipv4 : [])).toSorted(),
+      [...routes.services.values(), ...routes.aliases.values()]
+        .flatMap(({ ipv4, clientsWait }) => (clientsWait ? ipv4 : []))
+        .toSorted(),
+    mappedPorts: async () =>
+      [...routes.aliases.values()]
+        .flatMap(({ ipv4, ports }) =>
+          ports.flatMap(({ port, protocol, backends }) =>
+            backends.map(({ target }) => `${ipv4} ${protocol} ${port} ${target}`),
+          ),
+        )
+        .toSorted(),
     dispose: async () => {},
   };
 });

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { decode, encode } from "dns-packet";
 import { createRng } from "../../src/core/rng.ts";
 import { DnsResponder } from "../../src/node/names/dns-responder.ts";
-import type { NamedDeployment } from "../../src/node/names/name-directory.ts";
+import type { NamedAlias, NamedDeployment } from "../../src/node/names/name-directory.ts";
 import { run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { makeNameServerRig } from "./name-server-rig.ts";
@@ -34,6 +34,16 @@ const deployments = [
   deployment("six", 2, { families: ["ipv6"] }),
   deployment("many", 60),
 ];
+
+const aliases = [
+  { name: "front", ipv4: "10.223.0.9" },
+  { name: "peers", ipv4: undefined },
+].map(({ name, ipv4 }): NamedAlias => ({
+  namespace: "shop",
+  name,
+  ipv4,
+  members: [{ ...deployment("web", 2), map: { name }, hostname: undefined }],
+}));
 
 /** The upstream resolver: two names have only an IPv4 address, and no other name exists. */
 function resolver(packet: Uint8Array): Uint8Array {
@@ -78,6 +88,9 @@ describe.if(canRun("DNS with several resolver libraries", programs))(
           find: async (namespace, name) =>
             deployments.find((one) => one.namespace === namespace && one.name === name),
           findAliased: async () => [],
+          findAliasMap: async (namespace, name) =>
+            aliases.find((one) => one.namespace === namespace && one.name === name),
+          aliasesAt: () => [],
           hasAliasBelow: () => false,
           hasNamespace: async (namespace) => namespace === "shop",
           networks: () => [],
@@ -120,6 +133,14 @@ describe.if(canRun("DNS with several resolver libraries", programs))(
         expect(await lookUp("example.com")).toEqual([outside]);
         expect(await lookUp("shop")).toEqual([outside]);
         expect(await lookUp("nobody")).toBeUndefined();
+      });
+
+      test(`${library} resolves an alias map and its replicas under every Kubernetes suffix`, async () => {
+        for (const suffix of ["", ".shop", ".shop.svc", ".shop.svc.cluster.local"]) {
+          expect([suffix, await lookUp(`front${suffix}`)]).toEqual([suffix, ["10.223.0.9"]]);
+          expect([suffix, await lookUp(`web-1.peers${suffix}`)]).toEqual([suffix, ["10.208.4.11"]]);
+        }
+        expect(await lookUp("peers")).toEqual(["10.208.4.10", "10.208.4.11"]);
       });
 
       test(`${library} resolves more replicas than fit in one response`, async () => {

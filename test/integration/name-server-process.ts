@@ -20,6 +20,8 @@ const answers = new DnsResponder({
     find: async (namespace, name) =>
       namespace === "shop" ? { namespace, name, service, ports: [], replicas: [] } : undefined,
     findAliased: async () => [],
+    findAliasMap: async () => undefined,
+    aliasesAt: () => [],
     hasAliasBelow: () => false,
     hasNamespace: async () => false,
     networks: () => [],

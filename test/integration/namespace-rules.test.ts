@@ -5,13 +5,14 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { PortSpec } from "../../src/model/deployment/spec.ts";
+import type { PortSpec, Protocol } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { fleetPrefix, OverlayRig, type Caller } from "./overlay-rig.ts";
+import type { AllowedPorts } from "../../src/model/network/reach.ts";
 
 const published: readonly PortSpec[] = [{ container: 80, published: 8080, protocol: "tcp" }];
 
@@ -40,7 +41,11 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       { name: "data/far", machine: 1, ports: published },
     ];
 
-    const setService = async (name: string, allow: readonly string[] = []): Promise<void> => {
+    const setService = async (
+      name: string,
+      allow: readonly string[] = [],
+      allowPorts: readonly AllowedPorts[] = [],
+    ): Promise<void> => {
       const [namespace = "", deployment = ""] = name.split("/");
       const id = deploymentIdOf(namespace, deployment);
       const { ipv6, network } = defined(endpoints.get(name), "an endpoint");
@@ -56,6 +61,7 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         replicas: [{ replica: 0, node, ipv6, ipv4: defined(network, "an address").ipv4 }],
         ports: party.ports ?? [],
         allow,
+        allowPorts,
       };
       // A service that no other replica calls is unknown to the other machines.
       for (const machine of name === "ops/mon" ? rig.machines.slice(0, 1) : rig.machines) {
@@ -143,6 +149,66 @@ describe.if(runsHere).each(["auto", "on"] as const)(
         await setService(name);
         expect(await reach("ops/mon", name, ["tcp"])).toEqual(["ECONNREFUSED"]);
       }
+    });
+
+    const allowPorts = (name: string, first: number, last: number, protocol: Protocol = "tcp") =>
+      setService(name, [], [{ from: "ops/mon", ports: [{ first, last, protocol }] }]);
+
+    test("a caller with allowed ports reaches only those, at every address", async () => {
+      for (const target of ["far", "near"]) {
+        const name = `data/${target}`;
+        for (const [first, last] of [
+          [80, 80],
+          [81, 81],
+          [1, 80],
+          [1, 79],
+          [80, 65_535],
+          [81, 65_535],
+        ] as const) {
+          await allowPorts(name, first, last);
+          expect([first, last, await reach("ops/mon", name, ["tcp"])]).toEqual([
+            first,
+            last,
+            [first <= 80 && last >= 80 ? target : "ECONNREFUSED"],
+          ]);
+          expect(await reach("shop/web", name, ["tcp"])).toEqual(["ECONNREFUSED"]);
+        }
+        await allowPorts(name, 70, 90, "udp");
+        expect(await reach("ops/mon", name, ["udp"])).toEqual([target]);
+        expect(await reach("ops/mon", name, ["tcp"])).toEqual(["ECONNREFUSED"]);
+        await setService(name);
+      }
+    });
+
+    test("an alias maps TCP and UDP ports, and allowed ports refer to the target", async () => {
+      const setAlias = async (name: string, target: number, hasAllPorts = false): Promise<string> => {
+        const { replicas } = defined(services.get(name), "a service");
+        const backends = replicas.map((replica) => ({ ...replica, target }));
+        const ports = ["tcp", "udp"].map((protocol) => ({ port: 8000, protocol, backends }));
+        const alias = { id: "a".repeat(32), name: "data/any", ports, replicas: hasAllPorts ? replicas : [] };
+        return Reflect.get(Object(await rig.machines[0]?.overlayCall("setAlias", alias)), "ipv4");
+      };
+      const ask = async (from: string, line: string): Promise<string | undefined> =>
+        Object.keys((await callers.get(from)?.request(line)) ?? {})[0]?.split(" ")[0];
+      const address = await setAlias("data/far", 80);
+      expect(await ask("data/near", `udp ${address} 8000 1`)).toBe("far");
+      expect(await ask("data/near", `tcp ${address} 80 1`)).toBe("ECONNREFUSED");
+      await allowPorts("data/far", 8000, 8000);
+      expect(await ask("ops/mon", `tcp ${address} 8000 1`)).toBe("ECONNREFUSED");
+      await allowPorts("data/far", 80, 80);
+      expect(await ask("ops/mon", `tcp ${address} 8000 1`)).toBe("far");
+      await setService("data/far");
+
+      await setAlias("data/near", 80, true);
+      for (const port of [80, 8000]) expect(await ask("data/near", `tcp ${address} ${port} 1`)).toBe("near");
+      const flow = `udp-from 4000 ${address} 8000`;
+      expect(await ask("data/near", flow)).toBe("near");
+      await rig.serve(defined(endpoints.get("data/near"), "an endpoint").networkNamespace, 81, "moved");
+      await setAlias("data/near", 81);
+      await waitFor(
+        "the UDP flow follows its target port",
+        async () => (await ask("data/near", `briefly ${flow}`)) === "moved" || undefined,
+      );
     });
 
     test("open namespaces reach each other until one is closed", async () => {
@@ -236,5 +302,21 @@ describe.if(runsHere).each(["auto", "on"] as const)(
       expect(await reach("shop/web", "data/far", ["tcp"])).toEqual(["ECONNREFUSED"]);
       expect(await reach("shop/web", "shop/db", ["tcp"])).toEqual(["db"]);
     });
+
+    test.if(encryption === "auto")(
+      "a restarted agent keeps the allowed ports until it sets others",
+      async () => {
+        const machine = defined(rig.machines[0], "a machine");
+        await allowPorts("data/near", 80, 80);
+        await machine.kill();
+        await machine.fabricCall("list");
+        await machine.join();
+        expect(await reach("ops/mon", "data/near", ["tcp"])).toEqual(["near"]);
+        await allowPorts("data/near", 80, 80);
+        await allowPorts("data/near", 85, 95);
+        await machine.overlayCall("settled");
+        expect(await reach("ops/mon", "data/near", ["tcp"])).toEqual(["ECONNREFUSED"]);
+      },
+    );
   },
 );

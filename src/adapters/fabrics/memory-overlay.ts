@@ -2,6 +2,7 @@
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
 import type {
   Overlay,
+  OverlayAlias,
   OverlayPeer,
   OverlayPlace,
   OverlayService,
@@ -17,6 +18,7 @@ export class MemoryRoutes {
   openNamespaces: readonly string[] = [];
   privateDeployments: readonly DeploymentName[] = [];
   readonly services = new Map<DeploymentId, OverlayService & ServicePlace>();
+  readonly aliases = new Map<string, OverlayAlias & ServicePlace>();
   /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
   /** Notifies the running agent that a peer became unresponsive or recovered. */
@@ -31,6 +33,7 @@ export class MemoryRoutes {
     this.openNamespaces = [];
     this.privateDeployments = [];
     this.services.clear();
+    this.aliases.clear();
   }
 }
 
@@ -51,13 +54,30 @@ export class MemoryOverlay implements Overlay {
   }
 
   async setService(service: OverlayService): Promise<ServicePlace> {
-    const { addresses, services } = this.#routes;
-    const next = addresses.size + 1;
-    const ipv4 = addresses.get(service.deployment) ?? `10.223.${(next >> 8) & 255}.${next & 255}`;
-    addresses.set(service.deployment, ipv4);
-    services.set(service.deployment, { ...service, ipv4 });
-    this.#configured.add(service.deployment);
+    const ipv4 = this.#configure(service.deployment);
+    this.#routes.services.set(service.deployment, { ...service, ipv4 });
     return { ipv4 };
+  }
+
+  async setAlias(alias: OverlayAlias): Promise<ServicePlace> {
+    const ipv4 = this.#configure(alias.id);
+    this.#routes.aliases.set(alias.id, { ...alias, ipv4 });
+    return { ipv4 };
+  }
+
+  async removeAlias(id: string): Promise<void> {
+    this.#routes.aliases.delete(id);
+    this.#configured.delete(id);
+  }
+
+  /** Records that this agent run has set the service or alias, and returns its address. */
+  #configure(id: string): string {
+    const { addresses } = this.#routes;
+    const next = addresses.size + 1;
+    const ipv4 = addresses.get(id) ?? `10.223.${(next >> 8) & 255}.${next & 255}`;
+    addresses.set(id, ipv4);
+    this.#configured.add(id);
+    return ipv4;
   }
 
   async removeService(deployment: DeploymentId): Promise<void> {
@@ -78,8 +98,8 @@ export class MemoryOverlay implements Overlay {
   }
 
   async settled(): Promise<void> {
-    for (const deployment of [...this.#routes.services.keys()])
-      if (!this.#configured.has(deployment)) this.#routes.services.delete(deployment);
+    for (const routed of [this.#routes.services, this.#routes.aliases])
+      for (const id of routed.keys()) if (!this.#configured.has(id)) routed.delete(id);
   }
 
   async leave(): Promise<void> {

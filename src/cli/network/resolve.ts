@@ -1,5 +1,5 @@
 import type { NameView } from "../../model/network/network-views.ts";
-import type { Caller } from "../../model/network/reach.ts";
+import { formatAliasMap, formatAllowedPorts } from "../../model/network/reach.ts";
 import { connect, show, type Program } from "../root.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
@@ -23,19 +23,37 @@ function formatName(view: NameView): string {
     ["answer", view.records.map(({ value }) => value).join(", ") || "nothing"],
     ["refers to", [`${view.namespace}/${view.name}`, ...(view.others ?? [])].join(", ")],
     ["queried in", `the namespace ${view.from}`],
-    ...(view.callers === undefined ? [] : [["allows", formatCallers(view, view.callers)] as const]),
+    ...(view.members?.flatMap((member) => [
+      ["alias", `${formatAliasMap(member.alias)} of ${member.name}`] as const,
+      ...callerFacts(view, member),
+    ]) ?? callerFacts(view, view)),
     ["source", sourceOf(view)],
   ]);
   const table = formatTable(
     ["REPLICA", "NODE", "IPV4", "IPV6"],
-    view.replicas.map(({ replica, nodeName, ipv4, ipv6 }) => [`${replica}`, nodeName, ipv4, ipv6]),
+    (view.members ?? [view]).flatMap(({ name, replicas }) =>
+      replicas.map(({ replica, nodeName, ipv4, ipv6 }) => [
+        view.members === undefined ? `${replica}` : `${name}/${replica}`,
+        nodeName,
+        ipv4,
+        ipv6,
+      ]),
+    ),
   );
   return `${facts}\n${table}`;
 }
 
-function formatCallers({ from, namespace, name }: NameView, callers: readonly Caller[]): string {
-  if (callers.length > 0) return `only ${callers.join(", ")} from that namespace`;
-  return `nothing from the namespace ${from}; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
+function callerFacts(
+  { from, namespace }: NameView,
+  { name, callers, callerPorts = [] }: Pick<NameView, "name" | "callers" | "callerPorts">,
+): readonly (readonly [string, string])[] {
+  if (callers === undefined) return [];
+  const all = [...callers, ...callerPorts.map(formatAllowedPorts)];
+  const text =
+    all.length > 0
+      ? `only ${all.join(", ")} from that namespace`
+      : `nothing from the namespace ${from}; add \`allow: [${from}/*]\` to ${namespace}/${name} to allow it`;
+  return [["allows", text]];
 }
 
 function sourceOf({ group, index, isFresh }: NameView): string {

@@ -39,6 +39,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...portsClaimedField(state),
     ...reachOf(spec),
     ...forPrograms(state),
+    ...forAliasMaps(state),
     ...waitOf(state),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(state),
@@ -143,16 +144,38 @@ function waitOf({
 function forPrograms(
   state: CohortState,
 ): Pick<DeploymentEndpoints, "allow" | "programs" | "hasApi" | "draining"> {
-  const { spec, promises, status } = state;
+  const { spec, status } = state;
   if (spec.programs === undefined || status !== "active") return {};
-  const draining = [...promises.values()]
+  const api = spec.template.api === undefined ? {} : ({ hasApi: true } as const);
+  return { allow: callersOf(spec) ?? [], programs: spec.programs, ...api, draining: drainingOf(state) };
+}
+
+function forAliasMaps(state: CohortState): Pick<DeploymentEndpoints, "draining" | "unready" | "hostname"> {
+  const { aliasMaps, allow, allowPorts, private: isPrivate, template } = state.spec;
+  if ((aliasMaps ?? allowPorts) === undefined || state.status !== "active") return {};
+  return omitUndefined({
+    // A node updates its access rules before its load balancer, so the rules must outlast a backend.
+    draining: (allow ?? allowPorts ?? isPrivate) && drainingOf(state),
+    unready: aliasMaps?.some(({ unready }) => unready) === true ? unreadyOf(state) : undefined,
+    hostname: aliasMaps && template.hostname,
+  });
+}
+
+function unreadyOf(state: CohortState): readonly ReplicaEndpoint[] {
+  return [...state.promises.values()]
+    .filter((one) => isServing(one) && !isRunning(one) && one.network !== undefined)
+    .filter(({ phase }) => phase === "starting" || phase === "running" || phase === "backoff")
+    .slice(0, replicasMax)
+    .map((one) => endpointOf(one, state));
+}
+
+function drainingOf(state: CohortState): readonly ReplicaEndpoint[] {
+  return [...state.promises.values()]
     .filter(
       (one) => isOccupying(one) && !isRunning(one) && (one.phase === "running" || one.phase === "stopping"),
     )
     .slice(0, replicasMax)
     .map((one) => endpointOf(one, state));
-  const api = spec.template.api === undefined ? {} : ({ hasApi: true } as const);
-  return { allow: callersOf(spec) ?? [], programs: spec.programs, ...api, draining };
 }
 
 function endpointOf({ id, replica, node, network }: PromiseRecord, { spec }: CohortState): ReplicaEndpoint {

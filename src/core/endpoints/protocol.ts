@@ -143,6 +143,7 @@ export type EndpointsEffect =
 export function isFollowedByAllNodes({
   ports,
   aliases = [],
+  aliasMaps,
   private: isPrivate,
   programs,
 }: ListingUpdate["about"]): boolean {
@@ -150,6 +151,7 @@ export function isFollowedByAllNodes({
     programs !== undefined ||
     isPrivate === true ||
     aliases.length > 0 ||
+    aliasMaps !== undefined ||
     ports.some(({ published }) => published !== undefined && published !== anyPort)
   );
 }

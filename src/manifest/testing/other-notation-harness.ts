@@ -169,7 +169,10 @@ export function equivalentManifest(
   const replica = {
     ...written,
     replicas: written["replicas"] === undefined ? undefined : unless(one.replicas === 1, `${one.replicas}`),
-    allow: unless(one.allow === undefined, mixed([...(one.allow ?? []), ...(one.allow ?? [])])),
+    allow:
+      one.allowPorts !== undefined
+        ? written["allow"]
+        : unless(one.allow === undefined, mixed([...(one.allow ?? []), ...(one.allow ?? [])])),
     after: lines(one.after ?? {}),
     labels: lines(one.template.labels),
     sysctls:

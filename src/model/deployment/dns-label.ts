@@ -9,3 +9,8 @@ export function labelOf(name: string): string {
     .slice(0, 63)
     .replaceAll(/^-+|-+$/g, "");
 }
+
+/** Returns the host name of a replica whose template sets none. The name fits into one DNS label. */
+export function defaultHostname(deployment: string, replica: number): string {
+  return `${deployment}-${replica}`.slice(-63).replace(/^-+/, "");
+}

@@ -368,6 +368,8 @@ export function canStartFirst(template: ReplicaTemplate, order: string | undefin
  * network volume may expect to be its only writer, unless the user has chosen `start-first`.
  */
 export function stopsBeforeMoving(template: ReplicaTemplate, order: string | undefined): boolean {
+  // A successor that starts first gets another number, and so another DNS name.
+  if (template.subdomain !== undefined) return true;
   // A rollback can restore such a volume without its guarantee.
   if (hasSingleWriterVolume(template)) return true;
   return (

@@ -64,9 +64,13 @@ export interface DeploymentEndpoints extends Reach {
   readonly hasApi?: true;
   /**
    * Running replicas that are not in `replicas`, because they are not ready or are about to be stopped. Set
-   * only if the deployment has `programs`.
+   * only if the deployment has `programs` or `allowPorts`, or has `aliasMaps` and restricts its callers.
    */
   readonly draining?: readonly ReplicaEndpoint[];
+  /** Replicas that have an address but are not ready. Set only if an alias includes such replicas. */
+  readonly unready?: readonly ReplicaEndpoint[];
+  /** The template's `hostname`. Set only if the deployment has `aliasMaps`. */
+  readonly hostname?: string;
   /** The sleep policy's `waitMs`. Set only if the deployment may sleep. */
   readonly waitMs?: number;
   /**

@@ -1,7 +1,7 @@
 /** API response types for the overlay network and DNS names. */
 import { helpsField, type Advice, type Advised } from "../problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
-import type { Caller } from "./reach.ts";
+import type { AliasMap, AllowedPorts, Caller } from "./reach.ts";
 import type { Protocol } from "../deployment/spec.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { NamespaceUse, Quota } from "../quota/quota.ts";
@@ -136,6 +136,12 @@ export interface NameView {
   readonly others?: readonly string[];
   /** The callers in the querying namespace that may connect. Absent if all may. */
   readonly callers?: readonly Caller[];
+  /** Further callers in the querying namespace that may connect to some ports. */
+  readonly callerPorts?: readonly AllowedPorts[];
+  /** Set for an alias map: each deployment that has the alias. The other fields describe the first. */
+  readonly members?: readonly (Pick<NameView, "name" | "callers" | "callerPorts" | "replicas"> & {
+    readonly alias: AliasMap;
+  })[];
   /** The replicas that accept connections, as the responding node knows them. */
   readonly replicas: readonly {
     readonly replica: number;

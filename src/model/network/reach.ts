@@ -86,7 +86,7 @@ export function formatPortRange({ first, last, protocol }: PortRange): string {
   return `${first}${last === first ? "" : `-${last}`}${protocol === "tcp" ? "" : `/${protocol}`}`;
 }
 
-function formatAliasMap({ name, ports = [], each, unready }: AliasMap): string {
+export function formatAliasMap({ name, ports = [], each, unready }: AliasMap): string {
   const details = [
     each === true ? "each" : "balanced",
     ...(unready === true ? ["unready"] : []),
@@ -136,4 +136,25 @@ export function mergeRanges(ranges: readonly PortRange[]): readonly PortRange[] 
     else merged[merged.length - 1] = { ...previous, last: Math.max(previous.last, range.last) };
   }
   return merged;
+}
+
+/** Returns the ports that `allowPorts` opens to a replica that counts as any of `deployments`. */
+export function portsAllowedTo(
+  allowPorts: readonly AllowedPorts[],
+  deployments: readonly DeploymentName[],
+): readonly PortRange[] {
+  return mergeRanges(
+    allowPorts.flatMap(({ from, ports }) => (deployments.some((one) => isCaller([from], one)) ? ports : [])),
+  );
+}
+
+export function includesPort(ranges: readonly PortRange[], port: number, protocol: Protocol): boolean {
+  return ranges.some((range) => range.protocol === protocol && range.first <= port && port <= range.last);
+}
+
+/** Returns the replica's port to which a port of the alias's address leads, or undefined if there is none. */
+export function targetOf({ ports }: AliasMap, port: number, protocol: Protocol): number | undefined {
+  return ports === undefined
+    ? port
+    : ports.find((one) => one.port === port && one.protocol === protocol)?.target;
 }

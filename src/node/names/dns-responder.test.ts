@@ -61,6 +61,8 @@ function answersOf(...deployments: readonly NamedDeployment[]): DnsResponder {
       const names = namespace === "shop" ? (aliases.get(alias) ?? []) : [];
       return deployments.filter(({ name }) => names.includes(name));
     },
+    findAliasMap: async () => undefined,
+    aliasesAt: () => [],
     hasAliasBelow: (namespace, ending) =>
       namespace === "shop" && aliases.keys().some((one) => one.endsWith(`.${ending}`)),
     hasNamespace: async (namespace) => ["shop", "silent"].includes(namespace),

@@ -11,8 +11,16 @@ import {
   reverseNameOf,
 } from "./reverse-names.ts";
 import { isKubernetesBranch, kubernetesRecord } from "./kubernetes-names.ts";
-import type { NameDirectory, NamedDeployment, NamedReplica } from "./name-directory.ts";
-import { fleetZone, kubernetesZone, nameOf, candidatesOf, type NameCandidate } from "./name-candidates.ts";
+import type { NameDirectory, NamedAlias, NamedDeployment, NamedReplica } from "./name-directory.ts";
+import {
+  fleetZone,
+  kubernetesZone,
+  nameOf,
+  candidatesOf,
+  type AliasCandidate,
+  type NameCandidate,
+} from "./name-candidates.ts";
+import { aliasNamesAt, aliasRecords, selectReplicas } from "./alias-records.ts";
 
 export interface Lookup {
   /** The queried name, in any letter case and without a trailing dot. */
@@ -31,6 +39,8 @@ export type Resolution =
       readonly kind: "found";
       readonly answers: readonly DnsRecord[];
       readonly additionals?: readonly DnsRecord[];
+      /** The alias map that gave the answer, with the replicas that the name selects. */
+      readonly alias?: NamedAlias;
     }
   /** An empty non-terminal: the name has no records, but names below it exist (RFC 8020). */
   | { readonly kind: "branch" }
@@ -38,7 +48,7 @@ export type Resolution =
    * NXDOMAIN. A short name whose last label matches a fleet namespace is not forwarded upstream, even though
    * it could be external. `namespace` then holds that label.
    */
-  | { readonly kind: "no-such-name"; readonly namespace?: string }
+  | { readonly kind: "no-such-name"; readonly namespace?: string; readonly alias?: NamedAlias }
   /** The name belongs to the fleet, but the lookup failed. */
   | { readonly kind: "unavailable" }
   | { readonly kind: "outside" };
@@ -72,22 +82,17 @@ export class FleetNames {
     if (known !== undefined) return { kind: "found", answers: known.type === type ? [known] : [] };
     if (isKubernetesBranch(name)) return { kind: "branch" };
 
-    const { readings, aliased, namespace, labels } = candidatesOf(name, home);
+    const { mapped, readings, aliased, namespace, labels } = candidatesOf(name, home);
     // Look in the client's own namespace first. Even a failed lookup there is final, so that the client is
     // never sent to a deployment of the same name in another namespace.
-    const isInOwnNamespace = (reading: NameCandidate): boolean => reading.namespace === home;
-    const isInOtherNamespace = (reading: NameCandidate): boolean => !isInOwnNamespace(reading);
-    const found =
-      (await this.#byNameOrAlias(
-        readings.filter(isInOwnNamespace),
-        aliased.filter(isInOwnNamespace),
-        query,
-      )) ??
-      (await this.#byNameOrAlias(
-        readings.filter(isInOtherNamespace),
-        aliased.filter(isInOtherNamespace),
-        query,
-      ));
+    const search = async (isOwn: boolean): Promise<Resolution | undefined> => {
+      const isSearched = (one: { readonly namespace: string }): boolean => (one.namespace === home) === isOwn;
+      return (
+        (await this.#byAliasMap(mapped.filter(isSearched), query)) ??
+        this.#byNameOrAlias(readings.filter(isSearched), aliased.filter(isSearched), query)
+      );
+    };
+    const found = (await search(true)) ?? (await search(false));
     if (found !== undefined && found.kind !== "unavailable") return found;
     if (labels !== undefined) return found ?? this.#inZone(labels, query);
     // A short name that does not end in a fleet namespace may be external. Forward it even if the fleet
@@ -95,6 +100,25 @@ export class FleetNames {
     if (namespace === undefined || !(await this.#directory.hasNamespace(namespace)))
       return { kind: "outside" };
     return found ?? { kind: "no-such-name", namespace };
+  }
+
+  /** Returns undefined if the name is neither an alias map nor the name of one of its replicas. */
+  async #byAliasMap(candidates: readonly AliasCandidate[], query: Query): Promise<Resolution | undefined> {
+    let missing: Resolution | undefined;
+    for (const { namespace, name, host, port } of candidates) {
+      const whole = await this.#directory.findAliasMap(namespace, name).catch(() => "unavailable" as const);
+      if (whole === "unavailable") {
+        // A name that does not look like a replica's may have another meaning, such as `db.shop`.
+        if (/^$|\d$/.test(host)) missing = { kind: whole };
+        continue;
+      }
+      const alias = whole && selectReplicas(whole, host);
+      if (alias === undefined) continue;
+      const records = aliasRecords(alias, port, { ...query, ttl: ttlSeconds });
+      if (records !== undefined) return { kind: "found", ...records, alias };
+      missing ??= { kind: "no-such-name", alias };
+    }
+    return missing;
   }
 
   /** Resolves by deployment name first, then by alias. Returns undefined if neither exists. */
@@ -166,6 +190,14 @@ export class FleetNames {
     if (owner === undefined && !this.#isOwn(name)) return undefined;
     if (address === undefined) return { kind: "branch" };
     if (type !== "PTR") return { kind: "found", answers: [] };
+    const pointer = (data: string): DnsRecord => ({ type, name: written, ttl: ttlSeconds, data });
+    const aliases = this.#directory.aliasesAt(address);
+    if (aliases[0] !== undefined)
+      return {
+        kind: "found",
+        answers: aliases.flatMap((one) => aliasNamesAt(one, address)).map(pointer),
+        alias: aliases[0],
+      };
     const replica = owner?.replicas.find(({ ipv4, ipv6 }) => ipv4 === address || ipv6 === address);
     // Many servers do a reverse lookup of every client. The client may be a replica that is not ready, and so
     // is not known to this node. Such an address gets a generic name, which avoids a query to other nodes.
@@ -175,10 +207,7 @@ export class FleetNames {
         : ([fleetZone, kubernetesZone] as const).map((zone) =>
             nameOf({ ...owner, part: replica?.replica ?? "service", zone }),
           );
-    return {
-      kind: "found",
-      answers: names.map((data) => ({ type, name: written, ttl: ttlSeconds, data })),
-    };
+    return { kind: "found", answers: names.map(pointer) };
   }
 
   /**

@@ -34,7 +34,14 @@ export interface NameCandidate {
   readonly zone: typeof fleetZone | typeof kubernetesZone;
 }
 
+export interface AliasCandidate extends Pick<NameCandidate, "namespace" | "name" | "port"> {
+  /** The labels before the alias, which select replicas. Empty for the alias itself. */
+  readonly host: string;
+}
+
 export interface NameCandidates {
+  /** Interpretations that treat the name as an alias map, or as a name below one. These are tried first. */
+  readonly mapped: readonly AliasCandidate[];
   readonly readings: readonly NameCandidate[];
   /** Interpretations that treat the name as an alias, tried if no deployment has the name. */
   readonly aliased: readonly NameCandidate[];
@@ -84,8 +91,12 @@ interface Place extends Pick<NameCandidate, "zone"> {
   readonly labels: readonly string[];
 }
 
-function candidatesAt(places: readonly Place[]): Pick<NameCandidates, "readings" | "aliased"> {
-  return { readings: places.flatMap(read), aliased: places.flatMap(readAliased) };
+function candidatesAt(places: readonly Place[]): Pick<NameCandidates, "mapped" | "readings" | "aliased"> {
+  return {
+    mapped: places.flatMap(readMapped),
+    readings: places.flatMap(read),
+    aliased: places.flatMap(readAliased),
+  };
 }
 
 function read({ labels, zone }: Place): readonly NameCandidate[] {
@@ -108,6 +119,18 @@ function readAliased({ labels, zone }: Place): readonly NameCandidate[] {
   const fullName = { namespace, name: [first, ...more].join("."), part: "service", ...port, zone } as const;
   const part = more.length === 0 ? undefined : partOf(first, more.join("."));
   return part === undefined ? [fullName] : [fullName, { ...fullName, name: more.join("."), part }];
+}
+
+/** Both aliases and host names may contain dots, so every split is tried, the longest alias first. */
+function readMapped({ labels }: Place): readonly AliasCandidate[] {
+  const { others, ...port } = splitPortLabels(labels);
+  const namespace = others.at(-1) ?? "";
+  return others.slice(0, -1).map((_, at) => ({
+    namespace,
+    name: others.slice(at, -1).join("."),
+    host: others.slice(0, at).join("."),
+    ...port,
+  }));
 }
 
 function splitPortLabels(

@@ -4,6 +4,7 @@
  */
 import type { AddressFamily } from "../../model/network/endpoints.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
+import type { AliasMap } from "../../model/network/reach.ts";
 
 export interface NamedReplica {
   readonly replica: number;
@@ -31,6 +32,26 @@ export interface NamedDeployment {
   readonly formerReplicas?: readonly NamedReplica[];
 }
 
+/** A deployment that has an alias map. */
+export interface AliasMember {
+  readonly name: string;
+  /** The alias as this deployment declares it. */
+  readonly map: AliasMap;
+  /** The host name of all replicas, if the template sets one. */
+  readonly hostname: string | undefined;
+  /** The replicas that the alias includes. */
+  readonly replicas: readonly NamedReplica[];
+}
+
+export interface NamedAlias {
+  readonly namespace: string;
+  readonly name: string;
+  /** The load-balanced address. Undefined if a member sets `each`. */
+  readonly ipv4: string | undefined;
+  /** Sorted by name. */
+  readonly members: readonly AliasMember[];
+}
+
 export interface NameDirectory {
   /**
    * Returns the namespace of the local replica with this IPv4 or IPv6 address, or undefined if there is none.
@@ -56,6 +77,13 @@ export interface NameDirectory {
    * lower case.
    */
   findAliased(namespace: string, alias: string): Promise<readonly NamedDeployment[]>;
+  /**
+   * Returns an alias that is declared as a map, or returns undefined immediately if there is none. Rejects if
+   * the alias exists but its replicas cannot be determined.
+   */
+  findAliasMap(namespace: string, alias: string): Promise<NamedAlias | undefined>;
+  /** Returns the alias maps whose name resolves to this address. */
+  aliasesAt(address: string): readonly NamedAlias[];
   /** Returns whether an alias in the namespace ends with a dot followed by `ending`. */
   hasAliasBelow(namespace: string, ending: string): boolean;
   /**

@@ -37,6 +37,7 @@ import { formatBlock } from "./blocks/address-blocks.ts";
 import { FollowedNames } from "./dns/followed-names.ts";
 import { HostAddresses } from "./peers/host-addresses.ts";
 import { KnownBlocks } from "./blocks/known-blocks.ts";
+import { AliasTable } from "./services/alias-table.ts";
 import { KnownReach } from "./services/known-reach.ts";
 import { ListenedFamilies, type ListenedFamiliesPorts } from "./services/listened-families.ts";
 import { OpenNamespaces } from "./services/open-namespaces.ts";
@@ -47,20 +48,7 @@ import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
 import { ServiceTable } from "./services/service-table.ts";
 import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
-
-/** Access to the host's own network configuration. */
-export interface MachineNetwork {
-  /** Returns the IPv4 networks that the host has a route to, excluding the networks of replicas. */
-  readonly networks: () => readonly Ipv4Range[];
-  /** Returns the host's IP addresses, excluding loopback and link-local addresses. */
-  readonly addresses: () => readonly string[];
-  /** Resolves a host name to an IP address. Returns undefined if it has none. */
-  readonly lookUp: (host: string) => Promise<string | undefined>;
-  /** Starts a probe of the default gateways. The result is available a few seconds later. */
-  readonly probeGateways: () => void;
-  /** Returns false if the link with these addresses is down or the default gateway does not respond. */
-  readonly isLinked: (addresses: readonly string[]) => boolean;
-}
+import type { MachineNetwork } from "./machine-network.ts";
 
 export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> {
   readonly machineNetwork: MachineNetwork;
@@ -178,8 +166,11 @@ export class Network {
         void this.#passes.changed();
       },
     });
+    this.#reach = new KnownReach(ports);
+    const aliases = new AliasTable({ overlay, reach: this.#reach });
     this.#services = new ServiceTable(
       {
+        aliases,
         overlay,
         clientWaits: this.#clientWaits,
         published: this.#published,
@@ -196,10 +187,10 @@ export class Network {
       hasReplicas: () => this.#replicas.deployments.size > 0,
       swept: () => this.#sweep(),
     });
-    this.#reach = new KnownReach(ports);
     this.names = new FollowedNames({
       ...ports,
       reach: this.#reach,
+      aliases,
       resolved: this.#resolved,
       services: this.#services,
       // A replica may be running before this node has learned of its namespace.

@@ -15,6 +15,7 @@ import {
   millisSchema,
   nameSchema,
   reachEntries,
+  textSchema,
 } from "../schemas/scalars.ts";
 import { portsSchema } from "../schemas/template.ts";
 import { listedVersionSchema } from "../schemas/version-order.ts";
@@ -56,6 +57,8 @@ const pieceSchema = v.object({
     waitMs: v.exactOptional(millisSchema),
     clientsWait: v.exactOptional(v.literal(true)),
     draining: v.exactOptional(replicasSchema),
+    unready: v.exactOptional(replicasSchema),
+    hostname: v.exactOptional(textSchema),
     progress: v.exactOptional(enumWithFallbackSchema(progresses, "started")),
     version: v.exactOptional(listedVersionSchema),
   }),

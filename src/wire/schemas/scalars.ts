@@ -40,7 +40,7 @@ const aliasPortSchema = v.object({
   target: portNumberSchema,
   protocol: protocolSchema,
 });
-const aliasMapSchema = v.object({
+export const aliasMapSchema = v.object({
   name: textSchema,
   ports: v.exactOptional(v.pipe(v.array(aliasPortSchema), v.maxLength(256))),
   each: v.exactOptional(v.literal(true)),

@@ -12,6 +12,7 @@ import {
 import { protocols } from "../../model/deployment/spec.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
 import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { aliasMapSchema, reachEntries } from "../schemas/scalars.ts";
 
 const text = v.string();
 
@@ -105,6 +106,7 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
 }
 
 export function nameViewOf(is: ViewRules): Checked<NameView> {
+  const replicas = v.array(is.object({ replica: is.count, nodeName: text, ipv4: text, ipv6: text }));
   return is.object({
     query: text,
     from: described(text, "The namespace from which the name is resolved."),
@@ -121,7 +123,22 @@ export function nameViewOf(is: ViewRules): Checked<NameView> {
         "The callers in the querying namespace that are allowed to connect; absent if all are.",
       ),
     ),
-    replicas: v.array(is.object({ replica: is.count, nodeName: text, ipv4: text, ipv6: text })),
+    callerPorts: reachEntries.allowPorts,
+    replicas,
+    members: v.exactOptional(
+      described(
+        v.array(
+          is.object({
+            name: text,
+            alias: aliasMapSchema,
+            callers: v.exactOptional(v.array(text)),
+            callerPorts: reachEntries.allowPorts,
+            replicas,
+          }),
+        ),
+        "For an alias map, each deployment that has the alias. The other fields describe the first.",
+      ),
+    ),
     group: text,
     index: described(is.count, "The log index that the response reflects."),
     isFresh: described(v.boolean(), "False if the data is cached and may be out of date."),

@@ -17,6 +17,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type {
   OtherBlocks,
   Overlay,
+  OverlayAlias,
   OverlayPeer,
   OverlayPlace,
   OverlayReplica,
@@ -81,6 +82,7 @@ export class HostOverlay implements Overlay {
   readonly #ports: HostOverlayPorts;
   readonly #options: HostOverlayOptions;
   readonly #services = new Map<DeploymentId, OverlayService>();
+  readonly #aliases = new Map<string, OverlayAlias>();
   readonly #lingering: LingeringReplicas;
   #parts: Parts | undefined;
   #place: OverlayPlace | undefined;
@@ -158,6 +160,16 @@ export class HostOverlay implements Overlay {
     await balancer.removeService(deployment);
     await rules.removeService(deployment);
     this.#linger(deployment, before);
+  }
+
+  async setAlias(alias: OverlayAlias): Promise<ServicePlace> {
+    this.#aliases.set(alias.id, alias);
+    return this.#joined().balancer.setAlias(alias);
+  }
+
+  async removeAlias(id: string): Promise<void> {
+    this.#aliases.delete(id);
+    await this.#joined().balancer.removeAlias(id);
   }
 
   serviceNetwork(): string | undefined {
@@ -403,6 +415,7 @@ export class HostOverlay implements Overlay {
     await this.#joinTunnel(tunnel, { node, fleetPrefix, block });
     if (this.#problem === undefined) await this.#configureTunnel(tunnel);
     for (const service of this.#services.values()) await balancer.setService(service);
+    for (const alias of this.#aliases.values()) await balancer.setAlias(alias);
     if (this.#isSettled) await Promise.all([balancer.settled(), rules.settled()]);
   }
 

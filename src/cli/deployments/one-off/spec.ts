@@ -86,6 +86,7 @@ async function specFromDeployment(
     containers,
     restartLimit: _limit,
     warm: _warm,
+    subdomain: _subdomain,
     copies: _copies,
     csi: _csi,
     ...shared

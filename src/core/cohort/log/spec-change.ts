@@ -44,7 +44,9 @@ export function changeSpec(
   const isSameRun = isSameTemplate && spec.replicas === before;
   const hasMoved = draft.closed.size > 0 || draft.replacements.size > 0;
   if (!isSameRun && (change.keepsRunning === true || hasMoved)) {
-    draft.closed = closedFor(draft, spec.replicas, preference(draft, spec, templateHash));
+    // Peers in a subdomain know each other by number, so the highest numbers go first, ready or not.
+    const rankOf = spec.template.subdomain === undefined ? preference(draft, spec, templateHash) : () => 0;
+    draft.closed = closedFor(draft, spec.replicas, rankOf);
     draft.replacements = new Map();
   }
   const isKept = change.keepsVersion === true || change.failure !== undefined || draft.rollout !== undefined;

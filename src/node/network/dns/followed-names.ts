@@ -10,13 +10,14 @@ import type { Clock } from "../../../ports/clock.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
-import type { NameDirectory, NamedDeployment } from "../../names/name-directory.ts";
+import type { NameDirectory, NamedAlias, NamedDeployment } from "../../names/name-directory.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 import type { ResolvedDeployments } from "./resolved-deployments.ts";
 import type { KnownReach } from "../services/known-reach.ts";
 import type { OwnResolvers } from "../local-replicas.ts";
 import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
 import type { ServiceTable, SyncedService } from "../services/service-table.ts";
+import type { AliasTable } from "../services/alias-table.ts";
 
 /**
  * Timeout of a deployment lookup. It is short because DNS clients typically give up after five seconds, and
@@ -28,7 +29,8 @@ export interface FollowedNamesPorts {
   readonly clock: Clock;
   readonly following: Pick<Following, "current" | "listen">;
   readonly resolved: Pick<ResolvedDeployments, "request">;
-  readonly reach: Pick<KnownReach, "aliased" | "hasAliasBelow">;
+  readonly reach: Pick<KnownReach, "aliased" | "mapped" | "hasAliasBelow">;
+  readonly aliases: Pick<AliasTable, "get" | "at">;
   readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
   readonly networks: NameDirectory["networks"];
   readonly services: Pick<ServiceTable, "get" | "endpoints" | "all">;
@@ -122,6 +124,24 @@ export class FollowedNames implements NameDirectory {
     // Check again, because aliases loaded from disk may have been outdated.
     const current = new Set(this.#ports.reach.aliased(namespace, alias));
     return deployments.filter(({ name }) => current.has(name));
+  }
+
+  async findAliasMap(namespace: string, alias: string): Promise<NamedAlias | undefined> {
+    const { aliases, reach, untilApplied } = this.#ports;
+    const known = aliases.get(namespace, alias);
+    const names = reach.mapped(namespace, alias);
+    if (known !== undefined || names.length === 0) return known;
+    // The alias is new, or known only from disk.
+    await Promise.allSettled(names.map((name) => this.find(namespace, name)));
+    await untilApplied();
+    const found = aliases.get(namespace, alias);
+    if (found === undefined && reach.mapped(namespace, alias).length > 0)
+      throw new Error(`timed out looking up the alias ${namespace}/${alias}`);
+    return found;
+  }
+
+  aliasesAt(address: string): readonly NamedAlias[] {
+    return this.#ports.aliases.at(address);
   }
 
   hasAliasBelow(namespace: string, ending: string): boolean {

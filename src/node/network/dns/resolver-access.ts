@@ -7,8 +7,8 @@
 import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
-import { isCaller } from "../../../model/network/reach.ts";
-import { deploymentName } from "../../../model/deployment/spec.ts";
+import { includesPort, isCaller, portsAllowedTo } from "../../../model/network/reach.ts";
+import { deploymentName, protocols } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { addressOfReverse, isReverseIn, reverseNameOf } from "../../names/reverse-names.ts";
 
@@ -24,13 +24,14 @@ export interface ResolverAccessPorts {
   readonly follow: (deployment: DeploymentId) => Promise<unknown>;
 }
 
-type Target = Pick<DeploymentEndpoints, "namespace" | "name" | "allow" | "private">;
+type Target = Pick<DeploymentEndpoints, "namespace" | "name" | "allow" | "allowPorts" | "private">;
 
 /**
  * To find the owner of an unknown address, the node lists all deployments of a namespace. This is the minimum
  * interval between two such searches.
  */
 const searchPauseMs = 10_000;
+const dnsPort = 53;
 
 export class ResolverAccess {
   readonly #ports: ResolverAccessPorts;
@@ -58,6 +59,9 @@ export class ResolverAccess {
     const target = ownerOf(address);
     if (target === undefined) return false;
     if (deploymentName(target) === client || isCaller(target.allow ?? [], client)) return true;
+    // The node forwards queries over both UDP and TCP.
+    const ports = portsAllowedTo(target.allowPorts ?? [], [client]);
+    if (protocols.every((protocol) => includesPort(ports, dnsPort, protocol))) return true;
     return target.private !== true && neighbours.includes(target.namespace);
   }
 

@@ -24,7 +24,10 @@ const pushWaitMs = 2_000;
 /** Debounces writes, because an application creates several deployments together. */
 const writeIntervalMs = 500;
 
-type Known = Pick<DeploymentEndpoints, "deployment" | "namespace" | "name" | "aliases" | "private">;
+type Known = Pick<
+  DeploymentEndpoints,
+  "deployment" | "namespace" | "name" | "aliases" | "aliasMaps" | "private"
+>;
 
 export interface KnownReachPorts extends PersistedRecordPorts {
   readonly following: Pick<Following, "follow" | "unfollow">;
@@ -37,6 +40,7 @@ export class KnownReach {
   readonly #known = new Map<DeploymentId, Known>();
   /** Deployment names by namespace and alias, built lazily. */
   #byAlias: ReadonlyMap<string, readonly string[]> | undefined;
+  #byAliasMap: ReadonlyMap<string, readonly string[]> | undefined;
   /** Deployments that are known only from disk and may have been deleted. */
   readonly #unconfirmed = new Set<DeploymentId>();
   /** The unconfirmed deployments that this node has subscribed to, until their current state arrives. */
@@ -71,15 +75,24 @@ export class KnownReach {
 
   /** Returns the deployments in the namespace that have this alias. */
   aliased(namespace: string, alias: string): readonly string[] {
-    this.#byAlias ??= namesOf(this.#known.values());
+    this.#byAlias ??= namesOf(this.#known.values(), plainAliases);
     return this.#byAlias.get(`${namespace}/${alias}`) ?? [];
   }
 
+  /** Returns the deployments in the namespace that have this alias as a map. */
+  mapped(namespace: string, alias: string): readonly string[] {
+    this.#byAliasMap ??= namesOf(this.#known.values(), mappedAliases);
+    return this.#byAliasMap.get(`${namespace}/${alias}`) ?? [];
+  }
+
   hasAliasBelow(namespace: string, ending: string): boolean {
-    this.#byAlias ??= namesOf(this.#known.values());
-    return this.#byAlias
-      .keys()
-      .some((place) => place.startsWith(`${namespace}/`) && place.endsWith(`.${ending}`));
+    return this.#known
+      .values()
+      .some(
+        (one) =>
+          one.namespace === namespace &&
+          [...plainAliases(one), ...mappedAliases(one)].some((alias) => alias.endsWith(`.${ending}`)),
+      );
   }
 
   /**
@@ -97,6 +110,7 @@ export class KnownReach {
     if (known === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, known);
     this.#byAlias = undefined;
+    this.#byAliasMap = undefined;
     this.#record.saveInBackground(() => [...this.#known.values()]);
   }
 
@@ -123,21 +137,33 @@ export class KnownReach {
 /** Returns the record to persist, or undefined if the deployment has no aliases and is not private. */
 function knownOf(endpoints: DeploymentEndpoints): Known | undefined {
   const { deployment, namespace, name, aliases, private: isPrivate } = endpoints;
-  if (aliases === undefined && isPrivate === undefined) return undefined;
+  const aliasMaps = endpoints.aliasMaps?.map((alias) => ({ name: alias.name }));
+  if ((aliases ?? aliasMaps ?? isPrivate) === undefined) return undefined;
   return {
     deployment,
     namespace,
     name,
-    ...omitUndefined({ private: isPrivate, aliases }),
+    ...omitUndefined({ private: isPrivate, aliases, aliasMaps }),
   };
 }
 
-function namesOf(known: Iterable<Known>): ReadonlyMap<string, readonly string[]> {
+function plainAliases({ aliases = [] }: Known): readonly string[] {
+  return aliases;
+}
+
+function mappedAliases({ aliasMaps = [] }: Known): readonly string[] {
+  return aliasMaps.map(({ name }) => name);
+}
+
+function namesOf(
+  known: Iterable<Known>,
+  aliasesOf: (one: Known) => readonly string[],
+): ReadonlyMap<string, readonly string[]> {
   const names = new Map<string, readonly string[]>();
-  for (const { namespace, name, aliases = [] } of known)
-    for (const alias of aliases) {
-      const place = `${namespace}/${alias}`;
-      names.set(place, [...(names.get(place) ?? []), name]);
+  for (const one of known)
+    for (const alias of aliasesOf(one)) {
+      const place = `${one.namespace}/${alias}`;
+      names.set(place, [...(names.get(place) ?? []), one.name]);
     }
   return names;
 }

@@ -37,6 +37,7 @@ function table() {
         removeService: async (id) => void removed.push(id),
       },
       clientWaits: { update: () => false, remove: () => {} },
+      aliases: { set() {}, async sync() {} },
       published: { portsOf: ({ ports }) => ports },
       isReached: (node) => reached.has(node),
       isCutOff: (node) => cutOff.has(node),

@@ -11,9 +11,11 @@ import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../.
 import type { ClientWaits } from "../../endpoints/client-waits.ts";
 import { blockOf } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
+import type { AliasTable } from "./alias-table.ts";
 
 export interface ServiceTablePorts {
   readonly overlay: Pick<Overlay, "setService" | "removeService">;
+  readonly aliases: Pick<AliasTable, "set" | "sync">;
   readonly clientWaits: Pick<ClientWaits, "update" | "remove">;
   readonly published: Pick<PortTable, "portsOf">;
   /** Returns whether a node, including this one, is part of the overlay and is not dead. */
@@ -70,8 +72,8 @@ export class ServiceTable {
   /** Schedules an update for the deployments that have a replica on any of these nodes. */
   markNodes(nodes: ReadonlySet<NodeId>): void {
     if (nodes.size === 0) return;
-    for (const { deployment, replicas } of this.#known.values())
-      if (replicas.some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
+    for (const { deployment, replicas, unready = [] } of this.#known.values())
+      if ([...replicas, ...unready].some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
   }
 
   /** Returns the service as it is configured in the overlay. */
@@ -107,6 +109,10 @@ export class ServiceTable {
       }),
     );
     await Promise.all(synced);
+    const { aliases } = this.#ports;
+    for (const deployment of marked)
+      aliases.set(deployment, this.#known.get(deployment), this.#synced.get(deployment));
+    await aliases.sync();
     if (failures.length > 0) throw failures[0];
   }
 
@@ -127,7 +133,7 @@ export class ServiceTable {
   }
 
   #serviceOf(endpoints: DeploymentEndpoints): OverlayService {
-    const { deployment, namespace, name, replicas, allow, draining = [] } = endpoints;
+    const { deployment, namespace, name, replicas, allow, allowPorts, draining = [] } = endpoints;
     this.#outsideBlock.delete(deployment);
     const ports = this.#ports.published.portsOf(endpoints);
     const backends = this.#withinReach(replicas.flatMap((one) => this.#replicaOf(deployment, one) ?? []));
@@ -140,15 +146,27 @@ export class ServiceTable {
       ...(clientsWait && { clientsWait }),
       ports,
       ...(this.#ports.isEverywhere(deployment) && areOnAllMachines(ports) ? { prefersOwn: true } : {}),
-      ...omitUndefined({ allow }),
+      ...omitUndefined({ allow, allowPorts, unready: this.#unreadyOf(endpoints) }),
       ...(draining.length === 0
         ? {}
         : { draining: draining.flatMap((one) => this.#drainingOf(deployment, one)) }),
     };
   }
 
+  /** Returns the unready replicas on live nodes, including local ones that the cohort still reports as ready. */
+  #unreadyOf({ deployment, replicas, unready }: DeploymentEndpoints): readonly OverlayReplica[] | undefined {
+    if (unready === undefined) return undefined;
+    const { isReached, isReadyHere } = this.#ports;
+    const local = replicas.filter(
+      ({ node, replica }) => node === this.#self && !isReadyHere(deployment, replica),
+    );
+    return [...unready, ...local]
+      .filter(({ node }) => isReached(node))
+      .flatMap((one) => this.#drainingOf(deployment, one));
+  }
+
   /**
-   * Returns a draining replica in the overlay's format. Returns an empty list if the replica's address is
+   * Returns a draining or unready replica in the overlay's format. Returns an empty list if the replica's address is
    * outside its node's block, because the address may belong to another replica by now.
    */
   #drainingOf(

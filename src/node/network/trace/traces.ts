@@ -20,7 +20,15 @@ import {
 } from "../../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
-import { isCaller, type Reach } from "../../../model/network/reach.ts";
+import {
+  formatAliasMap,
+  formatPortRange,
+  includesPort,
+  isCaller,
+  portsAllowedTo,
+  targetOf,
+  type Reach,
+} from "../../../model/network/reach.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -31,10 +39,13 @@ import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { areMutuallyOpen } from "../services/open-namespaces.ts";
+import type { NamedAlias, NameDirectory } from "../../names/name-directory.ts";
 
 export interface TracesPorts {
   readonly membership: Pick<Membership, "allKnownMembers">;
   readonly peers: Peers;
+  /** Undefined if this node is not part of the overlay network. */
+  readonly network: { readonly names: Pick<NameDirectory, "findAliasMap"> } | undefined;
   readonly namespaces: Pick<Namespaces, "open">;
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
 }
@@ -53,6 +64,15 @@ interface Ends {
   readonly deployment?: DeploymentView;
   /** True if the request named one replica instead of the whole deployment. */
   readonly isSingle: boolean;
+}
+
+/** The receiving end of one path. */
+interface Receiver extends Omit<Ends, "ends"> {
+  readonly end: End;
+  /** The port at the replica. */
+  readonly port: PacketPort | undefined;
+  /** Whether and how an alias map leads to the replica. */
+  readonly aliasStep?: Omit<TraceStepView, "nodeName">;
 }
 
 type TraceCall = Parameters<typeof query>[2];
@@ -76,31 +96,98 @@ export class Traces {
     this.#fleetPrefix = fleetPrefix;
   }
 
-  async trace({ from, to, namespace, port }: TraceRequest): Promise<Outcome<TraceView, Problem>> {
-    const [sender, receivers] = await Promise.all([this.#find(from, namespace), this.#find(to, namespace)]);
+  async trace(request: TraceRequest): Promise<Outcome<TraceView, Problem>> {
+    const { from, to, namespace } = request;
+    const [sender, receivers] = await Promise.all([this.#find(from, namespace), this.#receivers(request)]);
     if (!sender.ok) return sender;
     if (!receivers.ok) return receivers;
     const [first] = sender.value.ends;
-    const { ends } = receivers.value;
-    if (port !== undefined && receivers.value.deployment === undefined)
+    if (first === undefined)
+      return refused({ code: "internal", message: `${from} matches no replica or node` });
+    const paths = await Promise.all(
+      receivers.value.slice(0, pathsMax).map(async (receiver) => {
+        const steps = await this.#steps(first, sender.value.deployment, receiver);
+        const passes = steps.every((step) => step.passes);
+        return { to: receiver.end.name, nodeName: this.#nameOf(receiver.end.node), passes, steps };
+      }),
+    );
+    return ok({ from: first.name, to, paths, others: Math.max(0, receivers.value.length - pathsMax) });
+  }
+
+  async #steps(
+    sender: End,
+    deployment: DeploymentView | undefined,
+    receiver: Receiver,
+  ): Promise<readonly TraceStepView[]> {
+    const { open } = this.#ports.namespaces;
+    const { aliasStep, port, end } = receiver;
+    const start = aliasStep === undefined ? [] : [{ nodeName: this.#nameOf(sender.node), ...aliasStep }];
+    if (aliasStep?.passes === false) return start;
+    // A one-off run has the network access of the deployment that it was started from.
+    const caller = deployment && {
+      ...deployment,
+      name: deployment.spec.template.oneOff?.from ?? deployment.name,
+    };
+    const packet = port && { ...port, wasSent: port.protocol === "tcp" && !isAsleep(end) };
+    const found = await this.#follow(sender, receiver);
+    return [
+      ...start,
+      ...found.map((step) => explainStep(step, caller, receiver.deployment, { open, packet })),
+    ];
+  }
+
+  /** As in DNS, an alias map takes precedence over a deployment of the same name. */
+  async #receivers({ to, namespace, port }: TraceRequest): Promise<Outcome<readonly Receiver[], Problem>> {
+    const { isSingle, name, inNamespace, rest } = parseEnd(to, namespace);
+    const names = isSingle || rest.length > 0 ? undefined : this.#ports.network?.names;
+    const alias = await names?.findAliasMap(labelOf(inNamespace), name.toLowerCase()).catch(() => undefined);
+    if (alias !== undefined) return this.#aliasReceivers(alias, port);
+    const found = await this.#find(to, namespace);
+    if (!found.ok) return found;
+    if (port !== undefined && found.value.deployment === undefined)
       return refused({
         code: "invalid-request",
         message: `${to} is a node, and only ports of replicas can be traced`,
         next: "name a deployment or a replica, or omit the port",
       });
-    if (first === undefined)
-      return refused({ code: "internal", message: `${from} matches no replica or node` });
-    const paths = await Promise.all(
-      ends.slice(0, pathsMax).map(async (end) => {
-        const found = await this.#follow(first, end, receivers.value, port);
-        const steps = found.map((step) =>
-          explainStep(step, sender.value.deployment, receivers.value.deployment, this.#ports.namespaces.open),
-        );
-        const passes = steps.every((step) => step.passes);
-        return { to: end.name, nodeName: this.#nameOf(end.node), passes, steps };
-      }),
-    );
-    return ok({ from: first.name, to, paths, others: Math.max(0, ends.length - pathsMax) });
+    return ok(found.value.ends.map((end) => ({ ...found.value, end, port })));
+  }
+
+  async #aliasReceivers(
+    alias: NamedAlias,
+    port: PacketPort | undefined,
+  ): Promise<Outcome<readonly Receiver[], Problem>> {
+    const receivers: Receiver[] = [];
+    let problem: Problem = {
+      code: "not-found",
+      message: `the alias ${alias.name} has no port ${port?.number}/${port?.protocol}, so it refuses the connection`,
+      next: alias.members.map(({ name, map }) => `${name} declares ${formatAliasMap(map)}`).join("; "),
+    };
+    for (const { name, map, replicas } of alias.members) {
+      const number =
+        port && alias.ipv4 !== undefined ? targetOf(map, port.number, port.protocol) : port?.number;
+      if (port !== undefined && number === undefined) continue;
+      const view = await this.#ports.inspect({ namespace: alias.namespace, name });
+      if (!view.ok) return view;
+      const found = endsOf(view.value, undefined);
+      if (!found.ok) problem = found.error;
+      const included = new Set<number | undefined>(replicas.map(({ replica }) => replica));
+      const target = port && number !== undefined ? { ...port, number } : undefined;
+      for (const end of found.ok ? found.value.ends : []) {
+        const passes = included.has(end.replica?.replica);
+        const detail = passes
+          ? `the alias ${alias.name} routes to ${target === undefined ? "" : `port ${target.number} of `}the replica`
+          : `the alias ${alias.name} omits the replica, which is not ready or not reachable`;
+        receivers.push({
+          end,
+          deployment: view.value,
+          isSingle: true,
+          port: target,
+          aliasStep: { at: "service", passes, detail },
+        });
+      }
+    }
+    return receivers.length === 0 ? refused(problem) : ok(receivers);
   }
 
   /** Resolves a name to a deployment in the namespace, or otherwise to a node. */
@@ -128,9 +215,7 @@ export class Traces {
 
   async #follow(
     sender: End,
-    receiver: End,
-    { deployment, isSingle }: Ends,
-    port: PacketPort | undefined,
+    { end: receiver, deployment, isSingle, port }: Receiver,
   ): Promise<readonly TraceStepView[]> {
     const from = sender.replica === undefined ? {} : { from: sender.replica.address };
     const to = this.#targetOf(receiver);
@@ -272,17 +357,45 @@ function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends,
 
 type Side = Pick<DeploymentView, "namespace" | "name"> & { readonly spec: Reach };
 
+interface TraceContext {
+  /** The open namespaces. */
+  readonly open?: readonly string[] | undefined;
+  /** The traced port. Unless `wasSent`, an echo request stood in for a packet to that port. */
+  readonly packet?: (PacketPort & { readonly wasSent: boolean }) | undefined;
+}
+
 /** Adds an explanation to a failed end-to-end step, if the receiver's spec blocks the sender. */
 export function explainStep(
   step: TraceStepView,
   sender: Side | undefined,
   receiver: Side | undefined,
-  open?: readonly string[],
+  { open, packet }: TraceContext = {},
 ): TraceStepView {
   if (step.passes || step.at !== "way" || sender === undefined || receiver === undefined) return step;
   const [from, to] = [deploymentName(sender), deploymentName(receiver)];
   const { private: isPrivate } = receiver.spec;
   if (isCaller(callersOf(receiver.spec) ?? [], from) || from === to) return step;
+  if (isPrivate !== true && areMutuallyOpen(sender.namespace, receiver.namespace, open)) return step;
+  const ports = portsAllowedTo(receiver.spec.allowPorts ?? [], [from]);
+  if (ports.length > 0) {
+    const detail = `${to} allows ${from} only on ${ports.map(formatPortRange).join(", ")}`;
+    if (packet === undefined) return { ...step, at: "rules", detail, advice: "trace one of these ports" };
+    if (!includesPort(ports, packet.number, packet.protocol))
+      return {
+        ...step,
+        at: "rules",
+        detail,
+        advice: `add ${packet.number}/${packet.protocol} to the ports of ${from} in the allow list of ${to}`,
+      };
+    return packet.wasSent
+      ? step
+      : {
+          nodeName: step.nodeName,
+          at: "rules",
+          passes: true,
+          detail: `${detail}; no packet was sent to the port`,
+        };
+  }
   const advice = `add ${from} to the allow list of ${to}`;
   if (isPrivate === true)
     return {
@@ -291,7 +404,6 @@ export function explainStep(
       detail: `${to} is private, and ${from} is not in its allow list`,
       advice,
     };
-  if (areMutuallyOpen(sender.namespace, receiver.namespace, open)) return step;
   return {
     ...step,
     at: "rules",

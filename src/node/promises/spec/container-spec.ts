@@ -10,6 +10,7 @@ import { kubernetesZone, searchDomainsOf } from "../../names/name-candidates.ts"
 import { placeOfVolume } from "./volume-locations.ts";
 import { assert } from "../../../model/assert.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { defaultHostname } from "../../../model/deployment/dns-label.ts";
 
 /** The inputs for a container's run, in addition to the terms of its promise. */
 export interface ContainerStart {
@@ -26,8 +27,6 @@ export interface ContainerStart {
   /** The node's name. */
   readonly machineName: string;
 }
-
-const hostNameMax = 63;
 
 export function containerSpecOf(terms: PromiseTerms, image: Image, start: ContainerStart): ContainerSpec {
   const { id, attempt, template } = start.run;
@@ -122,7 +121,7 @@ function settingsOf({
 
 /** Returns the replica's host name, which all of its containers share. */
 function hostnameOf({ name, replica, template }: PromiseTerms, machineName: string | undefined): string {
-  return template.hostname ?? machineName ?? `${name}-${replica}`.slice(-hostNameMax).replace(/^-+/, "");
+  return template.hostname ?? machineName ?? defaultHostname(name, replica);
 }
 
 /**

@@ -13,10 +13,12 @@ import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
 import { FleetNames } from "../../names/fleet-names.ts";
-import type { NamedDeployment } from "../../names/name-directory.ts";
+import type { NamedAlias, NamedDeployment } from "../../names/name-directory.ts";
 import { addressOfReverse, reverseNameOf } from "../../names/reverse-names.ts";
 import type { FollowedNames } from "../../network/dns/followed-names.ts";
 import { areMutuallyOpen } from "../../network/services/open-namespaces.ts";
+import { formatAliasMap } from "../../../model/network/reach.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
@@ -34,6 +36,7 @@ interface Resolution {
    */
   readonly hiddenBy: string | undefined;
   readonly records: readonly DnsRecord[];
+  readonly alias: NamedAlias | undefined;
 }
 
 export async function resolveName(
@@ -44,22 +47,22 @@ export async function resolveName(
   const queryName = query.replace(/\.$/, "");
   const name = isIP(queryName) === 0 ? queryName : reverseNameOf(queryName);
   const resolution = await lookUpName(ports.names, name, from);
-  const { isUnavailable, records } = resolution;
+  const { isUnavailable, records, alias } = resolution;
   if (isUnavailable)
     return refused({
       code: "unreachable",
       message: `cannot resolve ${query}: the nodes that store its record do not respond`,
       ...advise`${{ kind: "list-nodes" }} shows which machines are missing`,
     });
-  const [owner, ...others] = ownersOf(ports.names, name, records);
+  if (alias !== undefined && records.length === 0) return refused(aliasProblem(query, alias));
+  const members = alias?.members.map((member) => ({ ...member, namespace: alias.namespace }));
+  const [owner, ...others] = members ?? ownersOf(ports.names, name, records);
   const known = owner && ports.following.current(deploymentIdOf(owner.namespace, owner.name));
   if (owner === undefined || known?.endpoints === undefined)
     return refused(
       (await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, resolution),
     );
   const { endpoints, isFresh } = known;
-  const nodes = new Map<NodeId, string>(ports.membership.allKnownMembers().map((one) => [one.id, one.name]));
-  const nodeOf = new Map(endpoints.replicas.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
   return ok({
     query,
     from,
@@ -68,17 +71,55 @@ export async function resolveName(
     name: owner.name,
     deployment: endpoints.deployment,
     ...(others.length === 0 ? {} : { others: others.map(deploymentName) }),
-    ...callersFrom(from, endpoints, ports.namespaces.open),
-    replicas: owner.replicas.map(({ replica, ipv4, ipv6 }) => ({
+    ...deploymentView(ports, owner, from),
+    ...omitUndefined({
+      members: members?.map((one) => ({
+        name: one.name,
+        alias: one.map,
+        ...deploymentView(ports, one, from),
+      })),
+    }),
+    group: endpoints.group,
+    index: endpoints.index,
+    isFresh,
+  });
+}
+
+function deploymentView(
+  { following, membership, namespaces }: NameRequestsPorts,
+  { namespace, name, replicas }: Pick<NamedDeployment, "namespace" | "name" | "replicas">,
+  from: string,
+): Pick<NameView, "callers" | "callerPorts" | "replicas"> {
+  const endpoints = following.current(deploymentIdOf(namespace, name))?.endpoints;
+  if (endpoints === undefined) return { replicas: [] };
+  const nodes = new Map<NodeId, string>(membership.allKnownMembers().map((one) => [one.id, one.name]));
+  const listed = [...endpoints.replicas, ...(endpoints.unready ?? [])];
+  const nodeOf = new Map(listed.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
+  return {
+    ...callersFrom(from, endpoints, namespaces.open),
+    replicas: replicas.map(({ replica, ipv4, ipv6 }) => ({
       replica,
       nodeName: nodeOf.get(replica) ?? "",
       ipv4,
       ipv6,
     })),
-    group: endpoints.group,
-    index: endpoints.index,
-    isFresh,
-  });
+  };
+}
+
+/** Returns the error for a name of an alias map that has no records. */
+function aliasProblem(query: string, { namespace, name, ipv4, members }: NamedAlias): Problem {
+  const start = `${query} does not resolve, because the alias ${name} in the namespace ${namespace}`;
+  if (ipv4 === undefined && members.every(({ replicas }) => replicas.length === 0))
+    return {
+      code: "not-found",
+      message: `${start} includes no such replica`,
+      next: "wait until the replica is ready, or set unready: true in the alias",
+    };
+  return {
+    code: "not-found",
+    message: `${start} has no such port`,
+    next: members.map((member) => `${member.name} declares ${formatAliasMap(member.map)}`).join("; "),
+  };
 }
 
 /**
@@ -87,12 +128,16 @@ export async function resolveName(
  */
 function callersFrom(
   from: string,
-  { namespace, allow = [], private: isPrivate }: DeploymentEndpoints,
+  { namespace, allow = [], allowPorts = [], private: isPrivate }: DeploymentEndpoints,
   open: readonly string[] | undefined,
-): Pick<NameView, "callers"> {
+): Pick<NameView, "callers" | "callerPorts"> {
   if ((isPrivate !== true && areMutuallyOpen(from, namespace, open)) || allow.includes(`${from}/*`))
     return {};
-  return { callers: allow.filter((caller) => caller.startsWith(`${from}/`)) };
+  const callerPorts = allowPorts.filter((entry) => entry.from.startsWith(`${from}/`));
+  return {
+    callers: allow.filter((caller) => caller.startsWith(`${from}/`)),
+    ...(callerPorts.length === 0 ? {} : { callerPorts }),
+  };
 }
 
 /**
@@ -105,6 +150,7 @@ async function lookUpName(directory: FollowedNames, name: string, home: string):
   return {
     isUnavailable: found.some(({ kind }) => kind === "unavailable"),
     hiddenBy: found.find((one) => one.kind === "no-such-name")?.namespace,
+    alias: found.find((one) => one.kind === "found" || one.kind === "no-such-name")?.alias,
     records: found.flatMap((one) =>
       one.kind === "found" ? [...one.answers, ...(one.additionals ?? [])] : [],
     ),

@@ -68,6 +68,9 @@ export const originalPortOf = (connection: Buffer): number | undefined =>
 /** Returns the destination after DNAT, in hexadecimal. */
 export const replicaOf = (connection: Buffer): string => addressOf(connection, attributes.reply, "source");
 
+export const replicaPortOf = (connection: Buffer): number | undefined =>
+  partOf(connection, attributes.reply, 2, 2)?.readUInt16BE(0);
+
 const numberOf = (connection: Buffer, type: number): number =>
   findAttribute(connection, headerBytes, type)?.readUInt32BE(0) ?? 0;
 

@@ -7,11 +7,17 @@ import type { OverlayService } from "../../../../ports/overlay.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import { ruleElements, type LocalReplica, type RuleElements } from "./rule-elements.ts";
-import { openSenders, ruleSets, ruleTable } from "./rule-table.ts";
+import { allRuleSets, openSenders, portSets, ruleSets, ruleTable } from "./rule-table.ts";
+import { listIdOf } from "./port-lists.ts";
 
-const sets = [...Object.values(ruleSets).flat(), openSenders];
 const openSets: ReadonlySet<string> = new Set([openSenders, ...ruleSets.open]);
-const allowedSets: ReadonlySet<string> = new Set(ruleSets.allowed);
+const rangeSets: ReadonlySet<string> = new Set(Object.values(portSets));
+const allowedSets: ReadonlySet<string> = new Set([
+  ...ruleSets.allowed,
+  ...ruleSets.limited,
+  ...ruleSets.portList,
+  ...rangeSets,
+]);
 
 export class NamespaceRules {
   readonly #table: ManagedTable;
@@ -27,7 +33,7 @@ export class NamespaceRules {
 
   constructor(fabric: NetfilterAccess, options: { readonly table: string }) {
     this.#name = options.table;
-    this.#table = new ManagedTable(fabric, { table: options.table, sets });
+    this.#table = new ManagedTable(fabric, { table: options.table, sets: allRuleSets });
   }
 
   /** Writes the table, with the elements for this node's replicas. */
@@ -74,7 +80,8 @@ export class NamespaceRules {
    */
   #isSelective(service: OverlayService | undefined): boolean {
     if (service === undefined) return false;
-    return (service.allow ?? []).length > 0 || this.#privateDeployments.has(service.name);
+    const { name, allow = [], allowPorts = [] } = service;
+    return allow.length + allowPorts.length > 0 || this.#privateDeployments.has(name);
   }
 
   /** Signals that all services have been set. Deletes leftover elements from the previous agent run. */
@@ -111,8 +118,15 @@ export class NamespaceRules {
     });
     const before = this.#applied;
     this.#applied = wanted;
+    // The kernel rejects overlapping ranges, so a list from the previous agent run cannot keep a reused ID.
+    const listIds = new Set(
+      [...rangeSets].flatMap((set) => [...(wanted.get(set)?.keys() ?? [])]).map(listIdOf),
+    );
     const isStale = (set: string, key: string): boolean =>
-      wanted.get(set)?.has(key) !== true && (before.get(set)?.has(key) === true || this.#isKnown(set));
+      wanted.get(set)?.has(key) !== true &&
+      (before.get(set)?.has(key) === true ||
+        this.#isKnown(set) ||
+        (rangeSets.has(set) && listIds.has(listIdOf(key))));
     return [...wanted].flatMap(([set, elements]) => [
       ...[...this.#table.of(set).keys()]
         .filter((key) => isStale(set, key))

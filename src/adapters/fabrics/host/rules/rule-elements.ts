@@ -2,12 +2,13 @@
  * One node's namespace isolation policy, as nftables set elements. Addresses and packet marks are hexadecimal
  * strings of the bytes that the kernel stores.
  */
-import { isCaller } from "../../../../model/network/reach.ts";
+import { isCaller, portsAllowedTo } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
 import { allowedMark } from "./sender-mark.ts";
-import { markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
+import { allRuleSets, markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
+import { PortLists } from "./port-lists.ts";
 
 /** A replica of this node. */
 export interface LocalReplica {
@@ -33,9 +34,7 @@ export function ruleElements(wanted: {
 }): RuleElements {
   const { guests, privateDeployments, services } = wanted;
   const openNamespaces = new Set(wanted.openNamespaces);
-  const elements = new Map<string, Map<string, string>>(
-    [...Object.values(ruleSets).flat(), openSenders].map((set) => [set, new Map()]),
-  );
+  const elements = new Map<string, Map<string, string>>(allRuleSets.map((set) => [set, new Map()]));
   const put = (set: string, key: string, value = ""): void => void elements.get(set)?.set(key, value);
   for (const namespace of openNamespaces) put(openSenders, hexMark(namespace));
   for (const replica of guests) {
@@ -50,21 +49,46 @@ export function ruleElements(wanted: {
       if (!isPrivate && openNamespaces.has(namespace)) put(ruleSets.open[version], address);
     }
   }
-  for (const { name, allow = [], replicas, draining = [] } of services) {
-    const mark = hexMark(namespaceOf(name), allowedMark);
-    const isPrivate = privateDeployments.has(name);
-    const callers = guests
-      .filter(({ deployment, countsAs = deployment }) =>
-        [deployment, countsAs].some((one) => isCaller(allow, one) || (isPrivate && one === name)),
-      )
-      .flatMap(addressesOf);
-    const targets =
-      callers.length === 0 ? [] : [...replicas, ...draining].map((one) => ({ ...one, ipv4: [one.ipv4] }));
-    for (const { address: to, version } of targets.flatMap(addressesOf))
-      for (const caller of callers)
-        if (caller.version === version) put(ruleSets.allowed[version], caller.address + to, mark);
-  }
+  const lists = new PortLists();
+  for (const service of services)
+    for (const { set, key, value } of allowedElements(
+      service,
+      guests,
+      privateDeployments.has(service.name),
+      lists,
+    ))
+      put(set, key, value);
+  for (const { set, key } of lists.elements) put(set, key);
   return elements;
+}
+
+/** Yields the elements that let local replicas connect to a service that allows them. */
+function* allowedElements(
+  { name, allow = [], allowPorts = [], replicas, draining = [], unready = [] }: OverlayService,
+  guests: readonly LocalReplica[],
+  isPrivate: boolean,
+  lists: PortLists,
+): Iterable<{ readonly set: string; readonly key: string; readonly value: string }> {
+  if (!isPrivate && allow.length + allowPorts.length === 0) return;
+  const callers = guests.flatMap((guest) => {
+    const names = [guest.deployment, guest.countsAs ?? guest.deployment];
+    const hasAllPorts = names.some((one) => isCaller(allow, one) || (isPrivate && one === name));
+    const ports = hasAllPorts ? undefined : portsAllowedTo(allowPorts, names);
+    if (ports?.length === 0) return [];
+    const list = ports && lists.add(ports);
+    return addressesOf(guest).map((address) => ({ ...address, list }));
+  });
+  if (callers.length === 0) return;
+  const value = hexMark(namespaceOf(name), allowedMark);
+  const targets = [...replicas, ...draining, ...unready].flatMap((one) =>
+    addressesOf({ ...one, ipv4: [one.ipv4] }),
+  );
+  for (const { address, version, list } of callers)
+    for (const target of targets.filter((one) => one.version === version)) {
+      const key = address + target.address;
+      yield { set: (list === undefined ? ruleSets.allowed : ruleSets.limited)[version], key, value };
+      if (list !== undefined) yield { set: ruleSets.portList[version], key, value: list };
+    }
 }
 
 interface Address {

@@ -32,12 +32,24 @@ export const ruleSets = {
    * to the packet mark that grants access.
    */
   allowed: ["rule_allowed4", "rule_allowed6"],
+  /** Like `allowed`, for a sender that may reach only some ports. */
+  limited: ["rule_limited4", "rule_limited6"],
+  /** Maps each pair in `limited` to the ID of its port list in `portSets`. */
+  portList: ["rule_list4", "rule_list6"],
   /** The local replicas in open Muster namespaces. Open namespaces are not isolated from each other. */
   open: ["rule_open4", "rule_open6"],
 } as const;
 
+/**
+ * Pairs of a port list's ID and a port range. Each protocol has its own set, because nft 1.0.6 cannot look up
+ * `meta l4proto` in concatenated intervals.
+ */
+export const portSets = { tcp: "rule_tcp", udp: "rule_udp" } as const;
+
 /** The sender marks of open namespaces. */
 export const openSenders = "rule_open_senders";
+
+export const allRuleSets = [...Object.values(ruleSets).flat(), ...Object.values(portSets), openSenders];
 
 export const refusingChain = "rule_refuse";
 
@@ -59,6 +71,8 @@ export function ruleTable(table: string): string {
     `set TABLE ${ruleSets.guarded[version]} { type ${type}; }`,
     `set TABLE ${ruleSets.reached[version]} { type mark . ${type}; }`,
     `map TABLE ${ruleSets.allowed[version]} { type ${type} . ${type} : mark; }`,
+    `map TABLE ${ruleSets.limited[version]} { type ${type} . ${type} : mark; }`,
+    `map TABLE ${ruleSets.portList[version]} { type ${type} . ${type} : mark; }`,
     `set TABLE ${ruleSets.open[version]} { type ${type}; }`,
   ]);
   const forEach = (rule: (text: string, version: 0 | 1) => string): readonly string[] => [
@@ -70,6 +84,13 @@ export function ruleTable(table: string): string {
     `iifname ${links} ct state new meta mark != 0 meta mark set meta mark and ${headerMask} or ${senderMark}`,
     "}",
     "chain rule_sender {",
+    // The forward hook comes after DNAT, so the destination is the replica's own address and port.
+    ...Object.entries(portSets).flatMap(([protocol, ports]) =>
+      forEach((ip, version) => {
+        const markFrom = (map: string): string => `meta mark set ${ip} saddr . ${ip} daddr map @${map}`;
+        return `${markFrom(ruleSets.portList[version])} meta mark . ${protocol} dport @${ports} ${markFrom(ruleSets.limited[version])} return`;
+      }),
+    ),
     ...forEach((ip, version) => `meta mark set ${ip} saddr map @${ruleSets.sender[version]}`),
     ...forEach((ip, version) => `meta mark set ${ip} saddr . ${ip} daddr map @${ruleSets.allowed[version]}`),
     "}",
@@ -95,5 +116,9 @@ export function ruleTable(table: string): string {
     "reject",
     "}",
   ];
-  return replaceRulesScript(table, chains, [...sets, `set TABLE ${openSenders} { type mark; }`]);
+  return replaceRulesScript(table, chains, [
+    ...sets,
+    ...Object.values(portSets).map((set) => `set TABLE ${set} { type mark . inet_service; flags interval; }`),
+    `set TABLE ${openSenders} { type mark; }`,
+  ]);
 }

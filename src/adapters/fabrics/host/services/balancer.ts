@@ -12,7 +12,13 @@ import { defined } from "../../../../model/assert.ts";
 import type { DeploymentId, NodeId } from "../../../../model/ids.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import type { OverlayReplica, OverlayService, ServicePlace } from "../../../../ports/overlay.ts";
+import type {
+  OverlayAlias,
+  OverlayReplica,
+  OverlayService,
+  ServicePlace,
+} from "../../../../ports/overlay.ts";
+import { ipv4Bytes } from "../kernel/addresses.ts";
 import { netlinkFamily } from "../kernel/netlink.ts";
 import { freeRange, readIpv4Routes } from "../kernel/uplink.ts";
 import { repairEach } from "../repair-steps.ts";
@@ -28,8 +34,9 @@ import {
   strayElements,
   waitingChanges,
 } from "./service-elements.ts";
-import { fabricSets, fabricTable, machineTable, conntrackTimeoutRules } from "./service-tables.ts";
+import { aliasSets, fabricSets, fabricTable, machineTable, conntrackTimeoutRules } from "./service-tables.ts";
 import { arrangeSlots, replicasFor } from "./slots.ts";
+import { aliasChanges, aliasElements, strayAliasElements, type AliasElements } from "./alias-elements.ts";
 
 export interface BalancerPorts {
   readonly clock: Clock;
@@ -73,6 +80,9 @@ export class Balancer {
   readonly #services = new Map<DeploymentId, OverlayService>();
   /** The backend replicas for each service address, all in hexadecimal. */
   readonly #backends = new Map<string, ReadonlySet<string>>();
+  readonly #aliases = new Map<string, OverlayAlias>();
+  /** The same aliases, by hexadecimal address. */
+  readonly #aliasElements = new Map<string, AliasElements>();
   #place: BalancerNode | undefined;
   #isSettled = false;
 
@@ -80,13 +90,14 @@ export class Balancer {
     this.#options = options;
     this.#fabric = new ManagedTable(ports.fabric, {
       table: options.table,
-      sets: Object.values(fabricSets).flat(),
+      sets: [...Object.values(fabricSets).flat(), ...Object.values(aliasSets)],
     });
     this.#ports = new PublishedPorts(ports.machine, options.table);
     this.#connections = new ServiceConnections({
       ...ports,
       socket: ports.fabric.openNetlink(netlinkFamily.netfilter),
       replicasOf: (service) => this.#replicasOf(service),
+      aliasAt: (address) => this.#aliasElements.get(address),
     });
     this.#addresses = new ServiceAddresses(
       join(options.statePath, "addresses"),
@@ -114,7 +125,7 @@ export class Balancer {
   async setService(service: OverlayService): Promise<ServicePlace> {
     const { node } = defined(this.#place, "the balancer, which must be joined before a service is set");
     const { deployment, name, clientsWait = false } = service;
-    const ipv4 = this.#addresses.of(deployment, (id) => this.#services.has(id));
+    const ipv4 = this.#addressOf(deployment);
     const addresses = { ipv4, ipv6: service.ipv6 };
     const before = this.#slotsOf(addresses);
     this.#services.set(deployment, service);
@@ -149,6 +160,29 @@ export class Balancer {
     this.#services.delete(deployment);
     const ipv4 = this.#addresses.of(deployment, () => true);
     for (const address of hexPair({ ...service, ipv4 })) this.#backends.delete(address);
+  }
+
+  async setAlias(alias: OverlayAlias): Promise<ServicePlace> {
+    const { node } = defined(this.#place, "the balancer, which must be joined before an alias is set");
+    const ipv4 = this.#addressOf(alias.id);
+    const elements = aliasElements(alias, ipv4, node);
+    const before = this.#aliasElements.get(elements.address);
+    this.#aliases.set(alias.id, alias);
+    this.#aliasElements.set(elements.address, elements);
+    for (const changes of aliasChanges((set) => this.#fabric.of(set), elements, before))
+      await this.#fabric.change(`update the backends of the alias ${alias.name}`, changes);
+    const removed = before?.replicas.difference(elements.replicas) ?? new Set<string>();
+    if (alias.clientsWait === true && removed.size > 0) await this.#connections.abandon(removed);
+    else if (before?.replicas.size !== 0) this.#connections.scanSoon();
+    return { ipv4 };
+  }
+
+  async removeAlias(id: string): Promise<void> {
+    const alias = this.#aliases.get(id);
+    if (alias === undefined) return;
+    const { ipv4 } = await this.setAlias({ id, name: alias.name, ports: [], replicas: [] });
+    this.#aliases.delete(id);
+    this.#aliasElements.delete(ipv4Bytes(ipv4).toString("hex"));
   }
 
   /** Reads the current backends of a service's IPv6 address from the kernel. Addresses are in hexadecimal. */
@@ -202,6 +236,10 @@ export class Balancer {
     this.#ports.close();
   }
 
+  #addressOf(id: string): string {
+    return this.#addresses.of(id, (other) => this.#services.has(other) || this.#aliases.has(other));
+  }
+
   #slotsOf(
     addresses: ServicePlace & { readonly ipv6: string },
   ): readonly [readonly string[], readonly string[]] {
@@ -232,7 +270,12 @@ export class Balancer {
       for (const replica of replicas)
         if (replica.node === this.#place?.node) for (const address of hexPair(replica)) own.add(address);
     }
-    const strays = strayElements((set) => this.#fabric.of(set), slots, own);
+    for (const alias of this.#aliasElements.values()) {
+      for (const [key, backends] of alias.backends) slots.set(key, backends.length);
+      for (const address of alias.own) own.add(address);
+    }
+    const of = (set: string): ReadonlyMap<string, string> => this.#fabric.of(set);
+    const strays = [...strayElements(of, slots, own), ...strayAliasElements(of, slots)];
     await this.#fabric.change("remove stale service elements", strays);
     await this.#ports.sweep();
   }

@@ -36,6 +36,7 @@ async function pausesAfter(scansMs: readonly number[]): Promise<readonly number[
       changeEach: () => [],
       close: () => {},
     },
+    aliasAt: () => undefined,
     replicasOf: () => new Set(),
   });
   connections.scanSoon();

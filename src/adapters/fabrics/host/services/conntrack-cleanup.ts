@@ -28,8 +28,11 @@ import {
   isSynSent,
   replyTupleOf,
   replicaOf,
+  replicaPortOf,
+  originalPortOf,
   isStalled,
 } from "../kernel/conntrack.ts";
+import { routesUdp, type AliasElements } from "./alias-elements.ts";
 
 /**
  * Time allowed for a SYN-ACK. The client retransmits the SYN after one second, and that attempt should reach
@@ -64,6 +67,7 @@ export interface ServiceConnectionsPorts {
    * are in hexadecimal.
    */
   readonly replicasOf: (service: string) => ReadonlySet<string> | undefined;
+  readonly aliasAt: (address: string) => AliasElements | undefined;
 }
 
 export class ServiceConnections {
@@ -184,6 +188,12 @@ export class ServiceConnections {
   }
 
   #isToRemovedReplica(connection: Buffer): boolean {
-    return this.#ports.replicasOf(originalDestinationOf(connection))?.has(replicaOf(connection)) === false;
+    const address = originalDestinationOf(connection);
+    const alias = this.#ports.aliasAt(address);
+    if (alias === undefined) return this.#ports.replicasOf(address)?.has(replicaOf(connection)) === false;
+    if (!isUdp(connection)) return !alias.replicas.has(replicaOf(connection));
+    // A UDP flow must also follow a change of its target port.
+    const [port = 0, target = 0] = [originalPortOf(connection), replicaPortOf(connection)];
+    return !routesUdp(alias, port, replicaOf(connection), target);
   }
 }

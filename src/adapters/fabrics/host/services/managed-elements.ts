@@ -14,12 +14,14 @@ const headerBytes = 16 + 4;
 const nested = 0x8000;
 /** An attribute length has 16 bits, and the largest element (IPv6 to IPv6) takes 64 bytes. */
 const elementsPerRequest = 900;
+/** NFTA_SET_ELEM_KEY_END. */
+const keyEnd = 10;
 /** A send must fit in the socket buffer, which is about 200 KiB by default. */
 const requestsPerTransaction = 3;
 
 /**
  * Keys and values are hexadecimal kernel bytes. An undefined value deletes the element. Values are empty in
- * sets that are not maps.
+ * sets that are not maps. In a set of concatenated intervals, a key is `FIRST-LAST`.
  */
 export interface ElementChange {
   readonly set: string;
@@ -112,7 +114,8 @@ export class ManagedElements {
         const elements = own.slice(at, at + elementsPerRequest).map(({ key, value }) => {
           const data =
             type === deleteElement || value === undefined || value === "" ? [] : [valueOf(2, value)];
-          return attribute(1 | nested, valueOf(1, key), ...data);
+          const keys = key.split("-").map((hex, index) => valueOf(index === 0 ? 1 : keyEnd, hex));
+          return attribute(1 | nested, ...keys, ...data);
         });
         const body = [
           familyInet,
@@ -150,17 +153,20 @@ function readElements(message: Buffer, found: Map<string, string>): void {
     return Math.min(at, end);
   };
   /** The bytes of a key or data are in a nested attribute. */
-  const valueOfPart = (part: 1 | 2, from: number, end: number): string => {
+  const valueOfPart = (part: number, from: number, end: number): string => {
     const at = find(part, from, end);
     return at + 8 > end ? "" : text.slice((at + 8) * 2, endOf(at + 4) * 2);
   };
   const list = find(3, headerBytes, message.length);
   if (list + 4 > message.length) return;
-  for (let at = list + 4; at + 4 <= endOf(list); at += (endOf(at) - at + 3) & ~3)
-    found.set(valueOfPart(1, at + 4, endOf(at)), valueOfPart(2, at + 4, endOf(at)));
+  for (let at = list + 4; at + 4 <= endOf(list); at += (endOf(at) - at + 3) & ~3) {
+    const first = valueOfPart(1, at + 4, endOf(at));
+    const last = valueOfPart(keyEnd, at + 4, endOf(at));
+    found.set(last === "" ? first : `${first}-${last}`, valueOfPart(2, at + 4, endOf(at)));
+  }
 }
 
-/** Encodes an element's key (1) or data (2). */
-function valueOf(part: 1 | 2, hex: string): Buffer {
+/** Encodes an element's key (1), data (2) or `keyEnd`. */
+function valueOf(part: number, hex: string): Buffer {
   return attribute(part | nested, attribute(1, Buffer.from(hex, "hex")));
 }

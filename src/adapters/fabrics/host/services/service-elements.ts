@@ -13,7 +13,7 @@ interface AddressPair {
   readonly ipv6: string;
 }
 
-type ElementsOf = (set: string) => ReadonlyMap<string, string>;
+export type ElementsOf = (set: string) => ReadonlyMap<string, string>;
 
 /** Returns the IPv4 and IPv6 address in hexadecimal, in the same order as the set names. */
 export function hexPair({ ipv4, ipv6 }: AddressPair): readonly [string, string] {
@@ -139,15 +139,15 @@ export function portKey(protocol: Protocol, port: number): string {
   return (protocol === "tcp" ? "06" : "11") + "000000" + netPort(port);
 }
 
-function netPort(port: number): string {
+export function netPort(port: number): string {
   return port.toString(16).padStart(4, "0") + "0000";
 }
 
 /** Marks are in host byte order, unlike all other values here. */
-function markOf(value: number): string {
+export function markOf(value: number): string {
   return value.toString(16).padStart(2, "0") + "000000";
 }
 
-function parseMark(hex: string): number {
+export function parseMark(hex: string): number {
   return Number.parseInt(hex.slice(0, 2), 16);
 }

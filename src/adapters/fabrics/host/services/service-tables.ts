@@ -7,6 +7,8 @@
  * kernel revalidates all verdicts of a map whenever one changes. If a service prefers local replicas and has
  * one, traffic from the host goes to that replica instead.
  *
+ * A mapped port of an alias has its own count and slots, and each slot has a target port.
+ *
  * In the host, DNAT maps a published port to the service address, unless a host process listens on that port.
  * For external connections, a socket match detects such a process. For the host's own connections, the agent
  * lists the ports that have a listener in the set `service_held`.
@@ -33,6 +35,13 @@ export const fabricSets = {
   /** The service addresses whose clients wait, instead of being refused, when there is no replica. */
   waiting: ["service_waiting4", "service_waiting6"],
 } as const;
+
+/**
+ * The maps for the mapped ports of aliases. Each key starts with the alias's address, protocol and port. A
+ * slot's address and port are in separate maps, because old nft versions accept a concatenated value only if
+ * the key has as many parts.
+ */
+export const aliasSets = { count: "alias_count", slot: "alias_slot", target: "alias_target" } as const;
 
 export const machineSets = {
   /** Maps a host protocol and port to a service address and port. */
@@ -84,13 +93,11 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
   const counts = Array.from({ length: slotsMax }, (_, index) => index + 1);
   const chains = counts.flatMap((count) =>
     [
-      { chain: `service_four${count}`, to: "ip", slots: fabricSets.slot[0] },
-      { chain: `service_six${count}`, to: "ip6", slots: fabricSets.slot[1] },
-    ].map(({ chain, to, slots }) => ({
-      name: chain,
-      rules: [`meta mark set numgen random mod ${count} dnat ${to} to ${to} daddr . meta mark map @${slots}`],
-    })),
+      { name: `service_four${count}`, action: "goto service_translate" },
+      { name: `service_six${count}`, action: `dnat ip6 to ip6 daddr . meta mark map @${fabricSets.slot[1]}` },
+    ].map(({ name, action }) => ({ name, rules: [`meta mark set numgen random mod ${count} ${action}`] })),
   );
+  const aliasPort = "ip daddr . meta l4proto . th dport";
   const choose = (version: string): string =>
     `meta mark vmap { ${counts.map((count) => `${count} : goto service_${version}${count}`).join(", ")} }`;
   return tableText(table, {
@@ -101,6 +108,9 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
       `map ${fabricSets.slot[1]} { type ipv6_addr . mark : ipv6_addr; }`,
       `map ${fabricSets.nearest[0]} { type ipv4_addr : ipv4_addr; }`,
       `map ${fabricSets.nearest[1]} { type ipv6_addr : ipv6_addr; }`,
+      `map ${aliasSets.count} { type ipv4_addr . inet_proto . inet_service : mark; }`,
+      `map ${aliasSets.slot} { type ipv4_addr . inet_proto . inet_service . mark : ipv4_addr; }`,
+      `map ${aliasSets.target} { type ipv4_addr . inet_proto . inet_service . mark : inet_service; }`,
       `set ${fabricSets.self[0]} { type ipv4_addr . ipv4_addr; }`,
       `set ${fabricSets.self[1]} { type ipv6_addr . ipv6_addr; }`,
       `set ${fabricSets.waiting[0]} { type ipv4_addr; }`,
@@ -108,6 +118,16 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
     ],
     chains: [
       ...chains,
+      {
+        name: "service_translate",
+        rules: [
+          ...["tcp", "udp"].map(
+            (protocol) =>
+              `meta l4proto ${protocol} dnat ip to ${aliasPort} . meta mark map @${aliasSets.slot} : ${aliasPort} . meta mark map @${aliasSets.target}`,
+          ),
+          `dnat ip to ip daddr . meta mark map @${fabricSets.slot[0]}`,
+        ],
+      },
       {
         name: "service_wait",
         // A dropped packet leaves no conntrack entry, so its retransmission selects a replica again. Other TCP
@@ -140,6 +160,7 @@ export function fabricTable({ table, node, fleetPrefix, range }: FabricTableOpti
           ...services.map((service) => `iifname != "${uplink}" ${service} ct mark set 0`),
           `iifname "${uplink}" dnat ip to ip daddr map @${fabricSets.nearest[0]}`,
           `iifname "${uplink}" dnat ip6 to ip6 daddr map @${fabricSets.nearest[1]}`,
+          `meta mark set ${aliasPort} map @${aliasSets.count} ${choose("four")}`,
           `meta mark set ip daddr map @${fabricSets.count[0]} ${choose("four")}`,
           `meta mark set ip6 daddr map @${fabricSets.count[1]} ${choose("six")}`,
         ],

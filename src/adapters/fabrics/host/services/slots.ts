@@ -10,7 +10,10 @@ import { slotsMax } from "./service-tables.ts";
  * Returns at most `slotsMax` replicas. If there are more, local replicas come first. The rest are chosen by a
  * hash that differs from node to node, so that the load spreads over all replicas.
  */
-export function replicasFor(node: NodeId, replicas: readonly OverlayReplica[]): readonly OverlayReplica[] {
+export function replicasFor<Replica extends OverlayReplica>(
+  node: NodeId,
+  replicas: readonly Replica[],
+): readonly Replica[] {
   if (replicas.length <= slotsMax) return replicas;
   const rank = new Map(
     replicas.map((replica) => {
