@@ -73,7 +73,8 @@ function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRe
 
 /** Returns `running` with those fields of `wanted` that do not depend on the template. */
 function withTemplateOf(running: DeploymentSpec, wanted: DeploymentSpec): DeploymentSpec {
-  const { allow: _allow, private: _private, aliases: _aliases, programs: _programs, ...kept } = running;
-  const { replicas, programs, job } = wanted;
-  return { ...kept, ...reachOf(wanted), ...omitUndefined({ programs, job }), replicas };
+  const { template, place, guarantee, storageBytes, scale, update } = running;
+  const { namespace, name, replicas, programs, job } = wanted;
+  const optional = omitUndefined({ place, guarantee, storageBytes, scale, update, programs, job });
+  return { namespace, name, replicas, template, ...reachOf(wanted), ...optional };
 }

@@ -72,7 +72,7 @@ test("a workload waits for its Secret, and keeps running when the Secret is dele
   expect(await web("late")).toMatchObject({
     templateHash,
     desired: 2,
-    spec: { aliases: [{ name: "front" }] },
+    spec: { aliasMaps: [{ name: "front" }] },
   });
   expect((await open().get(key))?.missing).toEqual(["secret/db"]);
 });
@@ -101,8 +101,8 @@ test("a changed Secret updates a Deployment, and does not run a Job again", asyn
 test("concurrent writers leave a spec that reflects all their objects", async () => {
   const values = [service("a"), deployment(usesSecret), service("b"), secret("one"), service("c")];
   await Promise.all(values.map((value) => put("race", value)));
-  const aliases = [{ name: "a" }, { name: "b" }, { name: "c" }];
-  expect((await web("race")).spec).toMatchObject({ replicas: 2, aliases });
+  const aliasMaps = [{ name: "a" }, { name: "b" }, { name: "c" }];
+  expect((await web("race")).spec).toMatchObject({ replicas: 2, aliasMaps });
 });
 
 test("a visit repairs the write of a server that died before it reconciled", async () => {
@@ -113,7 +113,7 @@ test("a visit repairs the write of a server that died before it reconciled", asy
   const store = open();
   store.visit("broken");
   await store.close();
-  expect((await web("broken")).spec.aliases).toMatchObject([{ name: "front" }]);
+  expect((await web("broken")).spec.aliasMaps).toMatchObject([{ name: "front" }]);
 });
 
 test("a refused write and a dry run store nothing", async () => {
@@ -133,10 +133,10 @@ test("the field paused pauses and resumes updates", async () => {
 
 test("a deleted workload can be created again at once", async () => {
   await put("again", deployment());
-  const { id } = await web("again");
+  const { epoch } = await web("again");
   await remove("Deployment", "again", "web");
   await put("again", deployment());
-  expect((await web("again")).id).not.toBe(id);
+  expect((await web("again")).epoch).toBeGreaterThan(epoch);
 });
 
 test("deleting a namespace deletes its objects, and names the deployments that stay", async () => {
