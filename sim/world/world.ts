@@ -69,6 +69,7 @@ import { omitUndefined } from "../../src/model/omit-undefined.ts";
 import { MemoryRemoteVolumes } from "../../src/adapters/remote-volumes/memory-remote-volumes.ts";
 import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/memory-csi.ts";
 import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
+import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -143,6 +144,7 @@ export interface SimulatedNode {
   readonly disk: MemoryDisk;
   readonly images: MemoryImages;
   readonly volumes: MemoryVolumes;
+  readonly scratch: MemoryScratch;
   readonly remoteVolumes: MemoryRemoteVolumes;
   /** The copies of replicated volumes. */
   readonly disks: MemoryDiskHost;
@@ -338,6 +340,7 @@ export class World {
         },
         connect: async (_addresses, port) => doubles?.connect?.(port, node) ?? echoSession(port),
         volumes: node.volumes,
+        scratch: node.scratch,
         remoteVolumes: node.remoteVolumes,
         copier: new MemoryCopier({ volumes: node.volumes, clock }),
         disks: doubles?.disks?.(disks, node) ?? disks,
@@ -579,6 +582,7 @@ export class World {
       disk: new MemoryDisk(),
       images: new Map(),
       volumes: new MemoryVolumes(),
+      scratch: new MemoryScratch(),
       remoteVolumes: new MemoryRemoteVolumes(),
       disks: new MemoryDiskHost(this.diskLinks, digest.slice(0, 32)),
       keys: { founding: { rootPem: "root", datagramKey: "0".repeat(64) }, changes: [] },

@@ -135,6 +135,7 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
       ...volume,
       cache: fc.constant(true as const),
       perReplica: fc.constant(true as const),
+      bare: fc.constant(true as const),
       subpath: fc.constantFrom("a", "media/clips"),
     },
     { requiredKeys: ["kind", "volume", "target", "readOnly"] },
@@ -149,6 +150,14 @@ const mount: fc.Arbitrary<Mount> = fc.oneof(
     },
     { requiredKeys: ["kind", "source", "target", "readOnly"] },
   ),
+  fc
+    .record({ kind: fc.constant("scratch" as const), target: path, readOnly: fc.boolean() })
+    .chain((scratch) =>
+      fc.constantFrom<Mount>(
+        { ...scratch, name: "disk", subpath: "a/b" },
+        { ...scratch, name: "ram", memory: true, sizeBytes: 2 ** 26 },
+      ),
+    ),
   fc.record({ kind: fc.constant("tmpfs" as const), target: path, sizeBytes: bytes }),
 );
 
@@ -205,6 +214,7 @@ const initFields = {
             { path: file.path, mode: file.mode, secret: true },
             { path: file.path, mode: file.mode, from },
             { path: file.path, mode: file.mode, from, reload: "SIGHUP" },
+            { path: file.path, mode: file.mode, from, reload: "none" },
           ),
         ),
       ),

@@ -24,6 +24,7 @@ import type { Keyring } from "./identity/keyring.ts";
 import type { MachineNetwork } from "./network/machine-network.ts";
 import type { RemoteVolumes } from "../ports/remote-volumes.ts";
 import type { CsiHost } from "../ports/csi.ts";
+import type { ScratchStore } from "../ports/scratch-store.ts";
 
 export interface AgentPorts {
   readonly transport: Transport;
@@ -41,6 +42,7 @@ export interface AgentPorts {
   readonly machineNetwork: MachineNetwork;
   readonly volumes: VolumeStore;
   readonly copier: VolumeCopier;
+  readonly scratch: ScratchStore;
   readonly remoteVolumes: RemoteVolumes;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly disks?: ReplicatedDisks;

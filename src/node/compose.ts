@@ -75,6 +75,7 @@ import { localCsiHost } from "../adapters/csi/local-csi-host.ts";
 
 export { missingForCopies } from "../adapters/replicated-disks/qemu/requirements.ts";
 export { missingByRuntime } from "../adapters/runtimes/detect-runtimes.ts";
+import { LocalScratch } from "../adapters/scratch/local-scratch.ts";
 
 export interface RunningNode {
   readonly api: NodeApi;
@@ -267,6 +268,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
         root: join(dataDirectory, "volumes"),
         command: [...options.selfCommand, "internal-move"],
       }),
+      scratch: new LocalScratch(join(dataDirectory, "scratch")),
       remoteVolumes: new KernelRemoteVolumes({
         dataDirectory,
         command: [...options.selfCommand, "internal-mount"],

@@ -57,6 +57,7 @@ import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 import { CsiVolumes } from "./csi/csi-volumes.ts";
 import { Documents } from "./documents/documents.ts";
+import { hostOf } from "./network/peers/peer-table.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -245,6 +246,10 @@ export class Modules {
         postponed: (terms) => this.moving.fence.postponed(terms),
         sharesPorts: () => this.network?.block !== undefined,
         namesAt: async () => this.network?.dnsServerAddress(),
+        nodeAddress: () => {
+          const hosts = this.ports.transport.addresses().map(hostOf);
+          return hosts.find((host) => !host.includes(":")) ?? hosts[0] ?? "127.0.0.1";
+        },
         hasEditor: (namespace) => this.access.hasEditor(namespace),
         mayReportProblems: () => this.#isSupportedByAll(reportedProblemsSince),
         runtimes: this.runtimes,

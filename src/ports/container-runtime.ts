@@ -35,6 +35,13 @@ export type ContainerMount =
       readonly readOnly: boolean;
       /** Marks a volume. An empty volume is initialised with the image's content at the target path. */
       readonly isVolume?: true;
+      /** Marks a volume that gets nothing from the image. A new file system is made writable for every user. */
+      readonly isBare?: true;
+      /**
+       * Marks a scratch directory on disk, which counts towards `ephemeralBytes`. The container is also killed
+       * if `source` alone exceeds this size, unless the size is 0.
+       */
+      readonly scratchBytesMax?: number;
       /**
        * Any access to `source` may wait without limit, as with a dead NFS server. Only child processes touch
        * the source.
@@ -157,6 +164,8 @@ export interface ContainerStatus {
   readonly oomKilled?: boolean;
   /** A user-facing reason why the node killed the container. Undefined if the node did not kill it. */
   readonly message?: string;
+  /** Set if the node killed the container for disk usage that is mostly in scratch directories. */
+  readonly isScratchFull?: true;
   /** Set for a VM, from its creation. */
   readonly acceleration?: Acceleration;
   /** Set for a VM that was restored from a snapshot instead of booted. */

@@ -13,6 +13,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { asDeclared, changeOf, existing, isOtherVersion, isReverted } from "./plan.ts";
 import { hasFailed } from "./sequence.ts";
 import { formatReason } from "../../format/event-cause.ts";
+import { changedOwnConfigs } from "../../model/storage/own-config.ts";
 
 export interface SyncStatus {
   /** The hash of the declared template. */
@@ -76,7 +77,9 @@ export async function syncStatusOf(
   if (baseHash(view.heldUpdate?.templateHash ?? "") === version) return { version, has: "held", fields: [] };
   const { action, fields } = changeOf(spec, view, noTags);
   const isOther = isOtherVersion(spec, view, noTags);
-  const failure = failureOf(view, version, isOther);
+  // New content for a reloaded file may repair the current version, so its failure must not block the change.
+  const isReload = !isOther && changedOwnConfigs(view.spec.template, spec.template.ownConfigs).length > 0;
+  const failure = isReload ? undefined : failureOf(view, version, isOther);
   return {
     version,
     has: isOther

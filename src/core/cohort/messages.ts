@@ -319,6 +319,7 @@ export type CohortEffect =
       readonly isAnew?: true;
       /** The contents of the configs that are reloaded without a restart, if any. */
       readonly copies?: readonly ConfigCopy[];
+      readonly ownConfigs?: readonly OwnConfig[];
       readonly cohort: CohortRef;
     }
   /**
@@ -356,3 +357,4 @@ export type CohortEffect =
   | { readonly kind: "retire" };
 
 export type { WriteReceipt } from "./state.ts";
+import type { OwnConfig } from "../../model/storage/own-config.ts";

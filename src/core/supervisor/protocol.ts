@@ -25,6 +25,7 @@ import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
 import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 import type { VmStart } from "../../model/runtimes/vm.ts";
 import type { MountEffect, MountInput, MountStepName } from "./mounts/protocol.ts";
+import type { OwnConfig } from "../../model/storage/own-config.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry extends VmStart {
@@ -194,7 +195,12 @@ export type SupervisorInput =
    * New contents of configs whose mounted files all have `reload` set, so that the containers need no
    * restart.
    */
-  | { readonly kind: "reloaded"; readonly promise: PromiseId; readonly copies: readonly ConfigCopy[] }
+  | {
+      readonly kind: "reloaded";
+      readonly promise: PromiseId;
+      readonly copies: readonly ConfigCopy[];
+      readonly ownConfigs: readonly OwnConfig[];
+    }
   /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
   | {
       readonly kind: "start";

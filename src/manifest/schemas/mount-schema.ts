@@ -113,9 +113,9 @@ const longMount = v.pipe(
       field(parsedText("an amount of bytes such as 64Mi", parseSize), {
         type: "amount of bytes",
         meaning:
-          "Size limit of `scratch`. In memory, a write beyond the limit fails. On disk, the limit is enforced like `resources.disk`.",
+          "Size limit of `scratch`. In memory, a write beyond the limit fails. On disk, a replica that exceeds the limit is replaced.",
         example: "64Mi",
-        absent: "no limit on disk; half of the host's memory in memory",
+        absent: "on disk, no limit; in memory, the replica's memory limit",
       }),
     ),
     readOnly: v.optional(

@@ -41,7 +41,7 @@ function choicesOf(randomBoolean: () => boolean) {
     const { target } = what;
     if (
       what.kind === "volume" &&
-      (what.cache ?? what.perReplica ?? what.shared ?? what.subpath) !== undefined
+      (what.cache ?? what.bare ?? what.perReplica ?? what.shared ?? what.subpath) !== undefined
     )
       return writtenMount(what);
     if (

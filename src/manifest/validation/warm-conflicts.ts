@@ -14,6 +14,10 @@ export function warmConflict({ job, guarantee, template }: WarmFields): string |
     return conflict("a job or a one-off run", "a clone would resume in the middle of another run's work");
   if (guarantee === "exclusive")
     return conflict("guarantee: exclusive", "a clone would keep an old fencing token");
+  if (containers.some(({ expand }) => expand === true))
+    return conflict("expand", "a clone would keep the values of another replica");
+  if (containers.some(({ mounts }) => mounts.some(({ kind }) => kind === "scratch")))
+    return conflict("scratch mounts", "a snapshot cannot include them");
   if (containers.some(({ mounts }) => mounts.some(({ kind }) => kind !== "tmpfs")))
     return conflict("volumes or bind mounts", "a snapshot cannot include them");
   const hasPort = networkMode !== "none" && portsOf(template).some(({ protocol }) => protocol === "tcp");

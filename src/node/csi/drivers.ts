@@ -41,7 +41,9 @@ export async function openDriver(
   const client = await ports.csi.driver(template.csi);
   const copy = secret ?? secretOf(template, template.csi);
   const secrets =
-    copy === undefined ? {} : parseSecrets(copy.name, resolveCopy([copy], copy.name, ports.seal));
+    copy === undefined
+      ? {}
+      : parseSecrets(copy.name, resolveCopy({ configs: [copy] }, copy.name, ports.seal));
   return { spec: template.csi, info: await client.info(), client, secrets };
 }
 

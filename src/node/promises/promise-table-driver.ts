@@ -40,6 +40,7 @@ import type { ProbeResult } from "../../ports/prober.ts";
 import { SleepSteps } from "./instances/sleep-steps.ts";
 import { MountSteps } from "./mounts/mount-steps.ts";
 import { loadRecords, writesOf } from "./stored-promises.ts";
+import { replaceIfScratchFull, ScratchDirectories } from "./instances/scratch-directories.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -56,6 +57,7 @@ export class PromiseTableDriver {
   readonly #steps: InstanceSteps;
   readonly #sleepSteps: SleepSteps;
   readonly #inventory: Inventory;
+  readonly #scratch: ScratchDirectories;
   readonly #limits: LimitWatch;
   readonly #probes: InstanceProbes;
   readonly #leases: InstanceLeases;
@@ -85,8 +87,8 @@ export class PromiseTableDriver {
       ...ports,
       entries: () => this.entries(),
       keepAwake: (promise) => this.keepAwake(promise),
-      keep: (promise, copies) => {
-        feed({ kind: "reloaded", promise, copies });
+      keep: (promise, contents) => {
+        feed({ kind: "reloaded", promise, ...contents });
         return this.#lane.readDurable(() => undefined);
       },
     });
@@ -97,7 +99,11 @@ export class PromiseTableDriver {
     );
     this.mounts = new MountSteps({ ...ports, feed, get: (promise) => this.get(promise) });
     const { sockets, mounts } = this;
-    this.#steps = new InstanceSteps({ ...ports, probes: this.#probes, sockets, mounts }, options);
+    this.#scratch = new ScratchDirectories(ports);
+    this.#steps = new InstanceSteps(
+      { ...ports, probes: this.#probes, scratchDirectories: this.#scratch, sockets, mounts },
+      options,
+    );
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
     this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
       feed({ kind: "leased", promise, requestedAt }),
@@ -130,11 +136,16 @@ export class PromiseTableDriver {
     await this.crashOutput.start();
     await this.outputs.start();
     const records = await loadRecords(store, this.#ports.images);
-    this.#unwatch = runtime.watch((status) => this.#lane.feed({ kind: "container-ended", status }));
-    const found = await this.#inventory.first();
-    this.mounts.start(
-      records.flatMap((one) => (one.kind === "promise" && one.phase !== "stopped" ? one.terms : [])),
+    const live = records.flatMap((one) =>
+      one.kind === "promise" && one.phase !== "stopped" ? one.terms : [],
     );
+    await this.#scratch.sweep(live);
+    this.#unwatch = runtime.watch((status) => {
+      this.#lane.feed({ kind: "container-ended", status });
+      replaceIfScratchFull(this, status);
+    });
+    const found = await this.#inventory.first();
+    this.mounts.start(live);
     this.#lane.feed({ kind: "start", records, ...found, wallMs: clock.wallMs() });
     this.#unwatchHolds = fabric.holds?.watch((endpointId) =>
       this.#lane.feed({ kind: "client-held", endpointId }),
@@ -377,17 +388,15 @@ export class PromiseTableDriver {
   }
 
   #work(effect: SupervisorEffect): Work {
-    if (effect.kind === "persist") {
+    if (effect.kind === "persist")
       return { kind: "write", writes: writesOf(effect), done: () => this.#settled() };
-    }
     return { kind: "do", run: () => this.#execute(effect) };
   }
 
   #execute(effect: Exclude<SupervisorEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "admission":
-        this.awards.admitted(effect.admitted);
-        return;
+        return this.awards.admitted(effect.admitted);
       case "step":
         void this.#step(effect);
         return;
@@ -416,8 +425,7 @@ export class PromiseTableDriver {
         this.#settled();
         return;
       case "event":
-        this.#handleEvent(effect.event);
-        return;
+        return this.#handleEvent(effect.event);
     }
   }
 
@@ -429,6 +437,8 @@ export class PromiseTableDriver {
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
       this.#sleepSteps.forget(event.endpointId);
+      // An instance that lost its network in a reboot ends without the step `detach`.
+      void this.#scratch.remove(event.endpointId);
       void this.crashOutput.sweep(event.deployment);
     }
     if (event.name === "run-failed") {
@@ -485,7 +495,7 @@ export class PromiseTableDriver {
 
   async #probe(effect: ProbeEffect): Promise<void> {
     const { promise, container, containerId, purpose } = effect;
-    const probe = (): Promise<ProbeResult> => this.#probes.probe(effect.action, effect);
+    const probe = (): Promise<ProbeResult> => this.#steps.probe(effect, this.get(promise)?.terms);
     const result = await this.#sleepSteps.withoutCpu(effect.endpointId, probe);
     const snapshot =
       effect.takesSnapshot === true && result.isHealthy ? await this.#probes.snapshot(containerId) : {};

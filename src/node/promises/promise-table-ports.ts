@@ -15,12 +15,16 @@ import type { Turn } from "../turn/turn.ts";
 import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import type { CsiHost } from "../../ports/csi.ts";
+import type { ScratchStore } from "../../ports/scratch-store.ts";
 
 export interface PromiseTableDriverPorts
   extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly volumes: VolumeStore;
+  readonly scratch: ScratchStore;
+  /** Returns the address at which other nodes reach this node. */
+  readonly nodeAddress: () => string;
   readonly csi: CsiHost;
   readonly prober: Prober;
   /**

@@ -44,7 +44,7 @@ import { MemoryReclaimer } from "./cgroups/reclaim.ts";
 import { startConmon } from "./conmon.ts";
 import type { ContainerKind, MonitoredContainer, NewContainer } from "./container-kind.ts";
 import { StatusReader } from "./container-status.ts";
-import { DiskWatch, formatExcess } from "./watchers/disk-watch.ts";
+import { DiskWatch, formatExcess, type Excess } from "./watchers/disk-watch.ts";
 import { ExitWatch } from "./watchers/exit-watch.ts";
 import { InotifyWatcher } from "./watchers/inotify.ts";
 import { readContainerLog } from "./logs/container-log.ts";
@@ -106,7 +106,7 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#statuses = new StatusReader(() => clock.now());
     this.#inotify = new InotifyWatcher(ports);
     this.#disk = new DiskWatch(
-      { ...ports, onExcess: (id, used, limit) => this.#killForDiskUsage(id, used, limit) },
+      { ...ports, onExcess: (id, excess) => this.#killForDiskUsage(id, excess) },
       { pauseMinMs: options.diskPauseMs },
     );
     this.#exits = new ExitWatch(
@@ -401,17 +401,22 @@ export class MonitoredContainers implements ContainerRuntime {
     this.#rotation.add(id, { path: paths.log, limits: meta.logs });
     const volumes = join(this.#directories.volumes, meta.volumes ?? id);
     const others = this.#open().kind.diskDirectories?.(this.#container(id)) ?? [];
-    this.#disk.add(id, { directories: [paths.directory, volumes, ...others], bytesMax: meta.ephemeralBytes });
+    this.#disk.add(id, {
+      directories: [paths.directory, volumes, ...others],
+      scratch: meta.scratch,
+      bytesMax: meta.ephemeralBytes,
+    });
   }
 
-  async #killForDiskUsage(id: string, usedBytes: number, limitBytes: number): Promise<void> {
+  async #killForDiskUsage(id: string, excess: Excess): Promise<void> {
     if (this.#status(id)?.phase !== "running") return;
     this.#ports.log.warn("killing a container that exceeded its disk limit", {
       container: id,
-      usedBytes,
-      limitBytes,
+      ...excess,
     });
-    writeFileSync(this.#container(id).paths.ended, formatExcess(usedBytes, limitBytes));
+    const { paths } = this.#container(id);
+    writeFileSync(paths.ended, formatExcess(excess));
+    if (excess.isScratch) writeFileSync(paths.scratchFull, "");
     await this.signal(id, SIGKILL);
   }
 
@@ -436,7 +441,11 @@ export class MonitoredContainers implements ContainerRuntime {
     const { tree, kind } = this.#open();
     const paths = bundlePaths(this.#directories, id);
     const status = this.#statuses.read(id, paths, tree, this.#cgroupOf(id));
-    return status?.phase === "exited" ? (kind.explainExit?.(paths, status) ?? status) : status;
+    if (status?.phase !== "exited") return status;
+    const explained = kind.explainExit?.(paths, status) ?? status;
+    return status.message !== undefined && existsSync(paths.scratchFull)
+      ? { ...explained, isScratchFull: true }
+      : explained;
   }
 
   #cgroupOf(id: string): string {

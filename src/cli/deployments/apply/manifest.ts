@@ -59,6 +59,11 @@ export async function writeManifests(
           `note: ${deploymentName(spec)}: the content of ${path} is secret and is omitted; applying this manifest keeps the current content, and muster manifest --seal includes it encrypted\n`,
         ),
       );
+  for (const spec of deploymentsIn(declarations))
+    if (spec.template.ownConfigs?.some((config) => visibleContent(config) === undefined) === true)
+      await context.console.writeError(
+        `note: ${deploymentName(spec)}: the content of its secret configs is omitted, so this manifest cannot be applied; muster manifest --seal includes the content encrypted\n`,
+      );
 }
 
 function omittedSecretPaths({ template }: DeploymentSpec): readonly string[] {

@@ -23,6 +23,7 @@ import { replicaTarget } from "../../terminal/target.ts";
 import { ownFlags } from "../run/flags.ts";
 import { checked, manifestOf, specOfRun, type RunLine } from "../run/flags-to-spec.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
+import { escapeReferences } from "../../../model/container/expansion.ts";
 
 interface FromLine extends Omit<RunLine, "image"> {
   readonly from: string;
@@ -155,7 +156,13 @@ async function specFromDeployment(
   } = writtenSpec({ ...key, replicas: 1, template, place, ...privacy });
   const name = isNamed(line) ? flags["name"] : randomRunName(key.name);
   const spec = checked(
-    { ...mergeFlags({ ...top, ...writtenContainer(container) }, flags), name },
+    {
+      ...mergeFlags(
+        { ...top, ...writtenContainer(container) },
+        chosen.expand === true ? withoutReferences(flags) : flags,
+      ),
+      name,
+    },
     key.namespace,
   );
   // Keep the source container's name, because the agent finds the source's secret files by container name.
@@ -220,4 +227,13 @@ function merged(base: Written | undefined, over: Written | undefined): Written |
     ...base,
     ...Object.fromEntries(Object.entries(over).map(([key, one]) => [key, merged(base[key], one)])),
   };
+}
+
+/** Escapes the command line's own texts, so that the source's `expand` leaves a shell's `$$` unchanged. */
+function withoutReferences<Flags extends Readonly<Record<string, unknown>>>(flags: Flags): Flags {
+  const { entrypoint, command, env } = flags;
+  const escaped: object = JSON.parse(JSON.stringify({ entrypoint, command, env }), (_key, value: unknown) =>
+    typeof value === "string" ? escapeReferences(value) : value,
+  );
+  return { ...flags, ...escaped };
 }

@@ -123,6 +123,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
     facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
   for (const copy of template.configs ?? [])
     facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
+  if (template.ownConfigs !== undefined) facts.push(["own configs", String(template.ownConfigs.length)]);
   for (const text of formatDeclinedCopies(template, formatReason)) facts.push(["note", text]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);

@@ -8,6 +8,7 @@ import { bytesOfContent } from "../../../model/container/file-content.ts";
 import { createFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../../node/identity/identity.ts";
 import { readBackup } from "../../../backup/backup-file.ts";
+import { singleContainer } from "../../../model/deployment/template.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-backup-"));
 const data = join(directory, "data");
@@ -91,6 +92,31 @@ test("binary secrets and a quota's wildcards survive a backup and restore", asyn
   await waitFor("the replica is created", async () => files() !== undefined);
   expect(files()?.map(bytesOfContent)).toEqual([bytes, bytes]);
   expect((await node.muster(`secret set store ${keystore()}`)).out).toContain("unchanged");
+});
+
+test("an own secret of 1 MiB survives a backup and restore", async () => {
+  const content = Buffer.alloc(2 ** 20, 0xfe).toString("base64");
+  const template = singleContainer(
+    { image: "web", files: [{ path: "/a", from: "a", mode: 0o644 }] },
+    { ownConfigs: [{ name: "a", content, binary: true, secret: true }] },
+  );
+  const body = JSON.stringify({ namespace: "default", name: "web", replicas: 1, template });
+  const response = await fetch("http://localhost/v1/deployments/default/web", {
+    unix: node.socketPath,
+    method: "PUT",
+    headers: { "content-type": "application/json" },
+    body,
+  });
+  expect(response.ok, await response.text()).toBe(true);
+  await backup(file);
+  const { deployments } = readBackup(readFileSync(file), file, undefined);
+  await node.close();
+  node = await createMemoryNode();
+  for (const one of deployments) await node.agent.deployments.restore(one);
+  await waitFor(
+    "the replica has the file",
+    async () => node.world.node(1).machine.all()[0]?.spec.files?.[0]?.content === content,
+  );
 });
 
 test("the backup lists current and revoked users, and omits the field if there never were any", async () => {

@@ -16,6 +16,7 @@ import { portWaitOf } from "../versions/port-wait.ts";
 import { reloadedCopies } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
+import { ownConfigsBytesMax, reloadedOwnConfigs } from "../../../model/storage/own-config.ts";
 
 interface Sent {
   readonly firstAt: Instant;
@@ -143,7 +144,8 @@ export class PendingCalls {
       for (const [isPressing, together] of Map.groupBy(due, makesRoom)) {
         const promises = together.map((one) => ({ ...termsOf(step.state, one), ...portWaitOf(step, one) }));
         const how = isPressing ? ({ makesRoom: true } as const) : {};
-        step.emit({ kind: "award", to, promises, cohort: step.cohort, ...how });
+        for (const batch of inBatches(promises))
+          step.emit({ kind: "award", to, promises: batch, cohort: step.cohort, ...how });
       }
     }
   }
@@ -180,7 +182,11 @@ export class PendingCalls {
         const { cohort } = step;
         const isAnew = lacksNetworks(step, to) || lacksPins(state, to) ? ({ isAnew: true } as const) : {};
         const copies = reloadedCopies(state.spec.template);
-        const reloads = copies.length === 0 ? {} : { copies };
+        const ownConfigs = reloadedOwnConfigs(state.spec.template);
+        const reloads = {
+          ...(copies.length === 0 ? {} : { copies }),
+          ...(ownConfigs.length === 0 ? {} : { ownConfigs }),
+        };
         step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads });
       }
       this.#deadline = earlier(this.#deadline, dueAt);
@@ -211,6 +217,16 @@ export class PendingCalls {
   }
 }
 
+/** Splits an award so that each part fits into a message, although every promise carries its own configs. */
+function inBatches(promises: readonly PromiseTerms[]): readonly (readonly PromiseTerms[])[] {
+  let length = 0;
+  const batches = Map.groupBy(promises, ({ template }) => {
+    for (const { content } of template.ownConfigs ?? []) length += content.length;
+    return Math.floor(length / ownConfigsBytesMax);
+  });
+  return [...batches.values()];
+}
+
 const kindsThatChangeCopies: ReadonlySet<string> = new Set([
   "configs",
   "declare",
@@ -225,7 +241,13 @@ const kindsThatChangeCopies: ReadonlySet<string> = new Set([
  * the award may have carried older contents.
  */
 export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
-  if (!kindsThatChangeCopies.has(command.kind) || reloadedCopies(spec.template).length === 0) return [];
+  const mayChange = kindsThatChangeCopies.has(command.kind);
+  // A rollback restores the own configs of the earlier version.
+  const mayChangeOwn = mayChange || command.kind === "undo" || command.kind === "failed";
+  const isNeeded =
+    (mayChange && reloadedCopies(spec.template).length > 0) ||
+    (mayChangeOwn && reloadedOwnConfigs(spec.template).length > 0);
+  if (!isNeeded) return [];
   return [...promises.values()]
     .filter(({ id }) => command.kind !== "answer" || command.promised.includes(id))
     .map(({ node }) => node);

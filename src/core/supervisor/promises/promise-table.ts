@@ -33,6 +33,7 @@ import { Tombstones } from "./tombstones.ts";
 import { canOverlap, portNeedsOf, requestOf } from "../../../model/deployment/template.ts";
 import { newerCopiesFor, withCopies } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { withOwnConfigs } from "../../../model/storage/own-config.ts";
 
 export class PromiseTable {
   readonly #options: SupervisorOptions;
@@ -262,13 +263,12 @@ export class PromiseTable {
   }
 
   /** Stores reloaded configs in the promise, so that containers that start later get the new contents. */
-  reloaded({ promise, copies }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
+  reloaded({ promise, copies, ownConfigs }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
     const { terms } = instance.entry;
-    updateEntry(instance, {
-      terms: { ...terms, template: withCopies(terms.template, newerCopiesFor(terms.template, copies)) },
-    });
+    const template = withCopies(terms.template, newerCopiesFor(terms.template, copies));
+    updateEntry(instance, { terms: { ...terms, template: withOwnConfigs(template, ownConfigs) } });
     instance.isDirty = true;
   }
 
@@ -362,7 +362,7 @@ export class PromiseTable {
 }
 
 /** Returns true if `cohort` is older than `known`, that is, has an earlier Raft term or an earlier `asOf`. */
-function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
+export function isOutdated(cohort: CohortRef, known: CohortRef): boolean {
   return cohort.term < known.term || (cohort.asOf ?? Infinity) < (known.asOf ?? 0);
 }
 

@@ -11,13 +11,14 @@ import type { Instant } from "../../../core/machine.ts";
 import {
   copyOf,
   newerCopiesFor,
+  noSignal,
   reloadedCopies,
   withCopies,
   type ConfigCopy,
 } from "../../../model/storage/config.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
-import type { GroupId, PromiseId } from "../../../model/ids.ts";
-import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -25,11 +26,23 @@ import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { resolveFile } from "../spec/config-files.ts";
+import {
+  changedOwnConfigs,
+  reloadedOwnConfigs,
+  withOwnConfigs,
+  type OwnConfig,
+} from "../../../model/storage/own-config.ts";
+import { isOutdated } from "../../../core/supervisor/promises/promise-table.ts";
 
 /** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;
 /** A container that was signalled while not ready is signalled again once it is ready, or after this time. */
 const unreadyMsMax = 5 * 60_000;
+
+interface Contents {
+  readonly copies: readonly ConfigCopy[];
+  readonly ownConfigs: readonly OwnConfig[];
+}
 
 /** The reload state of one container's current run. */
 interface Run {
@@ -37,6 +50,7 @@ interface Run {
   readonly startedAt: Instant;
   /** The config versions that have been written to the container's files. */
   readonly taken: readonly ConfigCopy[];
+  readonly takenOwn: readonly OwnConfig[];
   /** The signals that still have to be sent or repeated. */
   readonly signals: ReadonlySet<string>;
   /** The time at which `signals` were first sent. */
@@ -49,6 +63,10 @@ interface Replica {
    * gets these newer versions.
    */
   copies: readonly ConfigCopy[];
+  /** The own configs that the leader sent last, until the promise table has them. */
+  ownConfigs: readonly OwnConfig[];
+  /** The log position of that message. Own configs have no version by which to order them. */
+  sentAt?: CohortRef;
   /** By container name. */
   readonly runs: Map<string, Run>;
 }
@@ -61,7 +79,7 @@ export interface ReloadsPorts {
   readonly entries: () => readonly PromiseEntryView[];
   readonly keepAwake: (promise: PromiseId) => Promise<() => void>;
   /** Stores the config versions in the promise table, and resolves once they are durable. */
-  readonly keep: (promise: PromiseId, copies: readonly ConfigCopy[]) => Promise<void>;
+  readonly keep: (promise: PromiseId, contents: Contents) => Promise<void>;
 }
 
 export class Reloads {
@@ -81,11 +99,11 @@ export class Reloads {
    * Applies new config versions to the local replicas of a cohort. Resolves to false if a container still
    * needs a file update or a signal, in which case the leader sends the config versions again.
    */
-  take(group: GroupId, copies: readonly ConfigCopy[]): Promise<boolean> {
+  take(cohort: CohortRef, offered: Contents): Promise<boolean> {
     return this.#serialized(async () => {
       let isDone = true;
-      for (const view of this.#ports.entries().filter((one) => one.terms.group === group)) {
-        const isReloaded = await this.#reload(view, copies).catch((error: unknown) => {
+      for (const view of this.#ports.entries().filter((one) => one.terms.group === cohort.group)) {
+        const isReloaded = await this.#reload(view, cohort, offered).catch((error: unknown) => {
           this.#ports.logger.warn("failed to reload a config file", {
             promise: view.terms.id,
             error: String(error),
@@ -107,17 +125,20 @@ export class Reloads {
     run: { id: string; template: ContainerTemplate },
     start: () => Promise<T>,
   ): Promise<T> {
-    if (reloadedCopies(terms.template).length === 0) return start();
+    if (reloadedCopies(terms.template).length + reloadedOwnConfigs(terms.template).length === 0)
+      return start();
     return this.#serialized(async () => {
       const { template } = this.#ports.entries().find((one) => one.terms.id === terms.id)?.terms ?? terms;
-      const { copies, runs } = this.#replicaOf(terms.id);
+      const { copies, ownConfigs, runs } = this.#replicaOf(terms.id);
       const taken = reloadedCopies(withCopies(template, copies));
-      await this.#write(run.id, run.template, taken);
+      const takenOwn = reloadedOwnConfigs(withOwnConfigs(template, ownConfigs));
+      await this.#write(run.id, run.template, { copies: taken, ownConfigs: takenOwn });
       const startedAt = this.#ports.clock.now();
       runs.set(run.template.name, {
         id: run.id,
         startedAt,
         taken,
+        takenOwn,
         signals: new Set(),
         signalledAt: undefined,
       });
@@ -135,17 +156,24 @@ export class Reloads {
    * Updates and signals one replica. Returns whether all its containers have the new config versions and need
    * no further signal.
    */
-  async #reload(view: PromiseEntryView, offered: readonly ConfigCopy[]): Promise<boolean> {
+  async #reload(view: PromiseEntryView, cohort: CohortRef, offered: Contents): Promise<boolean> {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
     const replica = this.#replicaOf(promise);
-    const newer = newerCopiesFor(withCopies(template, replica.copies), offered);
+    const newer = newerCopiesFor(withCopies(template, replica.copies), offered.copies);
     const news = newerCopiesFor(
       template,
       reloadedCopies(withCopies(withCopies(template, replica.copies), newer)),
     );
     replica.copies = news;
-    if (news.length === 0) return true;
+    const current = withOwnConfigs(template, replica.ownConfigs);
+    const isStale = isBefore(cohort, replica.sentAt ?? view.cohort);
+    if (!isStale) replica.sentAt = cohort;
+    if (changedOwnConfigs(current, offered.ownConfigs).length > 0) {
+      if (isStale) return false;
+      replica.ownConfigs = reloadedOwnConfigs(withOwnConfigs(current, offered.ownConfigs));
+    }
+    if (news.length + replica.ownConfigs.length === 0) return true;
     let isDone = true;
     for (const { id, labels, phase } of await runtime.list()) {
       const owner = ownerOf(labels);
@@ -155,8 +183,10 @@ export class Reloads {
       );
       if (container !== undefined && !(await this.#reloadContainer(view, id, container))) isDone = false;
     }
-    if (isDone) await keep(promise, news);
-    return isDone;
+    if (!isDone) return false;
+    await keep(promise, { copies: news, ownConfigs: replica.ownConfigs });
+    replica.ownConfigs = [];
+    return true;
   }
 
   /**
@@ -168,13 +198,17 @@ export class Reloads {
    */
   async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
     const { runtime, clock, logger, keepAwake } = this.#ports;
-    const { copies, runs } = this.#replicaOf(view.terms.id);
+    const { copies, ownConfigs, runs } = this.#replicaOf(view.terms.id);
     const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;
     const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
     const fresh = copies.filter(({ name, setMs }) => copyOf(taken, name)?.setMs !== setMs);
-    const written = await this.#write(id, container, fresh);
+    const inFiles = withOwnConfigs(view.terms.template, run?.takenOwn);
+    const written = await this.#write(id, container, {
+      copies: fresh,
+      ownConfigs: changedOwnConfigs(inFiles, ownConfigs),
+    });
     const next: Run = {
-      ...{ id, startedAt, taken: copies, signals: signals.union(written) },
+      ...{ id, startedAt, taken: copies, takenOwn: ownConfigs, signals: signals.union(written) },
       signalledAt: written.size > 0 ? undefined : run?.signalledAt,
     };
     runs.set(container.name, next);
@@ -209,7 +243,7 @@ export class Reloads {
     if (known !== undefined) return known;
     const held = new Set(this.#ports.entries().map(({ terms }) => terms.id));
     for (const id of this.#replicas.keys()) if (!held.has(id)) this.#replicas.delete(id);
-    const replica: Replica = { copies: [], runs: new Map() };
+    const replica: Replica = { copies: [], ownConfigs: [], runs: new Map() };
     this.#replicas.set(promise, replica);
     return replica;
   }
@@ -218,16 +252,21 @@ export class Reloads {
   async #write(
     id: string,
     { files }: ContainerTemplate,
-    copies: readonly ConfigCopy[],
+    { copies, ownConfigs }: Contents,
   ): Promise<ReadonlySet<string>> {
     const { runtime, seal } = this.#ports;
     const signals = new Set<string>();
+    const names = new Set([...copies, ...ownConfigs].map(({ name }) => name));
     for (const [index, file] of files.entries()) {
-      if (file.from === undefined || file.reload === undefined || copyOf(copies, file.from) === undefined)
-        continue;
-      await runtime.rewrite(id, index, resolveFile(file, copies, seal));
-      signals.add(file.reload);
+      if (file.from === undefined || file.reload === undefined || !names.has(file.from)) continue;
+      await runtime.rewrite(id, index, resolveFile(file, { configs: copies, ownConfigs }, seal));
+      if (file.reload !== noSignal) signals.add(file.reload);
     }
     return signals;
   }
+}
+
+function isBefore(cohort: CohortRef, known: CohortRef): boolean {
+  if (cohort.group !== known.group) return false;
+  return cohort.epoch === known.epoch ? isOutdated(cohort, known) : cohort.epoch < known.epoch;
 }

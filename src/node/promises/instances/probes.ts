@@ -18,6 +18,8 @@ export interface ProbeTarget {
   readonly containerId: string;
   readonly endpointId: string;
   readonly timeoutMs: number;
+  /** The command contains a secret, which the command's output or a runtime error could quote. */
+  readonly hidesOutput?: boolean;
 }
 
 const detailMax = 200;
@@ -51,7 +53,10 @@ export class InstanceProbes {
     try {
       return await Promise.race([this.#run(action, target, abort.signal), timedOut]);
     } catch (error) {
-      return { isHealthy: false, detail: oneLine(errorMessage(error)) };
+      return {
+        isHealthy: false,
+        detail: target.hidesOutput === true ? "cannot run the command" : oneLine(errorMessage(error)),
+      };
     } finally {
       cancel();
       abort.abort();
@@ -69,11 +74,15 @@ export class InstanceProbes {
   }
 
   async #run(action: ProbeAction, target: ProbeTarget, signal: AbortSignal): Promise<ProbeResult> {
-    if (action.kind === "exec") return this.#exec(action.command, target.containerId, signal);
-    return this.#ports.prober.probe(action, await this.#addressesOf(target.endpointId), signal);
+    if (action.kind === "exec") return this.#exec(action.command, target, signal);
+    return this.#ports.prober.probe(action, await this.addressesOf(target.endpointId), signal);
   }
 
-  async #exec(args: readonly string[], containerId: string, signal: AbortSignal): Promise<ProbeResult> {
+  async #exec(
+    args: readonly string[],
+    { containerId, hidesOutput }: ProbeTarget,
+    signal: AbortSignal,
+  ): Promise<ProbeResult> {
     const session = await this.#ports.runtime.exec(containerId, { args, env: [], hasInput: false });
     const kill = (): void => session.kill();
     signal.addEventListener("abort", kill, { once: true });
@@ -81,7 +90,8 @@ export class InstanceProbes {
     let printed = "";
     const decoder = new TextDecoder();
     for await (const { data } of session.output)
-      if (printed.length < detailMax) printed += decoder.decode(data, { stream: true });
+      if (hidesOutput !== true && printed.length < detailMax)
+        printed += decoder.decode(data, { stream: true });
     const code = await session.exitCode;
     signal.removeEventListener("abort", kill);
     // Do not reword: agents of every release match this text when they redact probe output
@@ -92,7 +102,7 @@ export class InstanceProbes {
   }
 
   /** Returns the endpoint's addresses with IPv4 first, because some processes do not support IPv6. */
-  async #addressesOf(endpointId: string): Promise<readonly string[]> {
+  async addressesOf(endpointId: string): Promise<readonly string[]> {
     const known = this.#addresses.get(endpointId);
     if (known !== undefined) return known;
     const endpoint = (await this.#ports.fabric.list()).find(({ id }) => id === endpointId);

@@ -5,7 +5,12 @@
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { withMachineFiles } from "../spec/own-image.ts";
-import type { ContainerRun, StepEffect, StepFailure } from "../../../core/supervisor/protocol.ts";
+import type {
+  ContainerRun,
+  ProbeEffect,
+  StepEffect,
+  StepFailure,
+} from "../../../core/supervisor/protocol.ts";
 import { replicaAddress } from "../../../model/network/address.ts";
 import type { ReplicaNetwork } from "../../../model/network/endpoints.ts";
 import { defined } from "../../../model/assert.ts";
@@ -36,6 +41,10 @@ import type { VmStart } from "../../../model/runtimes/vm.ts";
 import type { MountSteps } from "../mounts/mount-steps.ts";
 import { asCsiDriver } from "../spec/csi-driver.ts";
 import type { CsiHost } from "../../../ports/csi.ts";
+import { expandedContainer, expanderOf, type ExpansionContext } from "../spec/expanded-container.ts";
+import { ExpansionError } from "../../../model/container/expansion.ts";
+import type { ProbeResult } from "../../../ports/prober.ts";
+import type { ScratchDirectories } from "./scratch-directories.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
@@ -46,6 +55,8 @@ export interface InstanceStepsPorts {
   readonly csi: CsiHost;
   readonly seal: FileSeal;
   readonly probes: InstanceProbes;
+  readonly scratchDirectories: ScratchDirectories;
+  readonly nodeAddress: () => string;
   readonly sockets: Pick<ApiSockets, "open">;
   readonly mounts: Pick<MountSteps, "directory">;
   /**
@@ -109,6 +120,7 @@ export class InstanceSteps {
     if (step === "detach") {
       await this.#ports.fabric.detach(endpointId);
       this.#ports.probes.forget(endpointId);
+      await this.#ports.scratchDirectories.remove(endpointId);
       return {};
     }
     const run = defined(effect.container, "the container of a step");
@@ -190,10 +202,12 @@ export class InstanceSteps {
   ): Promise<void> {
     const { fabric, runtime, volumes, seal } = this.#ports;
     const unresolved = defined(container, "the container of a step");
-    const run = {
-      ...unresolved,
-      template: resolveContainer(unresolved.template, terms.template.configs, seal),
-    };
+    const image = await this.#imageOf(terms.template, unresolved);
+    const expanded =
+      unresolved.template.expand === true
+        ? expandedContainer(unresolved.template, image, await this.#expansionContext(terms, endpointId))
+        : unresolved.template;
+    const run = { ...unresolved, template: resolveContainer(expanded, terms.template, seal) };
     const endpoint = (await fabric.list()).find(({ id }) => id === endpointId);
     const nameServer = await this.#ports.namesAt();
     const directories = new Map<string, string>();
@@ -210,12 +224,12 @@ export class InstanceSteps {
       if (directory !== undefined || directories.has(place.key)) continue;
       directories.set(place.key, (await volumes.directory(place.owner, place.volume, user)).path);
     }
-    const image = await this.#imageOf(terms.template, run);
     const declared = containerSpecOf(terms, image, {
       run,
       addresses: endpoint === undefined ? [] : [endpoint.ipv6, endpoint.ipv4],
       volumes: directories,
       mounted,
+      scratch: await this.#ports.scratchDirectories.open(terms, run.template),
       machineName: this.#machineName,
       ...omitUndefined({ nameServer, networkNamespace }),
     });
@@ -241,6 +255,33 @@ export class InstanceSteps {
       ),
       signal,
     );
+  }
+
+  async #expansionContext(terms: PromiseTerms, endpointId: string): Promise<ExpansionContext> {
+    const { seal, probes, nodeAddress } = this.#ports;
+    const [address] = await probes.addressesOf(endpointId);
+    return { terms, seal, address, nodeName: this.#machineName, nodeAddress: nodeAddress() };
+  }
+
+  /** Runs a probe, and first expands its command if the container asks for that. Never rejects. */
+  async probe(effect: ProbeEffect, terms: PromiseTerms | undefined): Promise<ProbeResult> {
+    const { probes } = this.#ports;
+    const container = terms?.template.containers.find(({ name }) => name === effect.container);
+    // The image's health check is not in the template, and is never expanded.
+    const action = effect.purpose === "port" ? undefined : container?.probes[effect.purpose]?.action;
+    if (terms === undefined || container?.expand !== true || action?.kind !== "exec")
+      return probes.probe(effect.action, effect);
+    try {
+      const expand = expanderOf(container, await this.#expansionContext(terms, effect.endpointId));
+      const args = action.command.map((text) => expand(text, "an argument"));
+      const hidesOutput = args.some(({ isSecret }) => isSecret);
+      return await probes.probe(
+        { kind: "exec", command: args.map(({ text }) => text) },
+        { ...effect, hidesOutput },
+      );
+    } catch (error) {
+      return { isHealthy: false, detail: errorMessage(error) };
+    }
   }
 
   /** Runs the pre-stop hook. A failure is reported, but does not prevent the stop. */
@@ -341,6 +382,8 @@ export function failureOf(error: unknown): StepFailure {
     return { code, message: messageOf(error), permanent: permanentCodes.has(code), owner };
   }
   const message = errorMessage(error);
+  if (error instanceof ExpansionError)
+    return { code: "bad-command", message, permanent: true, owner: "spec" };
   return { code: "failed", message, permanent: false, owner: "machine" };
 }
 

@@ -2,12 +2,13 @@
  * Decrypts secret files, and resolves variables and files that come from configs, into the form that the
  * runtime needs. A `ConfigCopy` is the content of a config, embedded in the replica's template.
  */
-import { bareLine, copyOf, kindOf, type ConfigCopy } from "../../../model/storage/config.ts";
+import { bareLine, copyOf, kindOf, type ConfigCopy, type FromConfig } from "../../../model/storage/config.ts";
 import { contentIn, contentOfBytes } from "../../../model/container/file-content.ts";
-import type { ContainerTemplate, FileSpec } from "../../../model/deployment/spec.ts";
+import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
+import type { ExpansionValue } from "../../../model/container/expansion.ts";
 
-type Copies = readonly ConfigCopy[] | undefined;
+type Sources = Pick<ReplicaTemplate, "configs" | "ownConfigs">;
 
 /**
  * Returns the template with all config and secret references resolved. Throws if a value was encrypted by
@@ -15,30 +16,35 @@ type Copies = readonly ConfigCopy[] | undefined;
  */
 export function resolveContainer(
   container: ContainerTemplate,
-  copies: Copies,
+  sources: Sources,
   seal: FileSeal,
 ): ContainerTemplate & { readonly env: Readonly<Record<string, string>> } {
-  const env = Object.entries(container.env).map(([name, value]): [string, string] => {
-    if (typeof value === "string") return [name, value];
-    const { content, binary, secret } = resolveCopy(copies, value.from, seal);
-    if (binary === true) throw new Error(`${value.from} is binary, and cannot be the variable ${name}`);
-    // Strip the trailing newline only from a plain config. For a secret, the newline was already removed when
-    // the secret was set, unless the user chose to keep it.
-    return [name, secret === true ? content : bareLine(content)];
-  });
+  const env = Object.entries(container.env).map(([name, value]): [string, string] => [
+    name,
+    typeof value === "string" ? value : resolveVariable(value, sources, seal).text,
+  ]);
   return {
     ...container,
     env: Object.fromEntries(env),
-    files: container.files.map((file) => resolveFile(file, copies, seal)),
+    files: container.files.map((file) => resolveFile(file, sources, seal)),
   };
+}
+
+export function resolveVariable({ from }: FromConfig, sources: Sources, seal: FileSeal): ExpansionValue {
+  const { content, binary, secret } = resolveCopy(sources, from, seal);
+  if (binary === true) throw new Error(`${from} is binary, and cannot be a variable`);
+  // Strip the trailing newline only from a plain config of the namespace. For a secret, the newline was already
+  // removed when the secret was set, unless the user chose to keep it.
+  const isExact = secret === true || copyOf(sources.configs, from) === undefined;
+  return { text: isExact ? content : bareLine(content), isSecret: secret === true };
 }
 
 export function resolveFile(
   { from, reload: _reload, ...file }: FileSpec,
-  copies: Copies,
+  sources: Sources,
   seal: FileSeal,
 ): FileSpec {
-  if (from !== undefined) return { ...file, ...resolveCopy(copies, from, seal) };
+  if (from !== undefined) return { ...file, ...resolveCopy(sources, from, seal) };
   if (file.secret !== true) return file;
   const bytes = seal.unseal(file.content ?? "");
   if (bytes === undefined)
@@ -47,11 +53,11 @@ export function resolveFile(
 }
 
 export function resolveCopy(
-  copies: Copies,
+  sources: Sources,
   name: string,
   seal: FileSeal,
 ): Pick<ConfigCopy, "content" | "binary" | "secret"> {
-  const copy = copyOf(copies, name);
+  const copy = sources.ownConfigs?.find((one) => one.name === name) ?? copyOf(sources.configs, name);
   if (copy === undefined) throw new Error(`its deployment has no copy of ${name}: declare it anew`);
   if (copy.secret !== true) return contentIn(copy);
   const bytes = seal.unseal(copy.content);

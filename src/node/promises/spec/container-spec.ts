@@ -4,11 +4,16 @@ import type { ContainerRun } from "../../../core/supervisor/protocol.ts";
 import type { Image } from "../../../model/images/image.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, RuntimeSettings } from "../../../model/deployment/spec.ts";
-import { machineNamespacesOf, sharedOf, type MachineNamespace } from "../../../model/deployment/template.ts";
+import {
+  machineNamespacesOf,
+  sharedOf,
+  type MachineNamespace,
+  type ScratchMount,
+} from "../../../model/deployment/template.ts";
 import type { ContainerMount, ContainerSpec } from "../../../ports/container-runtime.ts";
 import { kubernetesZone, searchDomainsOf } from "../../names/name-candidates.ts";
 import { placeOfVolume } from "./volume-locations.ts";
-import { assert } from "../../../model/assert.ts";
+import { assert, defined } from "../../../model/assert.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultHostname } from "../../../model/deployment/dns-label.ts";
 
@@ -24,6 +29,8 @@ export interface ContainerStart {
   readonly volumes: ReadonlyMap<string, string>;
   /** The host directory of each volume that a `VolumeMounter` provides, by the mount's target. */
   readonly mounted?: ReadonlyMap<string, string>;
+  /** The host path of each scratch directory, by name. */
+  readonly scratch?: ReadonlyMap<string, string>;
   /** The node's name. */
   readonly machineName: string;
 }
@@ -53,7 +60,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...template.resources,
     ...settingsOf(template),
     mounts: template.mounts.map((mount): ContainerMount => {
-      if (mount.kind === "scratch") throw new Error("this node cannot mount scratch directories");
+      if (mount.kind === "scratch") return scratchMountOf(mount, start);
       if (mount.kind !== "volume") return mount;
       const mounted = start.mounted?.get(mount.target);
       const source = mounted ?? start.volumes.get(placeOfVolume(terms, mount).key) ?? "";
@@ -63,7 +70,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
         source,
         target,
         readOnly,
-        isVolume: true,
+        ...(mount.bare === true ? { isBare: true } : { isVolume: true }),
         ...(mounted === undefined ? {} : { mayHang: true }),
         ...omitUndefined({ subpath }),
       };
@@ -72,6 +79,20 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     ...(isWarm ? { snapshotScope: `${terms.deployment} ${terms.group} ${terms.templateHash}` } : {}),
     ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
     ...omitUndefined({ replaces: start.run.replaces }),
+  };
+}
+
+function scratchMountOf(
+  { name, target, readOnly, subpath, memory, sizeBytes = 0 }: ScratchMount,
+  { scratch }: ContainerStart,
+): ContainerMount {
+  return {
+    kind: "bind",
+    source: defined(scratch?.get(name), "a scratch directory"),
+    target,
+    readOnly,
+    ...omitUndefined({ subpath }),
+    ...(memory === true || readOnly ? {} : { scratchBytesMax: sizeBytes }),
   };
 }
 
@@ -120,7 +141,10 @@ function settingsOf({
 }
 
 /** Returns the replica's host name, which all of its containers share. */
-function hostnameOf({ name, replica, template }: PromiseTerms, machineName: string | undefined): string {
+export function hostnameOf(
+  { name, replica, template }: PromiseTerms,
+  machineName: string | undefined,
+): string {
   return template.hostname ?? machineName ?? defaultHostname(name, replica);
 }
 
@@ -128,7 +152,7 @@ function hostnameOf({ name, replica, template }: PromiseTerms, machineName: stri
  * Follows Docker: overriding the entrypoint drops the image's command, overriding the command keeps the
  * image's entrypoint, and an entrypoint of one empty string means none.
  */
-function argumentsOf(template: ContainerTemplate, { config }: Image): readonly string[] {
+export function argumentsOf(template: ContainerTemplate, { config }: Image): readonly string[] {
   const entrypoint = template.entrypoint ?? config.entrypoint;
   const command = template.command ?? (template.entrypoint === undefined ? config.command : []);
   const isNone = entrypoint.length === 1 && entrypoint[0] === "";

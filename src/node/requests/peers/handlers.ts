@@ -72,13 +72,15 @@ function installTableHandlers(ports: HandlerPorts): void {
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
     return promiseTable.release(own, reason, cohort);
   });
-  peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies }) => {
+  peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies, ownConfigs }) => {
     const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
     promiseTable.cohortChanged(cohort);
     // If the config contents in the request could not be applied, mark the response as partial. A partial
     // response makes the leader repeat the request, with the config contents.
-    const isBehind = copies !== undefined && !(await promiseTable.reloads.take(cohort.group, copies));
+    const isBehind =
+      (copies ?? ownConfigs) !== undefined &&
+      !(await promiseTable.reloads.take(cohort, { copies: copies ?? [], ownConfigs: ownConfigs ?? [] }));
     const reports = await Promise.all(
       (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
     );

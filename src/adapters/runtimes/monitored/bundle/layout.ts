@@ -57,6 +57,8 @@ export interface BundlePaths {
   readonly files: string;
   readonly secrets: string;
   readonly ended: string;
+  /** Exists if the container was killed for the size of its scratch directories. */
+  readonly scratchFull: string;
   readonly exit: string;
 }
 
@@ -83,6 +85,7 @@ export function bundlePaths(directories: RuntimeDirectories, id: string): Bundle
     files: join(directory, "files"),
     secrets: join(directory, "secrets"),
     ended: join(directory, "ended"),
+    scratchFull: join(directory, "scratch-full"),
     exit: join(directories.exits, id),
   };
 }
@@ -96,6 +99,8 @@ export interface BundleMeta {
   readonly sandbox?: string;
   /** Ephemeral storage limit; 0 means no limit. */
   readonly ephemeralBytes: number;
+  /** The size limit of each writable scratch directory on disk, by host path; 0 means no limit. */
+  readonly scratch: Readonly<Record<string, number>>;
   readonly logs: LogLimits;
   /** First host uid of the container's user namespace; undefined if it has none. */
   readonly idBase?: number;
@@ -123,6 +128,13 @@ export function createBundle(
     runtime: spec.runtime ?? "",
     ...omitUndefined({ sandbox: spec.sandbox }),
     ephemeralBytes: spec.ephemeralBytes ?? 0,
+    scratch: Object.fromEntries(
+      (spec.mounts ?? []).flatMap((mount) =>
+        mount.kind === "bind" && mount.scratchBytesMax !== undefined
+          ? [[mount.source, mount.scratchBytesMax]]
+          : [],
+      ),
+    ),
     logs: spec.logs ?? { fileBytes: 0, files: 1 },
     ...overrides,
   };
@@ -154,6 +166,9 @@ export function readMeta(paths: BundlePaths): BundleMeta | undefined {
       runtime: textOf(fields.get("runtime")),
       ...(typeof sandbox === "string" ? { sandbox } : {}),
       ephemeralBytes: numberOf(fields.get("ephemeralBytes")),
+      scratch: Object.fromEntries(
+        Object.entries(fields.get("scratch") ?? {}).map(([path, bytes]) => [path, numberOf(bytes)]),
+      ),
       logs: logsOf(fields.get("logs")),
       ...(typeof idBase === "number" ? { idBase } : {}),
       ...(typeof volumes === "string" && isContainerId(volumes) ? { volumes } : {}),

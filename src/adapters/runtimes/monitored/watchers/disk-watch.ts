@@ -1,7 +1,8 @@
 /**
- * Enforces ephemeral storage limits, which cover a container's writable layer, logs and files. `du`
- * periodically measures the containers that have a limit, using at most 1% of a core, so a container can
- * exceed its limit until the next scan. tmpfs counts as memory; volumes and bind mounts do not count.
+ * Enforces ephemeral storage limits, which cover a container's writable layer, logs, files and scratch
+ * directories. `du` periodically measures the containers that have a limit, using at most 1% of a core, so a
+ * container can exceed its limit until the next scan.
+ * tmpfs counts as memory; volumes and bind mounts do not count.
  *
  * XFS and ext4 quotas would be exact and return ENOSPC, but most machines have them off and enabling them
  * needs an unmount. A loopback filesystem per container would cost tens of milliseconds and megabytes per
@@ -15,7 +16,7 @@ export interface DiskWatchPorts {
   readonly clock: Clock;
   readonly log: Logger;
   /** Called on every scan for each container that exceeds its limit. */
-  readonly onExcess: (id: string, usedBytes: number, limitBytes: number) => Promise<void>;
+  readonly onExcess: (id: string, excess: Excess) => Promise<void>;
 }
 
 export interface DiskWatchOptions {
@@ -23,7 +24,16 @@ export interface DiskWatchOptions {
   readonly pauseMinMs: number;
 }
 
+export interface Excess {
+  readonly usedBytes: number;
+  readonly limitBytes: number;
+  /** Whether most of the used bytes are in scratch directories, which a restart does not clear. */
+  readonly isScratch: boolean;
+}
+
 interface Limited {
+  /** The limit of each scratch directory, by path. The directories also count towards `bytesMax`. */
+  readonly scratch: Readonly<Record<string, number>>;
   readonly directories: readonly string[];
   readonly bytesMax: number;
 }
@@ -45,9 +55,9 @@ export class DiskWatch {
     this.#options = options;
   }
 
-  /** Starts watching a container, unless `bytesMax` is 0 (no limit). */
+  /** Starts watching a container, unless all its limits are 0 (no limit). */
   add(id: string, limited: Limited): void {
-    if (limited.bytesMax <= 0) return;
+    if (Math.max(limited.bytesMax, ...Object.values(limited.scratch)) <= 0) return;
     this.#limited.set(id, limited);
     if (this.#cancel === undefined && !this.#isScanning) this.#schedule(this.#options.pauseMinMs);
   }
@@ -76,12 +86,12 @@ export class DiskWatch {
     this.#isScanning = true;
     try {
       const used = await diskUsage(
-        [...this.#limited.values()].flatMap(({ directories }) => directories),
+        [...new Set([...this.#limited.values()].flatMap(measuredDirectories))],
         scanTimeoutMs,
       );
-      for (const [id, { directories, bytesMax }] of this.#limited) {
-        const bytes = directories.reduce((sum, directory) => sum + (used.get(directory) ?? 0), 0);
-        if (bytes > bytesMax) await onExcess(id, bytes, bytesMax);
+      for (const [id, limited] of this.#limited) {
+        const excess = excessOf(limited, used);
+        if (excess !== undefined) await onExcess(id, excess);
       }
     } catch (error) {
       log.warn("cannot measure the disk usage of containers", { error: String(error) });
@@ -93,9 +103,30 @@ export class DiskWatch {
   }
 }
 
+function measuredDirectories({ directories, scratch, bytesMax }: Limited): readonly string[] {
+  return [...(bytesMax > 0 ? directories : []), ...Object.keys(scratch)];
+}
+
+function excessOf(
+  { directories, scratch, bytesMax }: Limited,
+  used: ReadonlyMap<string, number>,
+): Excess | undefined {
+  const sizeOf = (paths: readonly string[]): number =>
+    paths.reduce((sum, path) => sum + (used.get(path) ?? 0), 0);
+  const [ownBytes, scratchBytes] = [sizeOf(directories), sizeOf(Object.keys(scratch))];
+  return [
+    ...Object.entries(scratch).map(([path, limitBytes]) => ({
+      usedBytes: sizeOf([path]),
+      limitBytes,
+      isScratch: true,
+    })),
+    { usedBytes: ownBytes + scratchBytes, limitBytes: bytesMax, isScratch: scratchBytes > ownBytes },
+  ].find(({ usedBytes, limitBytes }) => limitBytes > 0 && usedBytes > limitBytes);
+}
+
 /** Returns the status message of a container that was killed for its disk usage. */
-export function formatExcess(usedBytes: number, limitBytes: number): string {
-  return `it used ${mebibytes(usedBytes)} MiB of the node's disk, over its limit of ${mebibytes(limitBytes)} MiB`;
+export function formatExcess({ usedBytes, limitBytes, isScratch }: Excess): string {
+  return `it used ${mebibytes(usedBytes)} MiB of the node's disk${isScratch ? " with its scratch files" : ""}, over its limit of ${mebibytes(limitBytes)} MiB`;
 }
 
 function mebibytes(bytes: number): string {

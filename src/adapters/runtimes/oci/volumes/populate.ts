@@ -27,6 +27,8 @@ import { mountOverlay } from "../mounts/overlay.ts";
 import { isSubpathMount, openSubpath } from "./subpaths.ts";
 
 const permissionBits = 0o7777;
+/** The errors with which a file server refuses a new owner or mode. */
+const refusals = ["EACCES", "EPERM", "EROFS", "EINVAL", "ENOTSUP"] as const;
 
 type Volume = Extract<ContainerMount, { readonly kind: "bind" }>;
 
@@ -55,6 +57,7 @@ export async function fillVolumes(
   paths: BundlePaths,
   mounts: KernelMounts,
 ): Promise<void> {
+  for (const mount of spec.mounts ?? []) if (mount.kind === "bind" && mount.isBare === true) openToAll(mount);
   const volumes = volumesIn(spec.mounts ?? []);
   const fullVolumes = volumes.filter((volume) => !isSubpathMount(volume));
   await fillEmpty(spec, fullVolumes.map(fillableOf), paths, mounts);
@@ -104,7 +107,18 @@ function takeOwner(directory: string, { uid, gid, mode }: Stats): void {
     chownSync(directory, uid, gid);
     chmodSync(directory, mode & permissionBits);
   } catch (error) {
-    if (!isErrno(error, "EACCES", "EPERM", "EROFS", "EINVAL", "ENOTSUP")) throw error;
+    if (!isErrno(error, ...refusals)) throw error;
+  }
+}
+
+/** Gives an empty volume mode 0777, unless a container has set its owner or mode, or the file server refuses. */
+function openToAll(volume: Volume): void {
+  const { uid, mode } = statSync(volume.source);
+  if (uid !== 0 || (mode & permissionBits) !== 0o755 || !isEmpty(fillableOf(volume))) return;
+  try {
+    chmodSync(volume.source, 0o777);
+  } catch (error) {
+    if (!isErrno(error, ...refusals)) throw error;
   }
 }
 

@@ -1,0 +1,170 @@
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import type { DeclareOptions } from "../../src/api/deployments.ts";
+import { differences } from "../../src/manifest/differences.ts";
+import { parseManifests } from "../../src/applying/manifests.ts";
+import { assert, defined } from "../../src/model/assert.ts";
+import { parseVersionTag, versionTag } from "../../src/model/deployment/spec-version.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
+import type { Outcome } from "../../src/model/outcome.ts";
+import { withheldSpec } from "../../src/model/permissions/redaction.ts";
+import { logDefaults } from "../../src/node/log-options.ts";
+import { lanLink, World } from "../world/world.ts";
+import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
+
+const key = { namespace: "default", name: "web" };
+let world: World;
+let log: string[];
+let requests = 0;
+
+beforeEach(async () => {
+  log = [];
+  world = new World({
+    seed: 3,
+    nodes: 3,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+    trace: (line) => log.push(line),
+  });
+  await world.boot();
+});
+afterEach(async () => {
+  await world.close();
+  expect(world.failures).toEqual([]);
+  expect(log.join()).not.toContain("hunter");
+});
+
+function specOf({
+  conf = "first",
+  password = "hunter2\n",
+  reload = "none",
+  ...more
+}: Record<string, unknown> = {}): DeploymentSpec {
+  const manifest = {
+    ...key,
+    image: "web",
+    configs: { conf: { content: conf }, password: { content: password, secret: true } },
+    env: { PASSWORD: { from: "password" } },
+    files: [{ path: "/conf", from: "conf", reload }],
+    ...more,
+  };
+  const parsed = parseManifests([{ text: JSON.stringify(manifest) }], "default");
+  assert(parsed.ok, JSON.stringify(parsed));
+  return defined(deploymentsIn(parsed.value)[0], "a spec");
+}
+
+async function valueOf<T>(request: Promise<Outcome<T, unknown>>): Promise<T> {
+  const outcome = await world.settle(request, 60_000);
+  if (outcome?.ok !== true) throw new Error(JSON.stringify(outcome));
+  return outcome.value;
+}
+
+const agent = () => defined(world.live[0]?.agent, "an agent");
+const write = () => ({ requestId: `r${++requests}` });
+const inspect = () => valueOf(agent().deployments.inspect(key));
+const containers = () => world.live.flatMap(({ machine }) => machine.all());
+const ids = () => containers().map(({ spec }) => spec.id);
+const contents = () => containers().map(({ spec }) => spec.files?.[0]?.content);
+
+async function declare(spec: DeploymentSpec, more: Partial<DeclareOptions> = {}): Promise<boolean> {
+  const { changed } = await valueOf(
+    agent().deployments.declare(spec, { ...write(), createOnly: false, ...more }),
+  );
+  await world.run(30_000);
+  return changed;
+}
+
+test("equal declarations store equal specs, which hide their contents and can be declared again", async () => {
+  const other = specOf({ conf: "second", password: "hunter3" });
+  await declare(other);
+  await declare(specOf());
+  const { spec } = await inspect();
+  expect(spec).toEqual(await valueOf(agent().deployments.sealed(specOf())));
+  expect([await declare(specOf()), await declare(spec, { isConfined: true })]).toEqual([false, false]);
+  expect(JSON.stringify([spec, differences(spec, other)])).not.toContain("hunter");
+  expect(JSON.stringify(withheldSpec(spec))).not.toMatch(/first|muster-sealed/);
+  expect(protocolOfSpec(spec)).toBe(4);
+  await expect(declare({ ...spec, name: "other" }, { isConfined: true })).rejects.toThrow("forbidden");
+});
+
+test.each([
+  ["none", []],
+  ["SIGHUP", [1, 1]],
+])(
+  "with reload: %s, a change and its reversal reach the file of the same container",
+  async (reload, signals) => {
+    await declare(specOf({ reload }));
+    const before = ids();
+    for (const conf of ["second", "first"]) {
+      const basis = defined(parseVersionTag(versionTag(await inspect())), "a version");
+      expect(await declare(specOf({ reload, conf }), { basis })).toBe(true);
+      expect([ids(), contents()]).toEqual([before, [conf]]);
+      await expect(declare(specOf({ reload, conf: "stale" }), { basis })).rejects.toThrow("changed");
+    }
+    expect(containers()[0]?.signals ?? []).toEqual(signals);
+  },
+);
+
+test("a changed variable replaces the replica, and an undo restores all configs", async () => {
+  await declare(specOf());
+  await declare(specOf({ password: "", conf: "second" }));
+  expect(containers().map(({ spec }) => spec.env.at(-1))).toEqual(["PASSWORD="]);
+  await valueOf(agent().deployments.change(key, write(), { kind: "undo" }));
+  await world.run(30_000);
+  expect(containers().map(({ spec }) => spec.env.at(-1))).toEqual(["PASSWORD=hunter2\n"]);
+  expect(contents()).toEqual(["first"]);
+});
+
+test("a rollback restores the files of the replicas that kept running", async () => {
+  await declare(specOf());
+  const before = ids();
+  await declare(specOf({ conf: "second", image: "missing", update: { readyWithin: "20s" } }));
+  await world.run(30_000);
+  expect([ids(), contents()]).toEqual([before, ["first"]]);
+});
+
+test("a changed file does not run a finished job again", async () => {
+  await declare(specOf({ image: "job", job: {} }));
+  const { job } = await inspect();
+  expect(JSON.stringify(job)).toContain("succeeded");
+  await declare(specOf({ image: "job", job: {}, conf: "second" }));
+  expect((await inspect()).job).toEqual(job);
+});
+
+test("configs change with two of three machines off, and the change survives their return", async () => {
+  await declare(specOf({ replicas: 3, conf: "x".repeat(200_000) }));
+  const others = world.nodes.slice(1);
+  for (const node of others) world.powerOff(node);
+  await world.run(120_000);
+  await declare(specOf({ replicas: 3, conf: "second" }));
+  expect(contents()).toEqual(["second", "second", "second"]);
+  for (const node of others) await world.startAgent(node);
+  await world.run(120_000);
+  expect(contents()).toEqual(["second", "second", "second"]);
+});
+
+test("replicas start on one node although their configs together exceed a message", async () => {
+  await declare(specOf({ replicas: 18, conf: "x".repeat(1_000_000), place: { on: ["node=n2"] } }));
+  expect(world.running()).toHaveLength(18);
+});
+
+test("a secret is refused as the name of the program, and is not quoted", async () => {
+  await declare(specOf({ expand: true, entrypoint: ["$(PASSWORD)"] }));
+  const view = JSON.stringify(await inspect());
+  expect(view).toContain("cannot contain a secret");
+  expect(view).not.toContain("hunter");
+});
+
+test("scratch directories are removed after a deletion that their node missed, and so are orphans", async () => {
+  await declare(specOf({ mounts: [{ scratch: "work", target: "/work" }] }));
+  const { node } = defined(world.running()[0], "the replica");
+  await node.scratch.directory("orphan", { name: "work" });
+  expect(await node.scratch.list()).toHaveLength(2);
+  world.powerOff(node);
+  await world.run(30_000);
+  await valueOf(agent().deployments.change(key, write(), { kind: "delete" }));
+  await world.startAgent(node);
+  await world.run(120_000);
+  for (const { scratch } of world.nodes) expect(await scratch.list()).toEqual([]);
+});

@@ -1,0 +1,82 @@
+/** The life cycle of each instance's scratch directories, which are keyed by the instance's endpoint ID. */
+import { endpointIdOf, ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { effectiveResources, type ScratchMount } from "../../../model/deployment/template.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import type { ScratchStore } from "../../../ports/scratch-store.ts";
+import type { ContainerStatus } from "../../../ports/container-runtime.ts";
+import type { PromiseId } from "../../../model/ids.ts";
+
+export interface ScratchPorts {
+  readonly scratch: ScratchStore;
+  readonly logger: Logger;
+}
+
+export class ScratchDirectories {
+  readonly #ports: ScratchPorts;
+
+  constructor(ports: ScratchPorts) {
+    this.#ports = ports;
+  }
+
+  /** Returns the host path of each scratch directory that the container mounts, by name. */
+  async open(terms: PromiseTerms, { mounts }: ContainerTemplate): Promise<ReadonlyMap<string, string>> {
+    const paths = new Map<string, string>();
+    for (const mount of mounts) {
+      if (mount.kind !== "scratch") continue;
+      const { name, memory } = mount;
+      const request = memory === true ? { name, memoryBytes: tmpfsBytesOf(mount, terms.template) } : { name };
+      paths.set(name, await this.#ports.scratch.directory(endpointIdOf(terms), request));
+    }
+    return paths;
+  }
+
+  /** Never rejects. After a failure, the next agent's `sweep` tries again. */
+  async remove(endpointId: string): Promise<void> {
+    await this.#ports.scratch.remove(endpointId).catch((error: unknown) => {
+      this.#ports.logger.warn("failed to remove scratch directories", {
+        instance: endpointId,
+        error: String(error),
+      });
+    });
+  }
+
+  /** Starts removing the directories of all other instances. Call before the supervisor starts. */
+  async sweep(live: readonly PromiseTerms[]): Promise<void> {
+    const kept = new Set(live.map(endpointIdOf));
+    for (const id of await this.#ports.scratch.list()) if (!kept.has(id)) void this.remove(id);
+  }
+}
+
+interface Promises {
+  get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
+  giveBack(promises: readonly PromiseId[], reason: string): void;
+}
+
+/** Has the instance replaced, because a restarted container would find the same files and be killed again. */
+export function replaceIfScratchFull(
+  promises: Promises,
+  { isScratchFull, labels, message }: ContainerStatus,
+): void {
+  const owner = isScratchFull === true ? ownerOf(labels) : undefined;
+  const terms = owner && promises.get(owner.promise)?.terms;
+  if (terms !== undefined && terms.template.restart !== "never")
+    promises.giveBack([terms.id], message ?? "its scratch directory is full");
+}
+
+/**
+ * Caps a tmpfs at the replica's memory limit. Its files outlive the cgroup that wrote them, so a restarting
+ * container could otherwise fill the node's memory.
+ */
+function tmpfsBytesOf({ sizeBytes = 0 }: ScratchMount, template: ReplicaTemplate): number {
+  const limitOf = (container: ContainerTemplate): number =>
+    effectiveResources(template, container).memoryBytes;
+  const limits = template.containers.map(limitOf);
+  if (limits.includes(0)) return sizeBytes;
+  const limit = Math.max(
+    limits.reduce((sum, bytes) => sum + bytes),
+    ...template.initContainers.map(limitOf),
+  );
+  return sizeBytes === 0 ? limit : Math.min(sizeBytes, limit);
+}
