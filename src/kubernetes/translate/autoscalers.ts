@@ -33,7 +33,6 @@ export function translateAutoscalers(index: ObjectIndex): MultiMap<Workload, Aut
     const spec = autoscaler.get("spec");
     const [target, min, max] = [spec.get("scaleTargetRef"), spec.get("minReplicas"), spec.get("maxReplicas")];
     if ((min.value ?? 1) < 1) min.error("must be at least 1");
-    if ((max.value ?? 0) < (min.value ?? 1)) max.error("must be at least minReplicas");
     const metrics = spec.get("metrics").items();
     const cpu = metrics.find(
       ({ value }) =>

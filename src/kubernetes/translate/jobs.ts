@@ -10,10 +10,9 @@ import type { Workload } from "./workload.ts";
 const backoffLimitDefault = 6;
 const secondsMax = jobDurationMsMax / 1000;
 
-export function jobFields({ kind, root, spec, pod }: Workload): DraftMap {
+export function jobFields({ root, spec, pod }: Workload): DraftMap {
   const job = spec.as<JobSpec>();
   const cron = root.as<CronJob>().get("spec");
-  choose(pod.get("restartPolicy"), { Never: true, OnFailure: true });
   const retries = job
     .get("backoffLimitPerIndex")
     .or(job.get("backoffLimit"))
@@ -32,8 +31,6 @@ export function jobFields({ kind, root, spec, pod }: Workload): DraftMap {
   });
   if (overlap.value === "wait")
     overlap.note("runs never overlap: with Allow, a run that is due waits for the previous one");
-  if (kind === "CronJob" && !cron.get("schedule").isSet)
-    cron.get("schedule").error("a CronJob needs a schedule");
   const isSuspended = cron.get("suspend").value || job.get("suspend").value || parallelism.value === 0;
   return {
     replicas: isSuspended ? 0 : 1,

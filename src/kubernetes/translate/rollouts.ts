@@ -8,7 +8,6 @@ import type {
 import { durationMsMax } from "../../manifest/values/fields.ts";
 import type { DraftMap } from "./draft.ts";
 import { atMost, choose, type Field } from "./field.ts";
-import { matches, selectorOf, selectorOfLabels } from "./selectors.ts";
 import type { Workload } from "./workload.ts";
 
 export interface Rollout {
@@ -22,14 +21,14 @@ const secondsMax = durationMsMax / 1000;
 const oneAtATime = { order: "stop-first", parallel: 1 };
 
 export function rolloutOf(workload: Workload): Rollout {
-  const { kind, pod } = workload;
+  const { pod } = workload;
   const spec = workload.spec.as<DeploymentSpec>();
-  if (kind !== "Pod") checkSelector(workload);
   if (pod.get("activeDeadlineSeconds").isSet)
     pod.get("activeDeadlineSeconds").warning("is enforced only in a Job or CronJob");
   const restart = choose(pod.get("restartPolicy"), {
     Always: "always",
-    ...(kind === "Pod" ? { OnFailure: "on-failure", Never: "never" } : {}),
+    OnFailure: "on-failure",
+    Never: "never",
   });
   const strategy = strategyOf(workload);
   const update = {
@@ -39,12 +38,6 @@ export function rolloutOf(workload: Workload): Rollout {
     ...strategy.fields,
   };
   return { ...strategy, fields: { restart, update: spec.with(update) } };
-}
-
-function checkSelector({ kind, spec, labels }: Workload): void {
-  const field = spec.get("selector");
-  const selector = kind === "ReplicationController" ? selectorOfLabels(field.as()) : selectorOf(field);
-  if (!matches(selector, labels)) field.error("does not match the labels of the pod template");
 }
 
 /** Returns a rollout whose fields are the members of `update`. */
@@ -81,7 +74,6 @@ function strategyOf({ kind, name, spec }: Workload): Rollout {
 function rollingUpdateOf(update: Field<RollingUpdateDeployment>, replicas: number): Rollout {
   const [surge, unavailable] = [update.get("maxSurge"), update.get("maxUnavailable")];
   const isZero = ({ value }: Field): boolean => value === 0 || value === "0%";
-  if (isZero(surge) && isZero(unavailable)) unavailable.error("cannot be 0 if maxSurge is 0");
   const parallel = (isZero(surge) ? unavailable : surge).map((step) => {
     // Muster's default is also a quarter, and follows the current replica count.
     if (step === "25%") return undefined;

@@ -71,14 +71,13 @@ export function selectedByIngress(ingress: Field<Ingress>, index: ObjectIndex): 
 
 function resolve(route: Route, index: ObjectIndex): ReturnType<typeof backendOf> {
   const reference = route.backend.get("service");
-  if (!reference.isSet) return route.backend.error("the backend needs a service");
+  if (!reference.isSet) return undefined;
   const service = serviceOf(route, index);
   if (service === undefined)
     return reference
       .get("name")
       .note(`service/${reference.value?.name} does not exist yet; its paths are served once it does`);
   const wanted = reference.get("port").get("name").or(reference.get("port").get("number"));
-  if (!wanted.isSet) return reference.get("port").error("the backend needs a port name or number");
   const port = service
     .get("spec")
     .get("ports")

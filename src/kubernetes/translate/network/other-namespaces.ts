@@ -11,6 +11,6 @@ export function noteOtherNamespaces(origin: Field, text: string): void {
     .find(([, namespace]) => namespace !== origin.object.namespace)?.[1];
   if (other !== undefined)
     origin.note(
-      `names a Service of the namespace ${other}, which is closed to other namespaces by default: run muster namespace open ${other}, or add a NetworkPolicy there`,
+      `names a Service of the namespace ${other}, which is closed to other namespaces by default: run muster namespace open for both namespaces, or add a NetworkPolicy to ${other}`,
     );
 }

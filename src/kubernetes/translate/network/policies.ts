@@ -64,8 +64,6 @@ function namespacesOf(peer: Field<NetworkPolicyPeer>, own: string, index: Object
 function callersOf(peer: Field<NetworkPolicyPeer>, own: string, index: ObjectIndex): readonly string[] {
   const block = peer.value?.ipBlock;
   if (block !== undefined) return block.cidr === "0.0.0.0/0" && isEmpty(block.except) ? [`${own}/*`] : [];
-  if (!peer.get("podSelector").isSet && !peer.get("namespaceSelector").isSet)
-    return peer.error("needs a podSelector, a namespaceSelector or an ipBlock") ?? [];
   const selector = podSelectorOf(peer);
   return namespacesOf(peer, own, index).flatMap((namespace) => {
     if (selector.length === 0) return `${namespace}/*`;

@@ -101,10 +101,9 @@ function aliasOf(service: Field<Service>, workload: Workload): Draft {
     .flatMap((port) => {
       const target = targetOf(port, workload);
       if (target === undefined) return [];
-      // Clients of a headless Service connect to the pod itself, so no port is mapped.
       return port.with({
         name: port.get("name"),
-        port: each ? target : port.get("port"),
+        port: port.get("port"),
         target: port.get("targetPort").with(target),
         protocol: protocolOf(port),
       });
@@ -123,7 +122,6 @@ function checkService(service: Field<Service>, selected: readonly Workload[]): v
   const type = spec.get("type");
   if (type.value === "ExternalName")
     return type.error("ExternalName is not supported: give the clients the external name itself");
-  choose(type, { ClusterIP: true, NodePort: true, LoadBalancer: true });
 
   const selector = spec.get("selector");
   const perPod = selector.entries().find(([key]) => perPodLabels.includes(key));
@@ -135,8 +133,6 @@ function checkService(service: Field<Service>, selected: readonly Workload[]): v
     selector.note("matches no workload yet; the Service's name resolves once one does");
 
   const address = clusterIpOf(service);
-  if (address.value !== "None" && spec.get("ports").items().length === 0)
-    spec.get("ports").error("a Service that is not headless needs at least one port");
   if (address.value && address.value !== "None")
     address.note("is ignored: each node has its own address for a Service, so connect by name");
 

@@ -48,7 +48,6 @@ export function checkClaim(claim: Claim, users: readonly Workload[]): void {
   const modes = claim.get("spec").get("accessModes");
   const [size, storageClass] = [sizeOf(claim), classOf(claim)];
   if (isReplicated(claim)) {
-    if (!size.isSet) size.error("a replicated claim needs a size: set resources.requests.storage");
     if (allowsManyPods(claim))
       modes.error("a replicated claim is mounted by one pod: use ReadWriteOnce, or another storage class");
     if (users.length > 1)

@@ -27,7 +27,8 @@ export function literalOf(text: Text): string | undefined {
 
 export function completionIndexOf({ spec }: Workload): Text | undefined {
   return choose(spec.as<JobSpec>().get("completionMode"), {
-    Indexed: [{ variable: "MUSTER_COMPLETION" }],
+    // In a job, `expand` gives this variable the completion index.
+    Indexed: [{ variable: "MUSTER_REPLICA" }],
     NonIndexed: undefined,
   }).value;
 }

@@ -141,7 +141,6 @@ export class Environment {
 
   private importAll(source: Field<EnvFromSource>): void {
     const [configMap, secret] = [source.get("configMapRef"), source.get("secretRef")];
-    if (configMap.isSet === secret.isSet) return source.error("needs either configMapRef or secretRef");
     const prefix = source.get("prefix").value ?? "";
     for (const entry of this.references.entries(
       dataReference(secret.isSet ? "Secret" : "ConfigMap", secret.or(configMap)),
@@ -158,8 +157,6 @@ export class Environment {
   private valueOf(name: string, variable: Field<EnvVar>): Text | undefined {
     const source = variable.get("valueFrom");
     if (isEmpty(source.value)) return this.resolve(variable.get("value"));
-    if (variable.get("value").isSet || source.as<Record<string, unknown>>().entries().length > 1)
-      return source.error("a variable takes either a value or one source");
     if (source.get("fieldRef").isSet) return fieldValue(source.get("fieldRef"), this.workload);
     if (source.get("resourceFieldRef").isSet)
       return resourceValue(source.get("resourceFieldRef"), this.container, this.workload);

@@ -1,6 +1,6 @@
 /** Translates a pod into the fields of a replica and its containers. */
 import type { StatefulSetSpec } from "kubernetes-types/apps/v1";
-import type { Container, PodSpec, ResourceRequirements } from "kubernetes-types/core/v1";
+import type { Container, Pod, PodSpec, ResourceRequirements } from "kubernetes-types/core/v1";
 import { containersMax, stopTimeoutMsMax } from "../../../manifest/values/fields.ts";
 import { memoryBytesMin } from "../../../manifest/values/quantity.ts";
 import { runtimeKindOf } from "../../../model/runtimes/runtime-table.ts";
@@ -17,6 +17,10 @@ import type { References } from "./references.ts";
 import { securityOf } from "./security.ts";
 import type { Volumes } from "./volumes.ts";
 
+/** A pod has no field for this limit, and Kubernetes sets none by default, so it is above Muster's default. */
+const pidsLimit = 16_384;
+const hostnameLengthMax = 63;
+
 export function podFields(
   workload: Workload,
   references: References,
@@ -25,12 +29,6 @@ export function podFields(
 ): DraftMap {
   const { pod } = workload;
   const [main, init] = [pod.get("containers"), pod.get("initContainers")];
-  if (isEmpty(main.value))
-    return (
-      main.error(
-        "a pod needs at least one container; if this file is a patch, apply the output of kustomize build",
-      ) ?? {}
-    );
   for (const list of [main, init])
     if (list.items().length > containersMax) return list.error(`more than ${containersMax} containers`) ?? {};
   for (const policy of main.items().map((container) => container.get("restartPolicy")))
@@ -133,6 +131,7 @@ function resourcesOf(resources: Field<ResourceRequirements>): Draft {
     cpu: limits.get("cpu"),
     memory: limits.get("memory"),
     disk,
+    pids: pidsLimit,
     cpuReservation: requests.get("cpu"),
     memoryReservation: quantityOf(requests.get("memory")).map(
       (bytes) => bytes && Math.max(bytes, memoryBytesMin),
@@ -166,7 +165,7 @@ function labelsOf(workload: Workload): DraftMap {
 }
 
 /** Returns the fields for the replica's host name and name resolution. */
-function nameFields({ kind, name, pod, spec }: Workload): DraftMap {
+function nameFields({ kind, name, root, pod, spec }: Workload): DraftMap {
   const dns = pod.get("dnsConfig");
   const servers = dns.get("nameservers");
   const ownsServers = choose(pod.get("dnsPolicy"), {
@@ -180,6 +179,12 @@ function nameFields({ kind, name, pod, spec }: Workload): DraftMap {
     servers.note("replace the node's name servers for names outside the fleet");
   const usesHost = pod.get("hostNetwork").value === true;
   const isStateful = kind === "StatefulSet";
+  if (isStateful && `${name}-${spec.get("replicas").value}`.length > hostnameLengthMax)
+    root
+      .as<Pod>()
+      .get("metadata")
+      .get("name")
+      .error(`is too long: a pod's host name NAME-NUMBER may have ${hostnameLengthMax} characters`);
   return {
     hostname:
       usesHost || isStateful

@@ -16,6 +16,7 @@ import type { References } from "./references.ts";
 
 /** The size of an `emptyDir` at /dev/shm without `sizeLimit`. A tmpfs uses memory only for its contents. */
 const unlimitedSharedMemory = "64Gi";
+const cgroups = "/sys/fs/cgroup";
 
 function targetOf(mount: Field<VolumeMount>): string {
   return posix.resolve("/", mount.get("mountPath").value ?? "");
@@ -24,7 +25,6 @@ function targetOf(mount: Field<VolumeMount>): string {
 function subpathOf(mount: Field<VolumeMount>, environment: Environment): Field<string> {
   const expression = mount.get("subPathExpr");
   if (!expression.isSet) return relativePathOf(mount.get("subPath"));
-  if (mount.get("subPath").isSet) expression.error("cannot be combined with subPath");
   const path =
     literalOf(environment.resolve(expression)) ??
     expression.error(
@@ -46,12 +46,8 @@ export class Volumes {
     this.workload = workload;
     this.references = references;
     this.templates = new Map(claimTemplatesOf(workload).map((claim) => [claim.value?.metadata?.name, claim]));
-    for (const volume of workload.pod.get("volumes").items()) {
-      const name = volume.get("name");
-      if (this.volumes.has(name.value)) name.error("another volume has the same name");
-      if (Object.keys(volume.value ?? {}).length > 2) volume.error("a volume must have only one source");
-      this.volumes.set(name.value, volume);
-    }
+    for (const volume of workload.pod.get("volumes").items())
+      this.volumes.set(volume.get("name").value, volume);
   }
 
   /** Returns a container's `mounts` and `files`. */
@@ -118,7 +114,14 @@ export class Volumes {
         .get("hostPath")
         .get("path")
         .map((path) => posix.join(path, subpath.value ?? ""));
-      return { bind, subpath: undefined, propagation };
+      if (posix.resolve("/", bind.value ?? "") !== "/sys" || targetOf(mount) !== "/sys")
+        return { bind, subpath: undefined, propagation };
+      mount
+        .get("mountPath")
+        .note(
+          `only ${cgroups} comes from the host, because the container keeps its own /sys: for all of it, use a path such as /host/sys`,
+        );
+      return { bind: cgroups, target: cgroups, subpath: undefined, propagation };
     }
     if (propagation.value === "shared") propagation.error("Bidirectional requires a hostPath volume");
     if (template !== undefined) return this.mountClaim(template, mount);

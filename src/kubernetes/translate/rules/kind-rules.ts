@@ -10,7 +10,8 @@ function withSpec(spec: Rules): Rules {
 }
 
 const template: Rules = { metadata: "supported", spec: podSpec };
-const controller: Rules = { template, selector: labelSelector, minReadySeconds: "supported" };
+// Validation checks that the selector matches the template. A workload adopts no other pods.
+const controller: Rules = { template, selector: "informational", minReadySeconds: "supported" };
 const replicaSet: Rules = { ...controller, replicas: "supported" };
 const revisionHistoryLimit = ignored("Muster keeps up to 10 versions", 10);
 const strategy: Rules = { type: "supported", rollingUpdate: supported("maxSurge maxUnavailable") };
@@ -49,7 +50,7 @@ export const otherKinds = withoutEffect("Muster has no controller for this kind"
 export const kindRules: Rules = {
   Pod: withSpec(podSpec),
   ReplicaSet: withSpec(replicaSet),
-  ReplicationController: withSpec({ ...replicaSet, selector: "supported" }),
+  ReplicationController: withSpec(replicaSet),
   Deployment: withSpec({
     ...replicaSet,
     ...supported("paused progressDeadlineSeconds"),

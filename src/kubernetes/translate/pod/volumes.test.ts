@@ -1,0 +1,139 @@
+import { expect, test } from "bun:test";
+import { templateHashOf } from "../../../wire/encoding/digest.ts";
+import { claim, containerOf, object, placesOf, specOf, workload, type Parts } from "../testing/objects.ts";
+import { translate } from "../translate.ts";
+
+function mounting(source: string, ...mounts: string[]): Parts {
+  const list = (mounts.length === 0 ? ["mountPath: /v"] : mounts).map((mount) => `{name: v, ${mount}}`);
+  return { pod: `volumes: [{name: v, ${source}}]`, container: `volumeMounts: [${list}]` };
+}
+
+const conf = object("ConfigMap", "conf", 'data: {a: one, b: ""}, binaryData: {c: AP8=}');
+const claimed = mounting("persistentVolumeClaim: {claimName: data}");
+const replicated = claim("storageClassName: replicated");
+
+test.each<[Parts, object]>([
+  [
+    mounting("emptyDir: {medium: Memory, sizeLimit: 1Mi}", "mountPath: v/, subPath: ./a"),
+    { kind: "scratch", target: "/v", subpath: "a", sizeBytes: 2 ** 20 },
+  ],
+  [
+    mounting("hostPath: {path: /srv}", "mountPath: /v, subPath: a, mountPropagation: HostToContainer"),
+    { source: "/srv/a", propagation: "slave" },
+  ],
+  [
+    mounting("hostPath: {path: /sys}", "mountPath: /sys"),
+    { source: "/sys/fs/cgroup", target: "/sys/fs/cgroup" },
+  ],
+  [
+    mounting("persistentVolumeClaim: {claimName: data, readOnly: true}"),
+    { volume: "data", shared: true, bare: true, readOnly: true },
+  ],
+  [mounting("secret: {secretName: absent, optional: true}"), { kind: "tmpfs" }],
+])("%j gives the mount %j", (parts, expected) => {
+  expect(containerOf(parts, claim()).mounts).toMatchObject([expected]);
+});
+
+test("an emptyDir at /dev/shm sets the size of the shared memory", () => {
+  const { template } = specOf(
+    workload(mounting("emptyDir: {medium: Memory, sizeLimit: 1Gi}", "mountPath: /dev/shm")),
+  );
+  expect(template).toMatchObject({ sharedMemoryBytes: 2 ** 30, containers: [{ mounts: [] }] });
+});
+
+test("a mounted ConfigMap changes the template hash only with subPath", () => {
+  const hashes = (mount: string): Set<string> =>
+    new Set(
+      ["one", "two"].map((a) =>
+        templateHashOf(
+          specOf(
+            workload(mounting("configMap: {name: conf}", mount)),
+            object("ConfigMap", "conf", { data: { a } }),
+          ).template,
+        ),
+      ),
+    );
+  expect(hashes("mountPath: /v").size).toBe(1);
+  expect(hashes("mountPath: /v, subPath: a").size).toBe(2);
+});
+
+test("a nested mount hides the file of the outer volume", () => {
+  const { mounts, files } = containerOf(
+    mounting("configMap: {name: conf}", "mountPath: /v/b, subPath: a", "mountPath: /v"),
+    conf,
+  );
+  expect(mounts).toMatchObject([{ kind: "tmpfs", target: "/v" }]);
+  expect(files.map(({ path, from }) => `${path} ${from?.split("-")[0]}`)).toEqual([
+    "/v/a conf.a",
+    "/v/b conf.a",
+    "/v/c conf.c",
+  ]);
+});
+
+test("a subPath may name a directory of items, and fsGroup may read the files", () => {
+  const parts = mounting(
+    "configMap: {name: conf, defaultMode: 256, items: [{key: a, path: d/x}, {key: b, path: dd}]}",
+    "mountPath: /v, subPath: d",
+  );
+  expect(containerOf(parts, conf).files).toMatchObject([{ path: "/v/x", mode: 0o400 }]);
+  expect(
+    containerOf({ ...parts, pod: `${parts.pod}, securityContext: {fsGroup: 7}` }, conf).files,
+  ).toMatchObject([{ mode: 0o440, owner: "0:7" }]);
+});
+
+test("long names and unusual keys give distinct configs and valid volumes", () => {
+  const name = `a.${"b".repeat(200)}`;
+  const data = Object.fromEntries([`${name}1`, `${name}2`, ".env", "__proto__"].map((key) => [key, key]));
+  expect(
+    specOf(workload(mounting(`configMap: {name: ${name}}`)), object("ConfigMap", name, { data })).template
+      .ownConfigs,
+  ).toHaveLength(4);
+  expect(
+    containerOf(mounting(`persistentVolumeClaim: {claimName: ${name}}`), claim("", name)).mounts,
+  ).toHaveLength(1);
+});
+
+test("a value that differs between replicas is refused in a file and in a subpath", () => {
+  const name = "fieldRef: {fieldPath: metadata.name}";
+  const parts = mounting(`downwardAPI: {items: [{path: a, ${name}}]}`, 'mountPath: /v, subPathExpr: "$(A)"');
+  expect(
+    placesOf(
+      "error",
+      workload({ ...parts, container: `${parts.container}, env: [{name: A, valueFrom: {${name}}}]` }),
+    ),
+  ).toEqual([
+    "deployment/web spec.template.spec.containers[0].volumeMounts[0].subPathExpr",
+    "deployment/web spec.template.spec.volumes[0].downwardAPI.items[0].fieldRef.fieldPath",
+  ]);
+});
+
+test("a claim that does not exist is missing", () => {
+  expect(translate({ objects: [workload(claimed)] }).workloads[0]?.missing).toEqual([
+    "persistentvolumeclaim/data",
+  ]);
+});
+
+test("two versions overlap on a claim only with ReadWriteMany", () => {
+  expect(specOf(workload(claimed), claim()).update?.order).toBeUndefined();
+  expect(specOf(workload(claimed), claim("accessModes: [ReadWriteMany]")).update?.order).toBe("start-first");
+});
+
+test("a replicated claim or claim template gives two copies of its size", () => {
+  const expected = { guarantee: "exclusive", storageBytes: 2 ** 30, template: { copies: 2 } };
+  expect(specOf(workload(claimed), replicated)).toMatchObject(expected);
+  const spec = `replicas: 3, volumeClaimTemplates: [${JSON.stringify(claim("storageClassName: replicated", "v"))}]`;
+  const set = specOf(workload({ ...mounting("emptyDir: {}"), kind: "StatefulSet", spec }));
+  expect(set).toMatchObject(expected);
+  expect(set.template.containers[0]?.mounts).toMatchObject([{ volume: "v", perReplica: true, bare: true }]);
+});
+
+test.each<[string, Parts[]]>([
+  ["two workloads", [{}, { name: "other" }]],
+  ["two replicas", [{ spec: "replicas: 2" }]],
+  ["a Job", [{ kind: "Job" }]],
+  ["a DaemonSet", [{ kind: "DaemonSet" }]],
+])("a replicated claim of %s is refused at its class", (_name, users) => {
+  expect(placesOf("error", replicated, ...users.map((parts) => workload({ ...claimed, ...parts })))).toEqual([
+    "persistentvolumeclaim/data spec.storageClassName",
+  ]);
+});

@@ -1,0 +1,171 @@
+import { expect, spyOn, test } from "bun:test";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
+import { formatKey, keyOf, type KubernetesObject } from "../object.ts";
+import { withDefaults } from "../schema/defaults.ts";
+import { Field } from "./field.ts";
+import { kindLabel } from "./names.ts";
+import { object, placesOf, service, specOf, validated, workload, type Parts } from "./testing/objects.ts";
+import { shop } from "./testing/shop.ts";
+import { translate } from "./translate.ts";
+
+const whole = translate({ objects: shop });
+
+test("each workload kind gives a spec with its kind as a label", () => {
+  expect(placesOf("error", ...shop)).toEqual([]);
+  expect(whole.workloads).toHaveLength(8);
+  for (const { key, spec, missing } of whole.workloads)
+    expect([spec.template.labels[kindLabel], missing]).toEqual([key.kind, []]);
+});
+
+test("defaults, the order of objects and the order of keys have no effect", () => {
+  const reversed = (_key: string, value: unknown): unknown =>
+    typeof value === "object" && value !== null && !Array.isArray(value)
+      ? Object.fromEntries(Object.entries(value).reverse())
+      : value;
+  const objects = shop
+    .toReversed()
+    .map((one) => validated(JSON.parse(JSON.stringify(withDefaults(one), reversed))));
+  expect(JSON.stringify(translate({ objects }))).toBe(JSON.stringify(whole));
+});
+
+test.each(shop.map((one) => [formatKey(keyOf(one)), one] as const))(
+  "adding or deleting %s covers every spec that it changes",
+  (_name, one) => {
+    const others = shop.filter((other) => other !== one);
+    const without = translate({ objects: others });
+    for (const [before, after, objects] of [
+      [without, whole, shop],
+      [whole, without, others],
+    ] as const) {
+      const { workloads } = translate({ objects, changed: [one] });
+      const merged = new Map([...before.workloads, ...workloads].map((each) => [each.key.name, each]));
+      expect(after.workloads.map(({ key }) => merged.get(key.name))).toEqual([...after.workloads]);
+    }
+  },
+);
+
+test("a change covers no unrelated workload, even an invalid one", () => {
+  const changed = [service()];
+  const objects = [...changed, workload(), workload({ name: "broken", container: "image: NO" })];
+  expect(translate({ objects, changed })).toMatchObject({
+    workloads: [{ key: { name: "web" } }],
+    diagnostics: [],
+  });
+});
+
+test("the work grows linearly with the number of objects", () => {
+  const readsFor = (count: number): number => {
+    const objects = Array.from({ length: count }, (_, at) => `app-${at}`).flatMap((name) => [
+      workload({ name }),
+      service("", name),
+      object("NetworkPolicy", name, `spec: {podSelector: {matchLabels: {app: ${name}}}}`),
+    ]);
+    const get = spyOn(Field.prototype, "get");
+    translate({ objects, changed: objects });
+    const reads = get.mock.calls.length;
+    get.mockRestore();
+    return reads;
+  };
+  expect(readsFor(50)).toBeLessThanOrEqual(10 * readsFor(5));
+});
+
+test("defaults and empty values give no diagnostics", () => {
+  const pod =
+    'shareProcessNamespace: false, priorityClassName: "", runtimeClassName: "", imagePullSecrets: [], affinity: {podAffinity: {}}';
+  const container = "securityContext: {seLinuxOptions: {}}, lifecycle: {}, resources: {}, args: []";
+  for (const kind of ["Deployment", "StatefulSet", "DaemonSet", "Pod", "Job"])
+    expect(
+      translate({ objects: [workload({ kind, pod, container }), service("clusterIP: None, ports: []")] })
+        .diagnostics,
+    ).toEqual([]);
+});
+
+test.each<[Parts, object]>([
+  [
+    { spec: "replicas: 3, minReadySeconds: 5" },
+    { replicas: 3, update: { onFailure: "wait", watchMs: 5_000, readyWithinMs: 600_000 } },
+  ],
+  [{ spec: "strategy: {type: Recreate}" }, { update: { order: "stop-first" } }],
+  [
+    { spec: "strategy: {rollingUpdate: {maxSurge: 0, maxUnavailable: 2}}" },
+    { update: { order: "stop-first", parallel: 2 } },
+  ],
+  [
+    { spec: "replicas: 6, strategy: {rollingUpdate: {maxSurge: 50%, maxUnavailable: 0}}" },
+    { update: { order: "start-first", parallel: 3 } },
+  ],
+  [
+    { kind: "StatefulSet", spec: "serviceName: peers" },
+    { update: { order: "stop-first", parallel: 1 }, template: { subdomain: "peers" } },
+  ],
+  [{ kind: "DaemonSet" }, { place: { everywhere: true }, update: { order: "stop-first" } }],
+  [
+    { kind: "Pod", pod: "restartPolicy: OnFailure" },
+    { template: { hostname: "web", restart: "on-failure" } },
+  ],
+  [
+    { kind: "Job", spec: "parallelism: 3, backoffLimit: 0, activeDeadlineSeconds: 9" },
+    { job: { tries: 1, completions: 3, parallel: 3, timeLimitMs: 9_000 } },
+  ],
+  [
+    { kind: "Job", spec: "backoffLimit: 1000, suspend: true" },
+    { replicas: 0, job: { tries: 100 } },
+  ],
+  [
+    { kind: "CronJob", spec: 'schedule: "0 1 ? * MON", concurrencyPolicy: Forbid' },
+    { job: { schedule: "0 1 * * MON", overlap: "skip", tries: 7 } },
+  ],
+])("the workload %j gives %j", (parts, expected) => {
+  expect(specOf(workload(parts))).toMatchObject(expected);
+});
+
+test.each<Parts>([
+  { spec: "paused: true" },
+  { kind: "DaemonSet", spec: "updateStrategy: {type: OnDelete}" },
+  { kind: "StatefulSet", spec: "updateStrategy: {rollingUpdate: {partition: 1}}" },
+])("an update of %j starts paused", (parts) => {
+  expect(translate({ objects: [workload(parts)] }).workloads).toMatchObject([{ isPaused: true }]);
+});
+
+test("a pod annotation changes the template of a Deployment, but not of a Pod", () => {
+  const hash = (kind: string, annotations = ""): string =>
+    templateHashOf(specOf(workload({ kind, annotations })).template);
+  expect(hash("Deployment", "checksum: a")).not.toBe(hash("Deployment"));
+  expect(hash("Pod", "checksum: a")).toBe(hash("Pod"));
+});
+
+test("a workload's name must be a unique DNS label", () => {
+  expect(placesOf("error", workload({ name: "a.b" }))).toEqual(["deployment/a.b metadata.name"]);
+  expect(placesOf("error", workload(), workload({ kind: "Job" }))).toEqual([
+    "deployment/web metadata.name",
+    "job/web metadata.name",
+  ]);
+});
+
+test("an autoscaler scales by CPU, and otherwise runs minReplicas", () => {
+  const autoscaler = (name: string): KubernetesObject =>
+    object(
+      "HorizontalPodAutoscaler",
+      "web",
+      `spec: {minReplicas: 2, maxReplicas: 5, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web},
+      metrics: [{type: Resource, resource: {name: ${name}, target: {type: Utilization, averageUtilization: 60}}}]}`,
+    );
+  const web = workload({ spec: "replicas: 3", container: "resources: {requests: {cpu: 100m}}" });
+  expect(specOf(web, autoscaler("cpu")).scale).toEqual({ min: 2, max: 5, cpuPercent: 60 });
+  expect(specOf(web, autoscaler("memory")).replicas).toBe(2);
+  expect(placesOf("note", web, autoscaler("memory"))).toEqual([
+    "horizontalpodautoscaler/web spec.metrics[0]",
+  ]);
+  expect(specOf(workload(), autoscaler("cpu")).replicas).toBe(2);
+});
+
+test("a workload whose service account has a role gets a note", () => {
+  const binding = object(
+    "RoleBinding",
+    "web",
+    "subjects: [{kind: ServiceAccount, name: robot}], roleRef: {kind: Role, name: reader}",
+  );
+  expect(placesOf("note", workload({ kind: "Pod", pod: "serviceAccountName: robot" }), binding)).toContain(
+    "pod/web spec.serviceAccountName",
+  );
+});
