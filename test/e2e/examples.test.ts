@@ -100,6 +100,15 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
     await untilPage("n2", "8000/", (text) => (first = Number(/^visit (\d+)$/m.exec(text)?.[1])) > 0);
     await untilPage("n3", "8000/", (text) => Number(/^visit (\d+)$/m.exec(text)?.[1]) > first);
   },
+  kubernetes: async () => {
+    await untilPage("n3", "30080/", (text) => text === "hello from a ConfigMap\n");
+    const version = async () => (await fleet.client("n1").inspect({ namespace: "default", name: "greeter" })).templateHash;
+    const [before, path] = [await version(), join(fleet.directory, "pages.yaml")];
+    writeFileSync(path, readFileSync(join(directory, "kubernetes/pages.yaml"), "utf8").replace("hello", "bye"));
+    await fleet.text("n2", "apply", "-f", path, "--wait", "--timeout", "2m");
+    await untilPage("n3", "30080/", (text) => text === "bye from a ConfigMap\n");
+    expect(await version()).toBe(before);
+  },
   // This check is last, because the first scrape takes several seconds.
   "prometheus.yaml": () =>
     untilPage("n2", "9090/api/v1/query?query=node_uname_info", (text) =>
@@ -111,9 +120,9 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
 test("every manifest of examples/ has a check here", () => {
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
   const manifests = files.filter(
-    (file) => /\.(ya?ml|json)$/.test(file) && !/^(monitoring|outages|vm-operations|wasm)\//.test(file),
+    (file) => /\.(ya?ml|json)$/.test(file) && !/^(kubernetes|monitoring|outages|vm-operations|wasm)\//.test(file),
   );
-  expect(manifests.toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
+  expect([...manifests, "kubernetes"].toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });
 
 describe.skipIf(missing.length > 0 || !canReplicate("the examples"))("the examples", () => {
