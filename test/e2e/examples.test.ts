@@ -102,9 +102,13 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
   },
   kubernetes: async () => {
     await untilPage("n3", "30080/", (text) => text === "hello from a ConfigMap\n");
-    const version = async () => (await fleet.client("n1").inspect({ namespace: "default", name: "greeter" })).templateHash;
+    const version = async () =>
+      (await fleet.client("n1").inspect({ namespace: "default", name: "greeter" })).templateHash;
     const [before, path] = [await version(), join(fleet.directory, "pages.yaml")];
-    writeFileSync(path, readFileSync(join(directory, "kubernetes/pages.yaml"), "utf8").replace("hello", "bye"));
+    writeFileSync(
+      path,
+      readFileSync(join(directory, "kubernetes/pages.yaml"), "utf8").replace("hello", "bye"),
+    );
     await fleet.text("n2", "apply", "-f", path, "--wait", "--timeout", "2m");
     await untilPage("n3", "30080/", (text) => text === "bye from a ConfigMap\n");
     expect(await version()).toBe(before);
@@ -120,7 +124,8 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
 test("every manifest of examples/ has a check here", () => {
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
   const manifests = files.filter(
-    (file) => /\.(ya?ml|json)$/.test(file) && !/^(kubernetes|monitoring|outages|vm-operations|wasm)\//.test(file),
+    (file) =>
+      /\.(ya?ml|json)$/.test(file) && !/^(kubernetes|monitoring|outages|vm-operations|wasm)\//.test(file),
   );
   expect([...manifests, "kubernetes"].toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });

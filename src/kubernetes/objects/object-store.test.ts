@@ -92,6 +92,7 @@ test("a changed Secret updates a Deployment, and does not run a Job again", asyn
   const once = () => client.inspect({ namespace: "jobs", name: "once" });
   await put("jobs", job, deployment(usesSecret), secret("one"));
   await waitFor("the job has run", async () => (await once()).job?.last !== undefined);
+  expect((await once()).job?.last?.reason).toBeUndefined();
   const [jobBefore, webBefore] = [await once(), await web("jobs")];
   await put("jobs", secret("two"), job);
   expect((await once()).spec).toEqual(jobBefore.spec);

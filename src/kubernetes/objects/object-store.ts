@@ -26,7 +26,8 @@ import {
   type WriteOptions,
 } from "./stored-object.ts";
 
-const attemptsMax = 6;
+/** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
+const retryMsMax = 20_000;
 /** A new workload waits this long for the replicas of a deleted one with its name to stop. */
 const deletionWaitMs = 50_000;
 
@@ -124,19 +125,21 @@ class FleetObjectStore implements ObjectStore {
     return queue;
   }
 
-  /** Runs a read-modify-write in the namespace's queue, and again after a concurrent write. */
+  /** Runs a read-modify-write in the namespace's queue, and again after a concurrent write or a failover. */
   #attempt<Result>(
     key: ObjectKey,
     change: (snapshot: NamespaceSnapshot, queue: NamespaceQueue) => Promise<Result>,
   ): Promise<Result> {
     const queue = this.#queueOf(documentKeyOf(key).namespace);
     return queue.run(async () => {
+      const untilMs = performance.now() + retryMsMax;
       for (let attempt = 1; ; attempt++) {
         try {
           return await change(await this.#readFor(key, queue), queue);
         } catch (error) {
           queue.snapshot = undefined;
-          if (!isConcurrentWrite(error) || attempt === attemptsMax) throw error;
+          const isTransient = isConcurrentWrite(error) || hasCode(error, "no-steward", "no-quorum");
+          if (!isTransient || performance.now() > untilMs) throw error;
           await Bun.sleep(50 * attempt);
         }
       }

@@ -1,5 +1,5 @@
 /**
- * Deployments with `everywhere` run one replica on each eligible node, like a DaemonSet. The leader adds a
+ * Deployments with `everywhere` run one replica on each eligible node. The leader adds a
  * slot when a node arrives. When the node goes, the leader removes the slot, so that the replica is not
  * rescheduled elsewhere.
  */
