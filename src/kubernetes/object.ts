@@ -2,6 +2,9 @@
 import type { ObjectMeta } from "kubernetes-types/meta/v1";
 import type { PathKey } from "../manifest/field-path.ts";
 
+/** For add-ons, which do not import the manifest layer. */
+export { formatPath } from "../manifest/field-path.ts";
+
 /** A validated object in its kind's current API version. A namespaced object always has its namespace. */
 export interface KubernetesObject {
   readonly apiVersion: string;

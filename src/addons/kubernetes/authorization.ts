@@ -1,0 +1,72 @@
+/**
+ * Muster's roles in Kubernetes' terms. The agent enforces the roles; these functions answer `kubectl auth`,
+ * and refuse a request before its body is read.
+ */
+import * as v from "valibot";
+import type { Resource } from "../../kubernetes/resources.ts";
+import { hasRoleIn, systemNamespace, type Caller, type Role } from "../../model/permissions/caller.ts";
+import { servedResources } from "./discovery.ts";
+import type { Target } from "./reader.ts";
+import { StatusError } from "./status-error.ts";
+import { parseAs, readBody } from "./writing/request-body.ts";
+
+/** Returns why the caller may not read the target, or change or enter it. Returns undefined if the caller may. */
+export function denialOf(caller: Caller, isRead: boolean, target: Target): string | undefined {
+  const [role, namespace] = requirementOf(isRead, target);
+  if (hasRoleIn(caller, role, namespace)) return undefined;
+  const granted = caller.namespaces === undefined ? "" : ` in ${caller.namespaces.join(", ")}`;
+  const needed = namespace === undefined ? "" : ` in the namespace ${namespace}`;
+  return `${caller.name} has the ${caller.role} role${granted}, and this request needs the ${role} role${needed}; an operator can grant it with muster access add`;
+}
+
+function requirementOf(
+  isRead: boolean,
+  { resource, namespace, name }: Target,
+): readonly [Role, string | undefined] {
+  if (resource.kind === "Node") return [isRead ? "viewer" : "operator", undefined];
+  if (resource.kind === "Namespace") return [isRead ? "viewer" : "editor", name];
+  if (isRead && resource.storage !== "document")
+    return ["viewer", resource.namespaced ? namespace : undefined];
+  return ["editor", resource.namespaced ? namespace : systemNamespace];
+}
+
+const text = v.nullish(v.string(), "");
+const accessReviewSchema = v.object({
+  spec: v.object({
+    resourceAttributes: v.nullish(
+      v.object({ verb: text, resource: text, subresource: text, namespace: text, name: text }),
+    ),
+  }),
+});
+
+export async function serveReview(
+  caller: Caller,
+  { apiVersion, kind }: Resource,
+  request: Request,
+): Promise<Response> {
+  if (request.method !== "POST") throw new StatusError("MethodNotAllowed", `a ${kind} can only be created`);
+  const respond = (fields: object): Response =>
+    Response.json({ apiVersion, kind, metadata: {}, ...fields }, { status: 201 });
+  if (kind === "SelfSubjectReview") {
+    const extra = { namespaces: caller.namespaces };
+    return respond({
+      status: { userInfo: { username: caller.name, groups: [`muster:${caller.role}`], extra } },
+    });
+  }
+  const { spec } = parseAs(accessReviewSchema, await readBody(request));
+  if (!spec.resourceAttributes) return respond({ spec, status: { allowed: true } });
+  const { verb, resource: plural, subresource, namespace, name } = spec.resourceAttributes;
+  const resource = servedResources.find((one) => one.plural === plural);
+  if (resource === undefined) return respond({ spec, status: { allowed: caller.role === "operator" } });
+  const isRead = ["get", "list", "watch"].includes(verb) && !entersContainer(subresource);
+  const reason = denialOf(caller, isRead, {
+    resource,
+    namespace: namespace || undefined,
+    name: name || undefined,
+  });
+  return respond({ spec, status: { allowed: reason === undefined, reason } });
+}
+
+export function entersContainer(subresource: string | undefined): boolean {
+  return subresource === "exec" || subresource === "attach" || subresource === "portforward";
+}

@@ -1,0 +1,135 @@
+/** The part of the fleet's state that one caller has needed, and the reads that bring it up to date. */
+import type { MusterClient } from "../../../../client/muster-client.ts";
+import type { ObjectKey } from "../../../../kubernetes/object.ts";
+import { documentKeyOf } from "../../../../kubernetes/objects/records.ts";
+import { hasNamespace, hasRoleIn, type Caller } from "../../../../model/permissions/caller.ts";
+import type { NodeView } from "../../../../model/views.ts";
+import type { WatchLine } from "../../../../model/watch/stream.ts";
+import { possibleOwners } from "../objects/deployment-objects.ts";
+import type { Inputs, Needs } from "../objects/kinds.ts";
+import { DeploymentCache } from "./deployment-cache.ts";
+import { DocumentCache } from "./document-cache.ts";
+
+export class FleetCache {
+  readonly deployments: DeploymentCache;
+  readonly documents: DocumentCache;
+  readonly #client: MusterClient;
+  readonly #caller: Caller;
+  readonly #onChange: (namespace: string) => void;
+  #nodes = new Map<string, NodeView>();
+  #namespaces: readonly string[] = [];
+  /** The namespaces of the watch's objects when `#namespaces` was read. */
+  #watchedNamespaces = new Set<string>();
+
+  /** `onChange` gets the namespace "" for a change of the nodes or of the list of namespaces. */
+  constructor(
+    client: MusterClient,
+    caller: Caller,
+    signal: AbortSignal,
+    onChange: (namespace: string) => void,
+  ) {
+    this.#client = client;
+    this.#caller = caller;
+    this.#onChange = onChange;
+    this.deployments = new DeploymentCache(client, signal, onChange);
+    this.documents = new DocumentCache(client, onChange);
+  }
+
+  readsDocuments(namespace: string | undefined): boolean {
+    return hasRoleIn(this.#caller, "editor", namespace);
+  }
+
+  #needsDeployments({ deployments = false, documents }: Needs, namespace: string | undefined): boolean {
+    return deployments || (documents === "Service" && !this.readsDocuments(namespace));
+  }
+
+  inputs({ documents = "" }: Needs, namespace: string | undefined): Inputs {
+    return {
+      stored: this.readsDocuments(namespace) ? this.documents.objects(documents, namespace) : undefined,
+      deployments: this.deployments.states(namespace),
+      nodes: [...this.#nodes.values()].filter(({ status }) => status !== "left"),
+      namespaces: this.#namespaces,
+    };
+  }
+
+  receive(line: WatchLine): void {
+    if ("deployment" in line) this.deployments.receive(line);
+    else if ("document" in line) this.documents.receive(line);
+    else if ("node" in line) {
+      if ("is" in line) this.#nodes.set(line.node, line.is);
+      else this.#nodes.delete(line.node);
+      this.#onChange("");
+    }
+  }
+
+  /** Reads all that a list needs. Returns the names of the unavailable deployments. */
+  async readAll(needs: Needs, namespace: string | undefined): Promise<readonly string[]> {
+    const [unavailable] = await Promise.all([
+      this.#needsDeployments(needs, namespace) ? this.deployments.readAll(needs, namespace) : [],
+      needs.documents && this.readsDocuments(namespace) && this.documents.readAll(needs.documents, namespace),
+      needs.nodes && this.#readNodes(),
+      needs.namespaces && this.#readNamespaces(),
+    ]);
+    return unavailable;
+  }
+
+  /** Reads all that one object needs. Rejects if the object may exist but cannot be read. */
+  async readOne(needs: Needs, key: ObjectKey): Promise<void> {
+    const { kind, namespace, name } = key;
+    const { documents, namespaces, ...others } = needs;
+    const document = documentKeyOf(key);
+    if (documents === kind && this.readsDocuments(document.namespace)) {
+      await Promise.all([this.documents.read(document), this.readAll(others, namespace)]);
+      if (namespaces && !this.documents.slots.at(document).value?.stored) await this.#readNamespaces();
+    } else if (namespace !== undefined && documents === undefined && !needs.history)
+      await Promise.all(
+        possibleOwners(kind, name).map((name) => this.deployments.read({ namespace, name }, needs)),
+      );
+    else await this.readAll(needs, namespace);
+  }
+
+  /** Returns the reads that the watch has made necessary, each with an id. */
+  pendingReads(needs: Needs, namespace: string | undefined): ReadonlyMap<string, () => Promise<void>> {
+    const reads = new Map<string, () => Promise<void>>();
+    if (this.#needsDeployments(needs, namespace))
+      for (const key of this.deployments.outdated(needs, namespace))
+        reads.set(`${key.namespace}/${key.name}`, () => this.deployments.read(key, needs));
+    if (needs.documents !== undefined)
+      for (const key of this.documents.outdated(needs.documents, namespace))
+        reads.set(`${key.namespace}/${key.name}`, () => this.documents.read(key));
+    if (needs.namespaces && !Bun.deepEquals(this.#watchedNamespaces, this.#namespacesInWatch()))
+      reads.set("", () => this.#readNamespaces());
+    return reads;
+  }
+
+  #namespacesInWatch(): Set<string> {
+    const slots = [...this.deployments.slots.in(undefined), ...this.documents.slots.in(undefined)];
+    return new Set(slots.filter(({ watched }) => watched).map(({ key }) => key.namespace));
+  }
+
+  async #readNodes(): Promise<void> {
+    // A machine that has joined again shares its name with its dead predecessor.
+    const nodes = (await this.#client.nodes()).toSorted(
+      (a, b) => Number(a.status === "alive") - Number(b.status === "alive"),
+    );
+    this.#nodes = new Map(nodes.map((node) => [node.name, node]));
+    this.#onChange("");
+  }
+
+  async #readNamespaces(): Promise<void> {
+    const watched = this.#namespacesInWatch();
+    const [listed, documents] = await Promise.all([
+      this.#client.namespaces(),
+      this.readsDocuments(undefined) ? this.#client.documents.list(undefined) : [],
+    ]);
+    const names = new Set([
+      "default",
+      ...watched,
+      ...listed.map(({ name }) => name),
+      ...documents.map(({ namespace }) => namespace),
+    ]);
+    this.#namespaces = [...names].filter((name) => hasNamespace(this.#caller, name));
+    this.#watchedNamespaces = watched;
+    this.#onChange("");
+  }
+}

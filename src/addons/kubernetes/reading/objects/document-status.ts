@@ -1,0 +1,64 @@
+/** The status of claims, autoscalers and disruption budgets. */
+import type { KubernetesObject } from "../../../../kubernetes/object.ts";
+import { isMap, mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
+import { matchesLabels, requirementsOf } from "../selectors.ts";
+import { shareOf } from "./controllers.ts";
+import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
+import { condition } from "./metadata.ts";
+import { activeReplicas } from "./workload.ts";
+
+export function claimStatus(claim: KubernetesObject): object {
+  return {
+    phase: "Bound",
+    accessModes: valueAt(claim, "spec", "accessModes"),
+    capacity: valueAt(claim, "spec", "resources", "requests"),
+  };
+}
+
+export function autoscalerStatus(
+  autoscaler: KubernetesObject,
+  deployments: readonly DeploymentState[],
+): object {
+  const name = valueAt(autoscaler, "spec", "scaleTargetRef", "name");
+  const view = deployments.find((one) => one.view.name === name)?.view;
+  const { loadPercent, isOverloaded = false } = view?.scale ?? {};
+  const current = { averageUtilization: loadPercent };
+  return {
+    observedGeneration: autoscaler.metadata.generation,
+    currentReplicas: view && activeReplicas(view).length,
+    desiredReplicas: view?.desired ?? 0,
+    currentMetrics:
+      loadPercent === undefined ? [] : [{ type: "Resource", resource: { name: "cpu", current } }],
+    conditions: [
+      condition("AbleToScale", view !== undefined, undefined, {
+        reason: view ? "ReadyForNewScale" : "FailedGetScale",
+      }),
+      condition("ScalingActive", view?.scale !== undefined, undefined, {
+        reason: view?.scale ? "ValidMetricFound" : "ScalingDisabled",
+      }),
+      condition("ScalingLimited", isOverloaded, undefined, {
+        reason: isOverloaded ? "TooManyReplicas" : "DesiredWithinRange",
+      }),
+    ],
+  };
+}
+
+export function budgetStatus(budget: KubernetesObject, deployments: readonly DeploymentState[]): object {
+  const { selector, minAvailable, maxUnavailable } = mapAt(budget, "spec");
+  const requirements = isMap(selector) ? requirementsOf(selector) : undefined;
+  const workloads = deployments
+    .map((state) => deploymentObjectsOf(state).workload)
+    .filter(({ current }) => requirements && matchesLabels(requirements, current.template.metadata?.labels));
+  const expectedPods = workloads.reduce((sum, { desired }) => sum + desired, 0);
+  const currentHealthy = workloads.reduce((sum, { view }) => sum + view.running, 0);
+  const share = Math.ceil(shareOf(maxUnavailable ?? minAvailable, expectedPods));
+  const desiredHealthy = maxUnavailable === undefined ? share : Math.max(0, expectedPods - share);
+  const disruptionsAllowed = Math.max(0, currentHealthy - desiredHealthy);
+  return {
+    observedGeneration: budget.metadata.generation,
+    expectedPods,
+    currentHealthy,
+    desiredHealthy,
+    disruptionsAllowed,
+  };
+}

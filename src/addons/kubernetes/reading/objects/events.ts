@@ -1,0 +1,114 @@
+/** A deployment's history as Events. */
+import { formatCause, formatKind } from "../../../../format/event-cause.ts";
+import type { KubernetesObject } from "../../../../kubernetes/object.ts";
+import type { HistoryEvent } from "../../../../model/cohort/event.ts";
+import { sanitize } from "../../../../model/sanitize.ts";
+import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
+import { memoized, referenceTo, timestampOf, uidOf, type Cause } from "./metadata.ts";
+
+/** The reasons that Kubernetes has for the same occurrences. */
+const reasons = new Map([
+  ["awarded", "Scheduled"],
+  ["running", "Started"],
+  ["unready", "Unhealthy"],
+  ["backoff", "BackOff"],
+  ["releasing", "Killing"],
+  ["unplaceable", "FailedScheduling"],
+]);
+const warnings = new Set([
+  "conflict",
+  "refused",
+  "unready",
+  "limited",
+  "backoff",
+  "broken",
+  "failed",
+  "unplaceable",
+]);
+const protocolSteps = new Set([
+  "called",
+  "promised",
+  "steward",
+  "handing-over",
+  "voter-added",
+  "voter-removed",
+]);
+
+export const eventsOf = memoized((state: DeploymentState): readonly KubernetesObject[] => {
+  const { workload, pods } = deploymentObjectsOf(state);
+  const { object, view, blocked, current } = workload;
+  const byPromise = new Map(pods.map((pod) => [pod.instance?.promise, pod.object]));
+  const subjectOf = ({ promise, replica }: HistoryEvent): object => {
+    if (promise === undefined || replica === undefined || object.kind === "Pod" || view.job)
+      return referenceTo(object);
+    const pod = byPromise.get(promise);
+    return pod
+      ? referenceTo(pod)
+      : { apiVersion: "v1", kind: "Pod", namespace: view.namespace, name: `${view.name}-${replica}` };
+  };
+  const eventOf = (
+    id: unknown,
+    atMs: number,
+    involvedObject: object,
+    isWarning: boolean,
+    { reason, message = "" }: Cause,
+  ): KubernetesObject => {
+    const [uid, time] = [uidOf(view.id, id), timestampOf(atMs)];
+    // Clients show events in the order of their names.
+    const name = `${view.name}.${Math.floor(atMs).toString(16)}${uid.slice(0, 6)}`;
+    return {
+      apiVersion: "v1",
+      kind: "Event",
+      metadata: { namespace: view.namespace, name, uid, creationTimestamp: time },
+      involvedObject,
+      type: isWarning ? "Warning" : "Normal",
+      reason,
+      message: sanitize(message),
+      source: { component: "muster" },
+      reportingComponent: "muster",
+      firstTimestamp: time,
+      lastTimestamp: time,
+      count: 1,
+    };
+  };
+  const events = (state.history ?? [])
+    .filter(({ kind }) => !protocolSteps.has(kind))
+    .map((event) => eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)));
+  return blocked
+    ? [...events, eventOf(blocked, current.declaredMs, referenceTo(object), true, blocked)]
+    : events;
+});
+
+function causeOf(event: HistoryEvent): Cause {
+  const kind = formatKind(event.kind);
+  const reason =
+    reasons.get(event.kind) ??
+    kind.replace(/(?:^|[- ])(\w)/g, (_all, letter: string) => letter.toUpperCase());
+  return { reason, message: formatCause(event) || kind };
+}
+
+/** Converts an Event of the core group to one of `events.k8s.io`. */
+export const inEventsGroup = memoized((event: KubernetesObject): KubernetesObject => {
+  const {
+    involvedObject,
+    message,
+    source,
+    reportingComponent,
+    firstTimestamp,
+    lastTimestamp,
+    count,
+    ...same
+  } = event;
+  return {
+    ...same,
+    apiVersion: "events.k8s.io/v1",
+    eventTime: null,
+    regarding: involvedObject,
+    note: message,
+    reportingController: reportingComponent,
+    deprecatedSource: source,
+    deprecatedFirstTimestamp: firstTimestamp,
+    deprecatedLastTimestamp: lastTimestamp,
+    deprecatedCount: count,
+  };
+});

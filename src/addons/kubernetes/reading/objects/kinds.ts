@@ -1,0 +1,142 @@
+/** For each kind: the parts of the fleet's state that it needs, and the function that computes its objects. */
+import type { KubernetesObject } from "../../../../kubernetes/object.ts";
+import type { StoredObject } from "../../../../kubernetes/objects/stored-object.ts";
+import type { Resource } from "../../../../kubernetes/resources.ts";
+import { withDefaults } from "../../../../kubernetes/schema/defaults.ts";
+import type { NodeView } from "../../../../model/views.ts";
+import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
+import { autoscalerStatus, budgetStatus, claimStatus } from "./document-status.ts";
+import { eventsOf, inEventsGroup } from "./events.ts";
+import { autoscalersFromSpec, servicesFromSpec } from "./from-spec.ts";
+import { uidOf } from "./metadata.ts";
+import { loadBalancerStatus, nodeOf } from "./nodes.ts";
+import { endpointsOf, serviceOf } from "./services.ts";
+import { servedFormOf } from "./workload.ts";
+
+export interface Needs {
+  /** The kind whose documents are needed. */
+  readonly documents?: string;
+  readonly deployments?: boolean;
+  readonly versions?: boolean;
+  readonly history?: boolean;
+  readonly nodes?: boolean;
+  readonly namespaces?: boolean;
+}
+
+/** The state of one namespace, or of the fleet for a cluster-scoped kind. */
+export interface Inputs {
+  /** Undefined if the caller may not read documents. */
+  readonly stored: readonly StoredObject[] | undefined;
+  readonly deployments: readonly DeploymentState[];
+  readonly nodes: readonly NodeView[];
+  readonly namespaces: readonly string[];
+}
+
+interface Recipe {
+  readonly needs: Needs;
+  /** Of two objects with one name, the first is served. */
+  objects(inputs: Inputs): readonly KubernetesObject[];
+}
+
+/** The kinds in documents that a viewer gets in a form made from the deployments. */
+export const kindsForViewers: readonly string[] = ["Service", "HorizontalPodAutoscaler", "Namespace"];
+
+export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
+  const stored = (inputs: Inputs) => inputs.stored?.map(servedFormOf) ?? [];
+  const computed = ({ deployments }: Inputs) =>
+    deployments.flatMap((state) => deploymentObjectsOf(state).objects).filter((one) => one.kind === kind);
+  const services = (inputs: Inputs) =>
+    inputs.stored ? stored(inputs) : inputs.deployments.flatMap(({ view }) => servicesFromSpec(view));
+  const withStatus = (
+    needs: Needs,
+    objects: Recipe["objects"],
+    statusOf: (object: KubernetesObject, inputs: Inputs) => object,
+  ): Recipe => ({
+    needs: { ...needs, documents: kind },
+    objects: (inputs) => objects(inputs).map((object) => ({ ...object, status: statusOf(object, inputs) })),
+  });
+  switch (kind) {
+    case "Pod":
+      return {
+        needs: { deployments: true, versions: true },
+        objects: ({ deployments }) =>
+          ownedLast(
+            deployments.flatMap((state) => deploymentObjectsOf(state).pods.map(({ object }) => object)),
+          ),
+      };
+    case "ReplicaSet":
+    case "ControllerRevision":
+      return {
+        needs: { deployments: true, versions: true },
+        objects: (inputs) => ownedLast(computed(inputs)),
+      };
+    case "Event":
+      return {
+        needs: { deployments: true, history: true },
+        objects: ({ deployments }) =>
+          deployments.flatMap(eventsOf).map((event) => (apiVersion === "v1" ? event : inEventsGroup(event))),
+      };
+    case "Node":
+      return { needs: { nodes: true }, objects: ({ nodes }) => nodes.map(nodeOf) };
+    case "Service":
+      return {
+        needs: { documents: kind, nodes: true },
+        objects: (inputs) => services(inputs).map((one) => serviceOf(one, inputs.nodes)),
+      };
+    case "Endpoints":
+    case "EndpointSlice":
+      return {
+        needs: { documents: "Service", deployments: true },
+        objects: (inputs) =>
+          endpointsOf(services(inputs), inputs.deployments).filter((one) => one.kind === kind),
+      };
+    case "Namespace":
+      return withStatus(
+        { namespaces: true },
+        (inputs) => [...stored(inputs), ...inputs.namespaces.map(implicitNamespace)],
+        () => ({ phase: "Active" }),
+      );
+    case "Ingress":
+      return withStatus({ nodes: true }, stored, (_ingress, { nodes }) => loadBalancerStatus(nodes));
+    case "PersistentVolume":
+      return withStatus({}, stored, () => ({ phase: "Available" }));
+    case "PersistentVolumeClaim":
+      return withStatus(
+        { deployments: true },
+        (inputs) => (inputs.stored ? [...stored(inputs), ...computed(inputs)] : []),
+        claimStatus,
+      );
+    case "PodDisruptionBudget":
+      return withStatus({ deployments: true }, stored, (budget, { deployments }) =>
+        budgetStatus(budget, deployments),
+      );
+    case "HorizontalPodAutoscaler":
+      return withStatus(
+        { deployments: true },
+        (inputs) =>
+          inputs.stored
+            ? stored(inputs)
+            : inputs.deployments.flatMap(({ view }) => autoscalersFromSpec(view)),
+        (autoscaler, { deployments }) => autoscalerStatus(autoscaler, deployments),
+      );
+    default:
+      if (storage === "deployment")
+        return { needs: { deployments: true }, objects: (inputs) => ownedLast(computed(inputs)) };
+      return storage === "document"
+        ? { needs: { documents: kind }, objects: stored }
+        : { needs: {}, objects: () => [] };
+  }
+}
+
+function ownedLast(objects: readonly KubernetesObject[]): readonly KubernetesObject[] {
+  const rank = ({ metadata }: KubernetesObject): number => metadata.ownerReferences?.length ?? 0;
+  return objects.toSorted((a, b) => rank(a) - rank(b));
+}
+
+function implicitNamespace(name: string): KubernetesObject {
+  return withDefaults({
+    apiVersion: "v1",
+    kind: "Namespace",
+    metadata: { name, uid: uidOf("Namespace", name) },
+  });
+}

@@ -1,0 +1,112 @@
+/** The status of a Pod and of its containers. */
+import type { Container, PodSpec } from "kubernetes-types/core/v1";
+import { formatExitReason, formatReason, formatSchedulingReasons } from "../../../../format/event-cause.ts";
+import { failedContainer } from "../../../../model/cohort/promise.ts";
+import type { ContainerView, ReplicaView } from "../../../../model/views.ts";
+import { condition, timestampOf, type Cause } from "./metadata.ts";
+import type { Workload } from "./workload.ts";
+
+export type Instance = Pick<
+  ReplicaView,
+  "phase" | "ready" | "sinceMs" | "containers" | "message" | "ipv4" | "nodeName"
+>;
+
+/** The exit code that Kubernetes reports for a container whose exit was not observed. */
+const unknownExitCode = 137;
+
+/** Returns the status of a Pod that has no node. */
+export function pendingStatus({ view, blocked, current }: Workload, spec: PodSpec): object {
+  const unplaced = { reason: "Unschedulable", message: formatSchedulingReasons(view.unplaced) };
+  const cause = blocked ?? (view.unplaced.length > 0 ? unplaced : {});
+  const state = { waiting: { ...blocked, reason: "CreateContainerConfigError" } };
+  return {
+    phase: "Pending",
+    message: cause.message,
+    conditions: ["PodScheduled", "Ready"].map((type) => condition(type, false, current.declaredMs, cause)),
+    containerStatuses:
+      blocked &&
+      spec.containers.map(({ name, image }) => ({
+        name,
+        image,
+        imageID: "",
+        ready: false,
+        restartCount: 0,
+        state,
+      })),
+  };
+}
+
+export function podStatus(instance: Instance, spec: PodSpec): object {
+  const { ready, sinceMs, containers, ipv4 } = instance;
+  const phase = phaseOf(instance);
+  const isInitialized =
+    containers.length === 0
+      ? !spec.initContainers?.length
+      : containers.every((one) => !one.isInit || (one.phase === "completed" && one.exitCode === 0));
+  const message = instance.message && formatReason(instance.message);
+  const unready = ready
+    ? {}
+    : { reason: phase === "Succeeded" ? "PodCompleted" : "ContainersNotReady", message };
+  const statusOf = (container: Container): object => containerStatus(container, instance, isInitialized);
+  return {
+    phase,
+    ...(phase === "Unknown" && { reason: "NodeLost", message }),
+    conditions: [
+      condition("Initialized", isInitialized, sinceMs),
+      condition("Ready", ready, sinceMs, unready),
+      condition("ContainersReady", ready, sinceMs, unready),
+      condition("PodScheduled", true, sinceMs),
+    ],
+    ...(ipv4 !== undefined && { podIP: ipv4, podIPs: [{ ip: ipv4 }] }),
+    startTime: timestampOf(sinceMs),
+    initContainerStatuses: spec.initContainers?.map(statusOf),
+    containerStatuses: spec.containers.map(statusOf),
+  };
+}
+
+function phaseOf({ phase, containers }: Instance): string {
+  if (phase === "broken") return "Unknown";
+  if (phase === "completed") return failedContainer(containers) === undefined ? "Succeeded" : "Failed";
+  const hasStarted = containers.some(
+    (one) => !one.isInit && (one.phase === "running" || one.exitCode !== undefined),
+  );
+  return hasStarted || ["running", "stopping", "releasing"].includes(phase) ? "Running" : "Pending";
+}
+
+function containerStatus({ name, image }: Container, instance: Instance, isInitialized: boolean): object {
+  const report = instance.containers.find((one) => one.name === name);
+  const time = timestampOf(instance.sinceMs);
+  const started = report?.phase === "running" || report?.phase === "stopping";
+  const hasEnded = report?.phase === "completed";
+  const exit =
+    report && (hasEnded || report.exitCode !== undefined)
+      ? { terminated: { ...exitOf(report), finishedAt: time } }
+      : {};
+  const waiting = waitingCause(report, instance) ?? {
+    reason: isInitialized ? "ContainerCreating" : "PodInitializing",
+  };
+  return {
+    name,
+    image,
+    imageID: report?.imageDigest ?? "",
+    ready: report?.isInit
+      ? hasEnded && report.exitCode === 0
+      : instance.phase !== "broken" && (report?.ready ?? false),
+    started,
+    restartCount: report?.restarts ?? 0,
+    state: started ? { running: { startedAt: time } } : hasEnded ? exit : { waiting },
+    lastState: hasEnded ? {} : exit,
+  };
+}
+
+function exitOf({ exitCode = unknownExitCode, oomKilled, lastEnd }: ContainerView): object {
+  const reason = oomKilled ? "OOMKilled" : exitCode === 0 ? "Completed" : "Error";
+  return { exitCode, reason, message: lastEnd && formatExitReason(lastEnd) };
+}
+
+function waitingCause(report: ContainerView | undefined, instance: Instance): Cause | undefined {
+  if (report === undefined || (report.phase !== "backoff" && !report.needsChange)) return undefined;
+  const message = formatReason(report.message ?? instance.message ?? "");
+  if (report.exitCode !== undefined) return { reason: "CrashLoopBackOff", message };
+  return { reason: report.imageDigest === undefined ? "ImagePullBackOff" : "CreateContainerError", message };
+}

@@ -1,0 +1,143 @@
+/** Replicas as Pods. */
+import type { PodSpec } from "kubernetes-types/core/v1";
+import type { KubernetesObject } from "../../../../kubernetes/object.ts";
+import { listAt, mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
+import { podIndexLabel, podNameLabel } from "../../../../kubernetes/translate/workload.ts";
+import type { ReplicaView } from "../../../../model/views.ts";
+import { versionHeader, versionLabels } from "./controllers.ts";
+import { ownedBy, timestampOf, uidOf } from "./metadata.ts";
+import { pendingStatus, podStatus, type Instance } from "./pod-status.ts";
+import { findVersion, isTerminating, type Version, type Workload } from "./workload.ts";
+
+export interface ReplicaPod {
+  readonly object: KubernetesObject;
+  readonly replica: number;
+  /** Undefined for a Pod that is not scheduled, and for a job's Pod after its try. */
+  readonly instance: ReplicaView | undefined;
+  /** The number of the job's run. */
+  readonly run?: number | undefined;
+}
+
+export function podObject(
+  workload: Workload,
+  { template, declaredMs }: Version,
+  instance: Instance | undefined,
+  metadata: KubernetesObject["metadata"],
+): KubernetesObject {
+  const spec: PodSpec = template.spec ?? { containers: [] };
+  const { annotations } = template.metadata ?? {};
+  const creationTimestamp = timestampOf(instance?.sinceMs ?? declaredMs);
+  return {
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: {
+      namespace: workload.view.namespace,
+      creationTimestamp,
+      ...(annotations && { annotations }),
+      ...metadata,
+    },
+    spec: { ...spec, nodeName: instance?.nodeName ?? spec.nodeName },
+    status: instance === undefined ? pendingStatus(workload, spec) : podStatus(instance, spec),
+  };
+}
+
+/** Returns the Pod of a workload whose kind is Pod. A replica of an earlier spec does not count. */
+export function singlePodOf(workload: Workload): ReplicaPod {
+  const { view, object, current, blocked } = workload;
+  const instance = view.replicas
+    .toSorted(byPrecedence)
+    .find(({ templateHash }) => !blocked && templateHash === view.templateHash);
+  return {
+    object: podObject(workload, current, instance, object.metadata),
+    replica: instance?.replica ?? 0,
+    instance,
+  };
+}
+
+/** Sorts terminating instances last, and otherwise the oldest first. A promise's id ends in a counter. */
+function byPrecedence(a: ReplicaView, b: ReplicaView): number {
+  return (
+    Number(isTerminating(a)) - Number(isTerminating(b)) ||
+    a.promise.localeCompare(b.promise, "en", { numeric: true })
+  );
+}
+
+/**
+ * Returns a Pod `NAME-REPLICA` for each wanted or running replica. While a replica has two instances, the
+ * replacement has the suffix `-next`, until it takes the name and the terminating instance gets `-old`.
+ */
+export function podsOf(workload: Workload): readonly ReplicaPod[] {
+  const { view, desired } = workload;
+  const slots = Map.groupBy(view.replicas, ({ replica }) => replica);
+  for (let replica = 0; slots.size < desired; replica++) if (!slots.has(replica)) slots.set(replica, []);
+  return [...slots].flatMap(([replica, instances]) => {
+    const [first, ...others] = instances.toSorted(byPrecedence);
+    return [
+      replicaPod(workload, replica, first, ""),
+      ...others.map((one) => replicaPod(workload, replica, one, isTerminating(one) ? "-old" : "-next")),
+    ];
+  });
+}
+
+function replicaPod(
+  workload: Workload,
+  replica: number,
+  instance: ReplicaView | undefined,
+  suffix: string,
+): ReplicaPod {
+  const { object: owner, view } = workload;
+  const version = findVersion(workload, instance?.templateHash);
+  const name = `${view.name}-${replica}${suffix}`;
+  const isStateful = owner.kind === "StatefulSet";
+  const object = podObject(workload, version, instance, {
+    name,
+    // `kubectl delete pod` restarts the replica in place, and waits for another uid.
+    uid: uidOf(view.namespace, name, instance?.promise, instance?.restarts),
+    labels: {
+      ...versionLabels(workload, version),
+      ...(isStateful && { [podNameLabel]: name, [podIndexLabel]: String(replica) }),
+    },
+    ownerReferences: ownedBy(owner.kind === "Deployment" ? versionHeader(workload, version) : owner),
+    ...(instance &&
+      isTerminating(instance) && {
+        deletionTimestamp: timestampOf(instance.sinceMs),
+        deletionGracePeriodSeconds: Math.ceil(view.spec.template.stopTimeoutMs / 1_000),
+      }),
+  });
+  if (!isStateful) return { object, replica, instance };
+  const claims = listAt(owner, "spec", "volumeClaimTemplates").map((claim) => ({
+    name: valueAt(claim, "metadata", "name"),
+    persistentVolumeClaim: { claimName: claimName(workload, claim, replica) },
+  }));
+  const volumes = [...claims, ...listAt(object, "spec", "volumes")];
+  const spec = {
+    ...mapAt(object, "spec"),
+    hostname: name,
+    subdomain: valueAt(owner, "spec", "serviceName"),
+    volumes,
+  };
+  return { object: { ...object, spec }, replica, instance };
+}
+
+function claimName({ view }: Workload, template: unknown, replica: number): string {
+  return `${valueAt(template, "metadata", "name")}-${view.name}-${replica}`;
+}
+
+/** Returns a StatefulSet's claims, including those whose data remains after scaling down. */
+export function claimsOf(workload: Workload, pods: readonly ReplicaPod[]): readonly KubernetesObject[] {
+  const { object, view } = workload;
+  const { namespace, homes = [] } = view;
+  const { creationTimestamp = timestampOf(0) } = object.metadata;
+  const replicas = [...new Set([...pods, ...homes].map(({ replica }) => replica))];
+  return listAt(object, "spec", "volumeClaimTemplates").flatMap((template) =>
+    replicas.map((replica) => {
+      const name = claimName(workload, template, replica);
+      const labels = {
+        ...mapAt(template, "metadata", "labels"),
+        ...mapAt(object, "spec", "selector", "matchLabels"),
+      } as Record<string, string>;
+      const metadata = { namespace, name, labels, uid: uidOf(namespace, name), creationTimestamp };
+      return { apiVersion: "v1", kind: "PersistentVolumeClaim", metadata, spec: mapAt(template, "spec") };
+    }),
+  );
+}
