@@ -63,6 +63,8 @@ function restoreLost(
   if (!isMap(reduced) || !isMap(edited)) return reduced;
   return mapValues({ ...reduced, ...edited }, (_, key) => {
     const [kept, child] = [valueAt(reduced, key), childField(field, key)];
+    // As in Kubernetes, this deprecated copy outlives a removed `serviceAccountName`.
+    if (key === "serviceAccount" && !edited["serviceAccountName"]) return edited[key];
     if (kept === undefined && child !== undefined && conditionalDefaults.has(key)) return undefined;
     return restoreLost(kept, valueAt(edited, key), valueAt(defaulted, key), child);
   });

@@ -43,7 +43,12 @@ function merge(versions: Versions, field: Field | undefined, side: Side): unknow
   if (field?.shape === "list" && (side === "client" ? field.merge : field.listKeys))
     return mergeList(versions, field, side);
   const isAtomic = side === "client" ? field?.replace : field?.atomic;
-  if (isMap(live) && isMap(sent ?? previous) && !isAtomic) return mergeMap(versions, field, side);
+  if (isMap(live) && isMap(sent ?? previous) && !isAtomic) {
+    const merged = mergeMap(versions, field, side);
+    // Server-side apply removes an optional map together with its last field.
+    const isEmptied = Bun.deepEquals(merged, {}) && Object.keys(live).length > 0;
+    return side === "server" && field?.shape === "pointer" && isEmptied ? undefined : merged;
+  }
   // A value that another writer has changed belongs to that writer.
   return sent ?? (!isUnchanged(previous) || others.some(isUnchanged) ? live : undefined);
 }

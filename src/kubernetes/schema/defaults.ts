@@ -80,6 +80,8 @@ const constants: Readonly<Record<string, JsonMap>> = {
     podManagementPolicy: "OrderedReady",
     persistentVolumeClaimRetentionPolicy: { whenDeleted: "Retain", whenScaled: "Retain" },
   },
+  RollingUpdateDeployment: { maxUnavailable: "25%", maxSurge: "25%" },
+  RollingUpdateDaemonSet: { maxUnavailable: 1, maxSurge: 0 },
   RollingUpdateStatefulSetStrategy: { partition: 0 },
   CronJobSpec: {
     concurrencyPolicy: "Allow",
@@ -90,7 +92,6 @@ const constants: Readonly<Record<string, JsonMap>> = {
   PodFailurePolicyOnPodConditionsPattern: { status: "True" },
   ServiceSpec: { type: "ClusterIP", sessionAffinity: "None" },
   Secret: { type: "Opaque" },
-  PersistentVolumeClaim: { apiVersion: "v1", kind: "PersistentVolumeClaim" },
   PersistentVolumeClaimSpec: { volumeMode: "Filesystem" },
   PersistentVolumeSpec: { volumeMode: "Filesystem", persistentVolumeReclaimPolicy: "Retain" },
   StorageClass: { reclaimPolicy: "Delete", volumeBindingMode: "Immediate" },
@@ -121,8 +122,9 @@ const constants: Readonly<Record<string, JsonMap>> = {
   },
 };
 
-function fillStrategy(strategy: JsonMap, rollingUpdate: JsonMap): void {
-  if ((strategy["type"] ??= "RollingUpdate") === "RollingUpdate") fill(strategy, { rollingUpdate });
+function fillStrategy(strategy: JsonMap, rollingUpdateType: string): void {
+  if ((strategy["type"] ??= "RollingUpdate") === "RollingUpdate")
+    strategy["rollingUpdate"] ??= fillType({}, rollingUpdateType);
 }
 
 /** Sets an absent map in an object's section to the labels of its pod template. */
@@ -160,10 +162,10 @@ const computed: Readonly<Record<string, (value: JsonMap) => void>> = {
   Volume(volume) {
     if (Object.keys(volume).every((key) => key === "name")) volume["emptyDir"] = {};
   },
-  DeploymentStrategy: (strategy) => fillStrategy(strategy, { maxUnavailable: "25%", maxSurge: "25%" }),
-  DaemonSetUpdateStrategy: (strategy) => fillStrategy(strategy, { maxUnavailable: 1, maxSurge: 0 }),
+  DeploymentStrategy: (strategy) => fillStrategy(strategy, "RollingUpdateDeployment"),
+  DaemonSetUpdateStrategy: (strategy) => fillStrategy(strategy, "RollingUpdateDaemonSet"),
   StatefulSetUpdateStrategy(strategy) {
-    if (strategy["type"] === undefined) fillStrategy(strategy, { partition: 0 });
+    if (strategy["type"] === undefined) fillStrategy(strategy, "RollingUpdateStatefulSetStrategy");
   },
   ReplicationController(controller) {
     inheritLabels(controller, "metadata", "labels");
@@ -182,6 +184,7 @@ const computed: Readonly<Record<string, (value: JsonMap) => void>> = {
       podReplacementPolicy: spec["podFailurePolicy"] ? "Failed" : "TerminatingOrFailed",
     });
   },
+  PersistentVolumeClaim: (claim) => Object.assign(claim, { apiVersion: "v1", kind: "PersistentVolumeClaim" }),
   ServicePort: (port) => fill(port, { targetPort: port["port"] }),
   ServiceSpec(spec) {
     const { type, sessionAffinity, externalIPs } = spec;

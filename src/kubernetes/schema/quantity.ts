@@ -5,6 +5,8 @@ const pattern =
 const decimalSuffixes = ["n", "u", "m", "", "k", "M", "G", "T", "P", "E"];
 const binarySuffixes = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"];
 const one = 10n ** 9n;
+/** Keeps every canonical form within the 40 digits of the pattern. */
+const nanosMax = 10n ** 39n;
 
 /** Returns a quantity in billionths, rounded away from zero, or undefined if the text is not a quantity. */
 export function quantityNanos(text: string): bigint | undefined {
@@ -18,6 +20,7 @@ export function quantityNanos(text: string): bigint | undefined {
   const divisor = 10n ** BigInt(Math.max(-shift, 0));
   const nanos =
     (BigInt(whole + fraction) * unit * 10n ** BigInt(Math.max(shift, 0)) + divisor - 1n) / divisor;
+  if (nanos > nanosMax) return undefined;
   return sign === "-" ? -nanos : nanos;
 }
 

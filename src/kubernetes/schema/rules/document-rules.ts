@@ -3,6 +3,7 @@ import type { HorizontalPodAutoscalerSpec, MetricSpec } from "kubernetes-types/a
 import type { ConfigMap, PersistentVolumeClaimSpec, Secret, ServiceSpec } from "kubernetes-types/core/v1";
 import type { IngressSpec, NetworkPolicyPeer, NetworkPolicyPort } from "kubernetes-types/networking/v1";
 import type { PodDisruptionBudgetSpec } from "kubernetes-types/policy/v1";
+import type { PolicyRule } from "kubernetes-types/rbac/v1";
 import type { Refuse } from "../findings.ts";
 import { valueAt } from "../json.ts";
 import { quantityNanos } from "../quantity.ts";
@@ -92,6 +93,10 @@ export const documentRules: Rules = {
     const source = metric.type.charAt(0).toLowerCase() + metric.type.slice(1);
     if (valueAt(metric, source) === undefined)
       refuse([source], `is required in a metric of type ${metric.type}`);
+  },
+  PolicyRule({ apiGroups, resources, nonResourceURLs }: PolicyRule, refuse) {
+    if (!nonResourceURLs && !(apiGroups && resources))
+      refuse([], "needs apiGroups and resources, or nonResourceURLs");
   },
   PodDisruptionBudgetSpec(spec: PodDisruptionBudgetSpec, refuse) {
     if (spec.minAvailable !== undefined) exactlyOne("minAvailable", "maxUnavailable")(spec, refuse);

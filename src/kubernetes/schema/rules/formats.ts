@@ -1,4 +1,5 @@
 /** The formats and ranges of single values. */
+import { isIP } from "node:net";
 
 /** Returns the rule that a value breaks, or undefined. */
 export type Format = (value: unknown) => string | undefined;
@@ -91,6 +92,7 @@ const host: Format = (value) =>
     ? "must be a DNS name, not an IP address"
     : dnsName(String(value).replace(/^\*\./, ""));
 const amount: Format = (value) => (String(value).startsWith("-") ? "must not be negative" : undefined);
+const address: Format = (value) => (isIP(String(value)) === 0 ? "must be an IP address" : undefined);
 const workload = { replicas: count, minReadySeconds: count };
 const rollingUpdate = { maxSurge: countOrPercent, maxUnavailable: countOrPercent };
 
@@ -110,6 +112,8 @@ export const formats: Readonly<Record<string, Readonly<Record<string, Format>>>>
   },
   PodSecurityContext: { runAsUser: id, runAsGroup: id, fsGroup: id, supplementalGroups: id },
   SecurityContext: { runAsUser: id, runAsGroup: id },
+  HostAlias: { ip: address },
+  ObjectFieldSelector: { apiVersion: oneOf(["v1"]) },
   Container: { name: dnsLabel },
   ContainerPort: { name: portName, containerPort: portNumber, hostPort: portNumber },
   EnvVar: { name: variableName },
@@ -161,6 +165,7 @@ export const formats: Readonly<Record<string, Readonly<Record<string, Format>>>>
     successfulJobsHistoryLimit: count,
     failedJobsHistoryLimit: count,
   },
+  ServiceSpec: { clusterIP: (value) => (value === "None" ? undefined : address(value)?.concat(" or None")) },
   ServicePort: { name: dnsLabel, port, targetPort: port, nodePort: port },
   IngressRule: { host },
   IngressServiceBackend: { name: serviceName },

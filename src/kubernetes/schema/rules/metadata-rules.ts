@@ -19,6 +19,11 @@ export function checkLabels(
   }
 }
 
+function checkRequirement({ operator, values }: LabelSelectorRequirement, refuse: Refuse): void {
+  if (operator.includes("Exist") !== (values === undefined))
+    refuse(["values"], `${values ? "must be empty" : "is required"} with the operator ${operator}`);
+}
+
 export const metadataRules: Rules = {
   ObjectMeta({ labels, annotations = {} }: ObjectMeta, refuse) {
     checkLabels(labels, "labels", refuse);
@@ -33,8 +38,6 @@ export const metadataRules: Rules = {
       refuse(["annotations"], "must have at most 256 KiB in total; move large values to a ConfigMap");
   },
   LabelSelector: ({ matchLabels }: LabelSelector, refuse) => checkLabels(matchLabels, "matchLabels", refuse),
-  LabelSelectorRequirement({ operator, values }: LabelSelectorRequirement, refuse) {
-    if (operator.endsWith("In") !== (values !== undefined))
-      refuse(["values"], `${values ? "must be empty" : "is required"} with the operator ${operator}`);
-  },
+  LabelSelectorRequirement: checkRequirement,
+  NodeSelectorRequirement: checkRequirement,
 };

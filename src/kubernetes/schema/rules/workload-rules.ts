@@ -15,6 +15,9 @@ import type {
   PodTemplateSpec,
   ReplicationControllerSpec,
   ResourceRequirements,
+  SeccompProfile,
+  SecurityContext,
+  Toleration,
   Volume,
   VolumeMount,
 } from "kubernetes-types/core/v1";
@@ -136,6 +139,18 @@ export const workloadRules: Rules = {
   },
   EnvVar(variable: EnvVar, refuse) {
     if (variable.valueFrom) exactlyOne("value", "valueFrom")(variable, refuse);
+  },
+  SecurityContext({ privileged, allowPrivilegeEscalation }: SecurityContext, refuse) {
+    if (privileged && allowPrivilegeEscalation === false)
+      refuse(["allowPrivilegeEscalation"], "must not be false in a privileged container");
+  },
+  SeccompProfile({ type, localhostProfile }: SeccompProfile, refuse) {
+    if (type === "Localhost" && localhostProfile === undefined)
+      refuse(["localhostProfile"], "is required with the type Localhost");
+  },
+  Toleration({ key, operator, value }: Toleration, refuse) {
+    if (operator !== "Exists" && !key) refuse(["operator"], "must be Exists in a toleration without a key");
+    if (operator === "Exists" && value) refuse(["value"], "must be empty with the operator Exists");
   },
   EnvVarSource: exactlyOne("configMapKeyRef", "secretKeyRef", "fieldRef", "resourceFieldRef", "fileKeyRef"),
   EnvFromSource: exactlyOne("configMapRef", "secretRef"),
