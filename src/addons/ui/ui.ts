@@ -2,62 +2,21 @@
  * The ui add-on, which serves the web dashboard and the API through the ingress, with token authentication.
  */
 import { once } from "node:events";
-import type { MusterClient } from "../../client/muster-client.ts";
-import { siteValues } from "../../model/ingress/site-values.ts";
-import { ingressProgram } from "../../model/ingress/site.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
-import type { Addon, Values } from "../addon.ts";
+import type { Addon } from "../addon.ts";
+import { hostIn, port, siteHints, siteManifest, siteParameters } from "../tokens/site.ts";
 
-const port = 8000;
 const graceMs = 3_000;
 
 export const ui: Addon = {
   name: "ui",
   summary: "serves the web dashboard and the API through the ingress, with token authentication",
   namespace: "muster",
-  parameters: [
-    { name: "host", help: "host name, such as fleet.example.org", required: true, fault: hostFault },
-    {
-      name: "addresses",
-      help: "allow only clients from these networks, comma-separated, such as 192.0.2.0/24",
-      fault: (text) =>
-        siteValues.addresses(listIn(text)).ok
-          ? undefined
-          : "expected comma-separated addresses or networks, such as 192.0.2.0/24,2001:db8::/32",
-    },
-  ],
-  manifest: ({ values }, container) => ({
-    ...container,
-    api: "fleet",
-    replicas: 2,
-    // The deployment is private and publishes no port, so only the ingress can connect. No other client can
-    // forge `X-Forwarded-Proto` to claim that a request used HTTPS.
-    private: true,
-    probes: { readiness: { tcp: port, period: "1s" } },
-    programs: {
-      entrance: [
-        {
-          host: hostIn(values),
-          port,
-          // The timeout is long because an image pull through the API sends nothing until the pull finishes.
-          // An even longer value would affect other hosts: the ingress uses the longest timeout of any host
-          // as the client timeout for all hosts.
-          timeout: "10m",
-          headers: { "Strict-Transport-Security": "max-age=31536000" },
-          ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),
-        },
-      ],
-    },
-  }),
+  parameters: siteParameters,
+  manifest: siteManifest,
   async hint({ values }, client) {
     const host = hostIn(values);
     return [
-      ...((await hasIngress(client))
-        ? []
-        : [
-            `next: install the ingress, which is needed to serve ${host}: muster add ingress mail=YOU@example.org`,
-          ]),
-      `next: point ${host} to the nodes in DNS; muster ingress shows when its certificate is issued`,
+      ...(await siteHints(host, client)),
       `next: create a token with muster access add NAME --role viewer --token, and open https://${host}/#TOKEN`,
       `next: with a token in $MUSTER_TOKEN, you can run this on any computer: muster --host https://${host} ps`,
     ].join("\n");
@@ -66,7 +25,7 @@ export const ui: Addon = {
     // Imported lazily, because every command loads the add-on table and most need no server.
     const [{ serveTokenProxy }, { tokenHolderFactory: clientsOf }, { pageFiles }] = await Promise.all([
       import("./token-proxy/token-proxy.ts"),
-      import("./token-proxy/token-holder.ts"),
+      import("./token-proxy/page-token-holder.ts"),
       import("./server/page-files.ts"),
     ]);
     const proxy = serveTokenProxy({
@@ -81,24 +40,3 @@ export const ui: Addon = {
   },
 };
 
-function hostFault(text: string): string | undefined {
-  const host = siteValues.host(text);
-  return host.ok && !host.value.startsWith("*")
-    ? undefined
-    : "expected one host name such as fleet.example.org, without https://, a port, a path or *";
-}
-
-/** Returns the host name, normalized as the ingress and browsers write it. */
-function hostIn({ host = "" }: Values): string {
-  const read = siteValues.host(host);
-  return read.ok ? read.value : host;
-}
-
-function listIn(text: string): string[] {
-  return text.split(",").map((one) => one.trim());
-}
-
-async function hasIngress(client: MusterClient): Promise<boolean> {
-  const deployments = await client.deployments(ingressProgram.split("/")[0]);
-  return deployments.some((view) => deploymentName(view) === ingressProgram);
-}

@@ -3,6 +3,7 @@
  * the server's own origin may send requests.
  */
 import { ProblemError } from "../../../model/problems/problem.ts";
+import { bearerOf, digestOf } from "../../tokens/bearer.ts";
 
 export const sessionLimits = { links: 16, linkMs: 15 * 60_000, sessions: 32 };
 
@@ -10,11 +11,6 @@ const newLinkHint = "press Enter in the terminal that runs muster ui --web, and 
 
 const newSecret = (): string =>
   crypto.getRandomValues(new Uint8Array(32)).toBase64({ alphabet: "base64url", omitPadding: true });
-
-/**
- * Returns the hash under which a secret is stored. Looking up hashes prevents timing attacks on the secrets.
- */
-export const digestOf = (secret: string): string => Bun.CryptoHasher.hash("sha256", secret, "base64");
 
 export class Sessions {
   /** The expiry time of each link key, oldest first. */
@@ -52,15 +48,6 @@ export class Sessions {
     this.#sessions.set(digest, session);
     return session.signal;
   }
-}
-
-/**
- * Returns the request's bearer token. The token is never read from the URL, because URLs get logged. Cookies
- * are not used either, because a browser would also send a cookie with requests from other pages.
- */
-export function bearerOf({ headers }: Request): string | undefined {
-  return (/^Bearer +(\S+)$/i.exec(headers.get("authorization") ?? "") ??
-    /(?:^|, *)bearer\.([^\s,]+)/.exec(headers.get("sec-websocket-protocol") ?? ""))?.[1];
 }
 
 function unauthorized(message: string): ProblemError {

@@ -1,6 +1,7 @@
 /** Proxies an API request to the agent, and its response back. Both bodies are streamed. */
 import { securityHeaders } from "../server/authentication.ts";
-import type { TokenHolder } from "./token-holder.ts";
+import { relayed } from "../../tokens/relayed-body.ts";
+import type { TokenHolder } from "../../tokens/token-holder.ts";
 
 /**
  * Allowlist of request headers. All others are dropped, in particular the headers that would let a client use
@@ -74,45 +75,3 @@ function picked(headers: Headers, names: readonly string[]): Record<string, stri
   return Object.fromEntries([...headers].filter(([name]) => names.includes(name)));
 }
 
-const newline = 0x0a;
-
-/** Relays a body with backpressure. Aborts `finished` when the body ends. */
-function relayed(
-  body: ReadableStream<Uint8Array>,
-  finished: AbortController,
-  beating: { readonly beat: string; readonly beatMs: number } | undefined,
-): ReadableStream<Uint8Array> {
-  const reader = body.getReader();
-  let isBetweenLines = true;
-  let timer: Timer | undefined;
-  return new ReadableStream({
-    async pull(controller) {
-      if (beating !== undefined && isBetweenLines) {
-        const beat = (): void => {
-          if ((controller.desiredSize ?? 0) > 0) controller.enqueue(Buffer.from(beating.beat));
-        };
-        timer = setInterval(beat, beating.beatMs);
-      }
-      try {
-        const { done, value } = await reader.read();
-        if (done) {
-          controller.close();
-          return finished.abort();
-        }
-        isBetweenLines = value.at(-1) === newline;
-        controller.enqueue(value);
-      } catch {
-        // Abort the connection, so that the client cannot mistake a truncated body for a complete one. No
-        // error object is passed, because Bun's server would print the error.
-        controller.error(undefined);
-        finished.abort();
-      } finally {
-        clearInterval(timer);
-      }
-    },
-    cancel() {
-      clearInterval(timer);
-      finished.abort();
-    },
-  });
-}

@@ -2,11 +2,10 @@
  * The ui add-on's HTTP server, which serves the web dashboard and the API behind the ingress.
  *
  * `X-Forwarded-Proto` and `X-Forwarded-For` can be trusted, because only the ingress can reach the port (see
- * ui.ts), and the ingress overwrites both headers. This file has no API client or socket of its own: every
+ * site.ts), and the ingress overwrites both headers. This file has no API client or socket of its own: every
  * request goes through a `TokenHolder`, which attaches the caller's token.
  */
 import type { Server } from "bun";
-import type { Problem } from "../../../model/problems/problem.ts";
 import { isCrossOrigin } from "../server/authentication.ts";
 import { fileHandler, json, errorResponse } from "../server/responses.ts";
 import type { PageFiles } from "../server/page-files.ts";
@@ -14,14 +13,16 @@ import { problemFor } from "../server/page-access.ts";
 import { handlePageRequest, socketHandler, type SocketHandlers } from "../server/page-session.ts";
 import { proxyRequest } from "./http-proxy.ts";
 import { isSession, proxySession } from "./websocket-proxy.ts";
-import type { CreateTokenHolder } from "./token-holder.ts";
-import { TokenHolders } from "./admission.ts";
+import type { CreateTokenHolder } from "../../tokens/token-holder.ts";
+import { TokenHolders } from "../../tokens/admission.ts";
+import { notEncrypted } from "../../tokens/site.ts";
+import type { PageTokenHolder } from "./page-token-holder.ts";
 
 export interface TokenProxyOptions {
   /** The public host name, in lower case. */
   readonly host: string;
   readonly files: PageFiles;
-  readonly createHolder: CreateTokenHolder;
+  readonly createHolder: CreateTokenHolder<PageTokenHolder>;
   readonly listen: { readonly hostname: string; readonly port: number };
   /** The keep-alive interval of an idle stream. */
   readonly beatMs?: number;
@@ -107,10 +108,3 @@ export function serveTokenProxy({
   };
 }
 
-function notEncrypted(host: string): Problem {
-  return {
-    code: "forbidden",
-    message: "tokens are only accepted over HTTPS",
-    next: `use https://${host}, and replace any token that was sent unencrypted`,
-  };
-}

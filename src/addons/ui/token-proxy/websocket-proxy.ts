@@ -2,7 +2,7 @@
 import type { Server, ServerWebSocket } from "bun";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { firstMessageMs, type SocketHandlers } from "../server/page-session.ts";
-import type { TokenHolder } from "./token-holder.ts";
+import type { TokenHolder } from "../../tokens/token-holder.ts";
 
 /**
  * Limit on input that is buffered for the agent. Normal use never reaches it: the CLI keeps at most a quarter

@@ -1,11 +1,11 @@
 /**
- * Admission control for the bearer tokens that the ui add-on receives. Authentication is left to the agent,
+ * Admission control for the bearer tokens that an add-on receives. Authentication is left to the agent,
  * which checks every request. This file only protects the agent from overload, by rate-limiting tokens that
  * have not been verified yet. Requests with a verified token are never delayed by this limit.
  */
-import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
-import { tokenPattern } from "../../../model/permissions/token.ts";
-import { bearerOf, digestOf } from "../server/authentication.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { tokenPattern } from "../../model/permissions/token.ts";
+import { bearerOf, digestOf } from "./bearer.ts";
 import type { CreateTokenHolder, TokenHolder } from "./token-holder.ts";
 
 export const unknownTokenLimits = {
@@ -23,25 +23,25 @@ export const unknownTokenLimits = {
 /** A token that has been unused for this long is dropped from memory. */
 const idleMs = 10 * 60_000;
 
-export class TokenHolders {
-  readonly #make: CreateTokenHolder;
+export class TokenHolders<Holder extends TokenHolder> {
+  readonly #make: CreateTokenHolder<Holder>;
   /**
    * The verified tokens. `#known`, `#checks` (verifications in progress) and `#refused` are all keyed by the
    * token's hash.
    */
-  readonly #known = new Map<string, TokenHolder>();
-  readonly #checks = new Map<string, Promise<TokenHolder>>();
+  readonly #known = new Map<string, Holder>();
+  readonly #checks = new Map<string, Promise<Holder>>();
   readonly #refused = new Map<string, Problem>();
   /** The number of rejected and pending token verifications per client address. */
   #attempts = new Map<string, number>();
   readonly #rounds = setInterval(() => this.#beginRound(), unknownTokenLimits.roundMs).unref();
 
-  constructor(make: CreateTokenHolder) {
+  constructor(make: CreateTokenHolder<Holder>) {
     this.#make = make;
   }
 
   /** Verifies the request's token if necessary, and returns its `TokenHolder`. Rejects with ProblemError. */
-  async admit(request: Request): Promise<TokenHolder> {
+  async admit(request: Request): Promise<Holder> {
     const token = bearerOf(request);
     if (token === undefined || !tokenPattern.test(token))
       throw new ProblemError({
@@ -67,7 +67,7 @@ export class TokenHolders {
     for (const holder of this.#known.values()) holder.end();
   }
 
-  async #check(token: string, digest: string, { headers }: Request): Promise<TokenHolder> {
+  async #check(token: string, digest: string, { headers }: Request): Promise<Holder> {
     const address = networkOf(headers.get("x-forwarded-for") ?? "");
     const attempts = this.#attempts;
     const { checks, refusals, allRefusals, roundMs } = unknownTokenLimits;

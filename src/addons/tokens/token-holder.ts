@@ -1,20 +1,16 @@
 /**
- * The ui add-on's state for one access token, shared by all browser tabs and CLI commands that use the token.
+ * An add-on's state for one access token, shared by all clients that use the token.
  *
  * The add-on's API socket has operator permissions, so a request without a token would run as an operator. To
  * prevent that, only this file connects to the socket, and attaches the token to every connection: the API
  * client, proxied HTTP requests and proxied WebSockets.
  */
-import { withHostFlag } from "../../../client/connection/host-flag-hints.ts";
-import { AgentUnreachable } from "../../../client/failures.ts";
-import { MusterClient } from "../../../client/muster-client.ts";
-import { tokenConnector } from "../../../client/connection/connector.ts";
-import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
-import { tokenHeader, unknownTokenProblem } from "../../../model/permissions/token.ts";
-import { suggestedCommands } from "../command-prefixes.ts";
-import { SharedWatch } from "../server/shared-watch.ts";
-import type { PageAccess } from "../server/page-access.ts";
-import type { PageSession } from "../server/page-session.ts";
+import { AgentUnreachable } from "../../client/failures.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { tokenConnector } from "../../client/connection/connector.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { tokenHeader, unknownTokenProblem } from "../../model/permissions/token.ts";
+import type { SelfView } from "../../model/permissions/caller.ts";
 
 /**
  * Limits on concurrent requests and streams, in total (`all`) and per token. The total stays below the 300
@@ -23,7 +19,6 @@ import type { PageSession } from "../server/page-session.ts";
 export const concurrencyLimits = { all: 200, token: 100 };
 
 const confirmMs = 10_000;
-const commands = new Set(suggestedCommands.map((command) => command.replace(/ .*/, "")));
 
 export interface ProxiedRequest {
   readonly method: string;
@@ -36,50 +31,37 @@ export interface ProxiedRequest {
  * Creates the state for a token. `origin` is the URL that the client used, such as
  * `https://fleet.example.org`.
  */
-export type CreateTokenHolder = (token: string, origin: string) => TokenHolder;
+export type CreateTokenHolder<Holder extends TokenHolder> = (token: string, origin: string) => Holder;
 
-export function tokenHolderFactory(socketPath: string): CreateTokenHolder {
-  const all = { taken: 0 };
-  return (token, origin) => new TokenHolder(socketPath, all, token, origin);
+/** The add-on's API socket, which all token holders share. */
+export interface AddonSocket {
+  readonly addon: string;
+  readonly path: string;
+  /** The number of concurrent requests and streams of all tokens. */
+  taken: number;
 }
 
-const agentUnreachable: Problem = {
-  code: "unreachable",
-  message: "the ui add-on cannot reach the Muster agent on its node",
-  next: "try again in a moment",
-};
-
-class TokenHolder implements PageSession {
-  readonly reach: PageAccess;
-  readonly watch: SharedWatch;
-  readonly #socketPath: string;
+export class TokenHolder {
+  readonly client: MusterClient;
+  readonly #socket: AddonSocket;
   readonly #credential: Readonly<Record<string, string>>;
-  readonly #all: { taken: number };
+  readonly #unreachable: Problem;
   readonly #ended = new AbortController();
   #taken = 0;
   #lastMs = performance.now();
 
-  constructor(socketPath: string, all: { taken: number }, token: string, origin: string) {
-    this.#socketPath = socketPath;
+  constructor(socket: AddonSocket, token: string) {
+    this.#socket = socket;
     this.#credential = { [tokenHeader]: token };
-    this.#all = all;
-    const connector = tokenConnector(socketPath, token);
-    this.reach = {
-      client: new MusterClient({
-        ...connector,
-        unreachable: (_way, cause) => new AgentUnreachable(agentUnreachable, { cause }),
-      }),
-      namespace: undefined,
-      isReadOnly: false,
-      aimed: (advice) => withHostFlag(advice, { typed: `--host ${origin}`, reach: "fleet", commands }),
-      explained: (problem) => {
-        // End the session only after the current tick, so that the open pages receive the error before their
-        // streams close.
-        if (problem.code === "unauthorized") setImmediate(() => this.end());
-        return problem;
-      },
+    this.#unreachable = {
+      code: "unreachable",
+      message: `the ${socket.addon} add-on cannot reach the Muster agent on its node`,
+      next: "try again in a moment",
     };
-    this.watch = new SharedWatch(this.reach);
+    this.client = new MusterClient({
+      ...tokenConnector(socket.path, token),
+      unreachable: (_way, cause) => new AgentUnreachable(this.#unreachable, { cause }),
+    });
   }
 
   get ended(): AbortSignal {
@@ -96,7 +78,7 @@ class TokenHolder implements PageSession {
 
   acquireSlot(): () => void {
     const isTokenLimit = this.#taken >= concurrencyLimits.token;
-    if (isTokenLimit || this.#all.taken >= concurrencyLimits.all)
+    if (isTokenLimit || this.#socket.taken >= concurrencyLimits.all)
       throw new ProblemError({
         code: "too-many-requests",
         message: isTokenLimit
@@ -105,25 +87,26 @@ class TokenHolder implements PageSession {
         next: "close some of them, then try again",
       });
     this.#taken++;
-    this.#all.taken++;
+    this.#socket.taken++;
     return () => {
       this.#taken--;
-      this.#all.taken--;
+      this.#socket.taken--;
       this.#lastMs = performance.now();
     };
   }
 
   /** Verifies the token with the agent. Rejects with ProblemError if the token is not valid. */
-  async confirm(): Promise<void> {
+  async confirm(): Promise<SelfView> {
     const release = this.acquireSlot();
     try {
       const signal = AbortSignal.timeout(confirmMs);
       const response = await this.fetch("/v1/self", { method: "GET", headers: {}, body: null, signal });
-      const self: { readonly problem?: Problem; readonly api?: string } = JSON.parse(await response.text());
+      const self: SelfView & { readonly problem?: Problem } = JSON.parse(await response.text());
       if (self.problem !== undefined) throw new ProblemError(self.problem);
       // Reject a response that describes the add-on's own identity (`api` is set). Such a response means that
       // the agent ignored the token header, so accepting it would give anyone the add-on's permissions.
       if (!response.ok || self.api !== undefined) throw new ProblemError(unknownTokenProblem);
+      return self;
     } finally {
       release();
     }
@@ -134,21 +117,19 @@ class TokenHolder implements PageSession {
     const response = await fetch(`http://muster${target}`, {
       ...request,
       headers: { ...request.headers, ...this.#credential },
-      unix: this.#socketPath,
+      unix: this.#socket.path,
       redirect: "manual",
       timeout: false,
       // Idle connections would count against the agent's connection limit.
       keepalive: false,
     }).catch((cause: unknown) => {
-      throw new ProblemError(agentUnreachable, { cause });
+      throw new ProblemError(this.#unreachable, { cause });
     });
     if (response.status === 401) setImmediate(() => this.end());
     return response;
   }
 
   connect(target: string): WebSocket {
-    return new WebSocket(`ws+unix://${this.#socketPath}:${target}`, { headers: this.#credential });
+    return new WebSocket(`ws+unix://${this.#socket.path}:${target}`, { headers: this.#credential });
   }
 }
-
-export type { TokenHolder };
