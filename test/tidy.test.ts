@@ -213,7 +213,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 800 li
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
-    const allowed = /^src\/((model|format|api|client|kubernetes|applying)\/|addons\/addon\.ts$)/;
+    const allowed = /^src\/((model|format|api|client|kubernetes|applying)\/|addons\/(addon\.ts$|tokens\/))/;
     const lines = files.reduce(
       (sum, path) => sum + (textOf(path).match(/^(?! *(\/?\*|\/\/)).*\n/gm)?.length ?? 0),
       0,

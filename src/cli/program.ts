@@ -46,6 +46,7 @@ import { registerWhoami } from "./machine/whoami.ts";
 import { registerNamespace } from "./network/namespace.ts";
 import { registerNet } from "./network/net.ts";
 import { registerPortForward } from "./network/port-forward.ts";
+import { registerKubectl } from "./kubernetes/kubectl.ts";
 import { registerResolve } from "./network/resolve.ts";
 import { registerAdd } from "./addons/add.ts";
 import { registerGitops } from "./addons/gitops.ts";
@@ -362,6 +363,12 @@ export const commands: readonly CommandEntry[] = [
     group: groups.others,
     description: "manage connections to remote fleets, and switch between them",
     register: registerContext,
+  },
+  {
+    name: "kubectl",
+    group: groups.others,
+    description: "run kubectl or Helm against the fleet, or serve the Kubernetes API",
+    register: registerKubectl,
   },
   vmCommand,
   {

@@ -70,7 +70,7 @@ async function showInTerminal(
   await runTerminalDashboard({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
 }
 
-function parsePort(text: string): Outcome<number, string> {
+export function parsePort(text: string): Outcome<number, string> {
   const isPort = /^[1-9]\d{0,4}$/.test(text) && Number(text) <= 65_535;
   return isPort ? ok(Number(text)) : refused("is not a port from 1 to 65535");
 }

@@ -11,6 +11,8 @@ import {
 } from "../api/exec-frames.ts";
 import type { AgentConnection } from "./connection/connector.ts";
 
+const unreadBytesMax = 1024 * 1024;
+
 interface OutputChunk {
   readonly stream: "stdout" | "stderr";
   readonly data: Uint8Array;
@@ -68,6 +70,8 @@ class RemoteExec implements ExecSession {
   readonly #socket: WebSocket;
   readonly #exit = Promise.withResolvers<number>();
   #chunks: OutputChunk[] = [];
+  #unreadBytes = 0;
+  #hasBackpressure = false;
   #unacknowledgedBytes = 0;
   #ended: { readonly error?: Error } | undefined;
   /**
@@ -89,6 +93,8 @@ class RemoteExec implements ExecSession {
       case "stdout":
       case "stderr":
         this.#chunks.push({ stream: frame.kind, data: frame.data });
+        this.#unreadBytes += frame.data.length;
+        if (this.#hasBackpressure && this.#unreadBytes > unreadBytesMax) this.#socket.pause();
         break;
       case "credit":
         this.#unacknowledgedBytes -= frame.bytes;
@@ -118,6 +124,8 @@ class RemoteExec implements ExecSession {
     for (;;) {
       const chunks = this.#chunks;
       this.#chunks = [];
+      this.#unreadBytes = 0;
+      if (this.#socket.isPaused) this.#socket.resume();
       yield* chunks;
       if (this.#chunks.length > 0) continue;
       if (this.#ended?.error !== undefined) throw this.#ended.error;
@@ -138,6 +146,10 @@ class RemoteExec implements ExecSession {
 
   async closeInput(): Promise<void> {
     this.#send({ kind: "stdin-end" });
+  }
+
+  enableBackpressure(): void {
+    this.#hasBackpressure = true;
   }
 
   resize(columns: number, rows: number): void {

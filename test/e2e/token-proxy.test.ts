@@ -1,11 +1,13 @@
 /**
- * Tests of `muster add ui` behind a real ingress: CI and a browser connect from outside with only a token.
+ * Tests of the `ui` and `kubernetes` add-ons behind a real ingress: CI, a browser and kubectl connect from
+ * outside with only a token.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Page } from "playwright-core";
 import { textLines } from "../../src/client/streams/text-lines.ts";
 import { defined } from "../../src/model/assert.ts";
+import { KubernetesClients, missingKubernetesClients } from "../kubernetes-clients.ts";
 import { isLong } from "../rounds.ts";
 import { vmGuest } from "../vm-guest.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -14,7 +16,7 @@ import { accessibilityFaults, Browser, missingBrowser } from "./browser.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { addressOf, authorityUrl, IngressLab, missingForIngress } from "./ingress-lab.ts";
 
-const missing = [...missingForIngress(), ...missingBrowser()];
+const missing = [...missingForIngress(), ...missingBrowser(), ...missingKubernetesClients()];
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
 const host = "fleet.example.org";
@@ -176,6 +178,80 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     await waitFor("web has a new replica", () =>
       lab.fleet.containers("web").some(({ container }) => !before.includes(container)),
     );
+  });
+
+  describe("the kubernetes add-on", () => {
+    const url = "https://k8s.example.org";
+    let editor: KubernetesClients;
+    let viewer: KubernetesClients;
+
+    beforeAll(async () => {
+      await lab.point(new URL(url).host);
+      await root("add", "kubernetes", `host=${new URL(url).host}`);
+      const certificate = await Bun.file(lab.rootFile).text();
+      const clientsOf = (token: string) =>
+        new KubernetesClients({ url, certificate, token: token.trim() }, "shop", lab.asClient());
+      editor = clientsOf(tokens.ci);
+      viewer = clientsOf(await root("access", "add", "guest", "--role", "viewer", "-n", "shop", "--token"));
+      for (const machine of lab.fleet.machines)
+        await waitFor(`${machine} serves the Kubernetes API`, async () => {
+          const { out, errors } = await lab.curlAt(machine, url);
+          return out.includes("Unauthorized") || notYet(out + errors);
+        });
+    });
+    afterAll(() => Promise.all([editor?.close(), viewer?.close()]));
+
+    test("a watch shows a new Pod, and exec enters it", async () => {
+      const watch = editor.start("kubectl get pods --watch");
+      await editor.kubectl(
+        `run site --image ${lab.fleet.image} --env A=hidden-value --command -- httpd -f -p 8080 -h /tmp`,
+      );
+      await watch.printed(/site +1\/1 +Running/);
+      await watch.stop();
+      const ran = await editor.run(
+        ["kubectl", "exec", "-i", "site", "--", "sh", "-c", "cat; echo $A; exit 3"],
+        "A=",
+      );
+      expect([ran.code, ran.out], ran.errors).toEqual([3, "A=hidden-value\n"]);
+    });
+
+    test("a Secret of 1 MiB is read back", async () => {
+      const bytes = crypto.getRandomValues(new Uint8Array(1024 * 1024));
+      await Bun.write(join(editor.home, "a"), bytes);
+      await editor.kubectl(`create secret generic large --from-file ${editor.home}/a`);
+      expect((await editor.kubectl("get secret large -o jsonpath={.data.a}")) === bytes.toBase64()).toBe(
+        true,
+      );
+    });
+
+    test("cp and concurrent forwarded connections carry a file unchanged", async () => {
+      const sent = join(editor.home, "sent");
+      const bytes = crypto.getRandomValues(new Uint8Array(isLong ? 30_000_000 : 1_000_000));
+      await Bun.write(sent, bytes);
+      await editor.kubectl(`cp ${sent} site:/tmp/sent`);
+      await editor.kubectl(`cp site:/tmp/sent ${sent}0`);
+      const forward = editor.start("kubectl port-forward site :8080");
+      const [address] = await forward.printed(/127\.0\.0\.1:\d+(?= )/);
+      await Promise.all([1, 2, 3].map((copy) => lab.curl("-o", sent + copy, `http://${address}/sent`)));
+      const { errors } = await forward.stop();
+      for (const copy of [0, 1, 2, 3])
+        expect(Buffer.compare(await Bun.file(sent + copy).bytes(), bytes), errors).toBe(0);
+    });
+
+    test.skipIf(!isLong)("run -i passes its input, and returns the exit code", async () => {
+      const words = `kubectl run once -i --rm --restart=Never --image ${lab.fleet.image} --command -- sh -c`;
+      const { code, out, errors } = await editor.run([...words.split(" "), "head -n 1; exit 4"], "typed\n");
+      expect([code, out], errors).toEqual([4, expect.stringContaining("typed\n")]);
+    });
+
+    test("a viewer reads no Secret and no variable, and an editor nothing of another namespace", async () => {
+      expect((await viewer.run("kubectl get secret large")).errors).toContain("Forbidden");
+      expect((await editor.run("kubectl get pods -n muster")).errors).toContain("Forbidden");
+      const watch = viewer.start("kubectl get pods --watch -o yaml");
+      await watch.printed(/name: site.*name: web-/s);
+      await root("access", "rm", "guest");
+      expect((await watch.result).out).not.toContain("hidden-value");
+    });
   });
 
   test("CI and the page keep working after a machine dies, until their token is revoked", async () => {

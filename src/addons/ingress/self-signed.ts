@@ -16,12 +16,18 @@ const sequence = (...parts: readonly Uint8Array[]): Buffer => der(0x30, ...parts
 const identifier = (hex: string): Buffer => der(0x06, Buffer.from(hex, "hex"));
 const ecdsaWithSha256 = sequence(identifier("2a8648ce3d040302"));
 const commonName = identifier("550403");
+const subjectAltName = identifier("551d11");
+
+function addressExtension(ipv4: string): Buffer {
+  const names = sequence(der(0x87, Buffer.from(ipv4.split(".").map(Number))));
+  return der(0xa3, sequence(sequence(subjectAltName, der(0x04, names))));
+}
 
 /**
  * Returns a key and self-signed certificate in PEM. The certificate never expires, which is harmless because
- * no client trusts it.
+ * a client trusts it for one process's lifetime at most. With `ipv4`, the certificate is valid for that address.
  */
-export function selfSigned(subject: string): string {
+export function selfSigned(subject: string, ipv4?: string): string {
   const { privateKey, publicKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
   const name = sequence(der(0x31, sequence(commonName, der(0x0c, Buffer.from(subject)))));
   const body = sequence(
@@ -32,6 +38,7 @@ export function selfSigned(subject: string): string {
     sequence(der(0x17, Buffer.from("200101000000Z")), der(0x18, Buffer.from("99991231235959Z"))),
     name,
     publicKey.export({ type: "spki", format: "der" }),
+    ...(ipv4 === undefined ? [] : [addressExtension(ipv4)]),
   );
   const certificate = sequence(
     body,

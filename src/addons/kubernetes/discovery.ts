@@ -1,6 +1,7 @@
 /** The responses that are the same for every caller: version, health, discovery and OpenAPI. */
 import type { APIGroup, APIResource } from "kubernetes-types/meta/v1";
 import { isWorkload, resources, type Resource } from "../../kubernetes/resources.ts";
+import { extraResources } from "./reading/extra-resources.ts";
 
 const computed = { storage: "computed", namespaced: false, shortNames: [] } as const;
 
@@ -20,7 +21,7 @@ export const reviews: readonly Resource[] = [
   },
 ];
 
-export const servedResources: readonly Resource[] = [...resources, ...reviews];
+export const servedResources: readonly Resource[] = [...resources, ...extraResources, ...reviews];
 
 export function groupOf(apiVersion: string): string {
   return apiVersion.slice(0, Math.max(0, apiVersion.indexOf("/")));

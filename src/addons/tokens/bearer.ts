@@ -13,4 +13,3 @@ export function bearerOf({ headers }: Request): string | undefined {
   return (/^Bearer +(\S+)$/i.exec(headers.get("authorization") ?? "") ??
     /(?:^|, *)bearer\.([^\s,]+)/.exec(headers.get("sec-websocket-protocol") ?? ""))?.[1];
 }
-

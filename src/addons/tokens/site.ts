@@ -9,51 +9,51 @@ import type { Addon, Parameter, Values } from "../addon.ts";
 export const port = 8000;
 
 export const siteParameters: readonly Parameter[] = [
-    { name: "host", help: "host name, such as fleet.example.org", required: true, fault: hostFault },
-    {
-      name: "addresses",
-      help: "allow only clients from these networks, comma-separated, such as 192.0.2.0/24",
-      fault: (text) =>
-        siteValues.addresses(listIn(text)).ok
-          ? undefined
-          : "expected comma-separated addresses or networks, such as 192.0.2.0/24,2001:db8::/32",
-    },
-  ];
+  { name: "host", help: "host name, such as fleet.example.org", required: true, fault: hostFault },
+  {
+    name: "addresses",
+    help: "allow only clients from these networks, comma-separated, such as 192.0.2.0/24",
+    fault: (text) =>
+      siteValues.addresses(listIn(text)).ok
+        ? undefined
+        : "expected comma-separated addresses or networks, such as 192.0.2.0/24,2001:db8::/32",
+  },
+];
 
 export const siteManifest: Addon["manifest"] = ({ values }, container) => ({
-    ...container,
-    api: "fleet",
-    replicas: 2,
-    // The deployment is private and publishes no port, so only the ingress can connect. No other client can
-    // forge `X-Forwarded-Proto` to claim that a request used HTTPS.
-    private: true,
-    probes: { readiness: { tcp: port, period: "1s" } },
-    programs: {
-      entrance: [
-        {
-          host: hostIn(values),
-          port,
-          // The timeout is long because an image pull through the API sends nothing until the pull finishes.
-          // An even longer value would affect other hosts: the ingress uses the longest timeout of any host
-          // as the client timeout for all hosts.
-          timeout: "10m",
-          headers: { "Strict-Transport-Security": "max-age=31536000" },
-          ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),
-        },
-      ],
-    },
-  });
+  ...container,
+  api: "fleet",
+  replicas: 2,
+  // The deployment is private and publishes no port, so only the ingress can connect. No other client can
+  // forge `X-Forwarded-Proto` to claim that a request used HTTPS.
+  private: true,
+  probes: { readiness: { tcp: port, period: "1s" } },
+  programs: {
+    entrance: [
+      {
+        host: hostIn(values),
+        port,
+        // The timeout is long because an image pull through the API sends nothing until the pull finishes.
+        // An even longer value would affect other hosts: the ingress uses the longest timeout of any host
+        // as the client timeout for all hosts.
+        timeout: "10m",
+        headers: { "Strict-Transport-Security": "max-age=31536000" },
+        ...(values["addresses"] === undefined ? {} : { addresses: listIn(values["addresses"]) }),
+      },
+    ],
+  },
+});
 
 /** Returns the steps that make the host reachable. */
 export async function siteHints(host: string, client: MusterClient): Promise<readonly string[]> {
-return [
-      ...((await hasIngress(client))
-        ? []
-        : [
-            `next: install the ingress, which is needed to serve ${host}: muster add ingress mail=YOU@example.org`,
-          ]),
-      `next: point ${host} to the nodes in DNS; muster ingress shows when its certificate is issued`,
-];
+  return [
+    ...((await hasIngress(client))
+      ? []
+      : [
+          `next: install the ingress, which is needed to serve ${host}: muster add ingress mail=YOU@example.org`,
+        ]),
+    `next: point ${host} to the nodes in DNS; muster ingress shows when its certificate is issued`,
+  ];
 }
 
 export function notEncrypted(host: string): Problem {

@@ -39,4 +39,3 @@ export const ui: Addon = {
     await proxy.stop(graceMs);
   },
 };
-

@@ -29,7 +29,7 @@ export function insertCommandSeparator(argv: readonly string[], program: Program
     const [last, ...before] = command.registeredArguments.toReversed();
     if (last?.name() !== "command") return argv;
     // As with flock, a later `--` belongs to the user's command: `muster lock files rm -- -old`.
-    if (argv.includes("--") && command.name() !== "lock") return argv;
+    if (argv.includes("--") && !["lock", "kubectl"].includes(command.name())) return argv;
     if (isFrom || operands++ === before.length) return [...argv.slice(0, index), "--", ...argv.slice(index)];
   }
   return argv;

@@ -137,6 +137,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   attach: ["muster attach web/0"],
   cp: ["muster cp web/0:/etc/hostname .", "muster cp site/ web/0:/srv/"],
   "port-forward": ["muster port-forward web 8080:80", "muster port-forward shop/db/0 :5432"],
+  kubectl: ["muster kubectl get pods", "muster kubectl --run helm install shop ./chart", "muster kubectl"],
   stats: ["muster stats web"],
   top: ["muster top"],
   ui: ["muster ui", "muster ui -n shop", "muster ui --lines", "muster ui --web"],

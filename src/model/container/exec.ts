@@ -29,6 +29,11 @@ export interface ExecSession {
   write(data: Uint8Array): Promise<void>;
   /** Closes the process's standard input. */
   closeInput(): Promise<void>;
+  /**
+   * Makes a client's session stop receiving while much output is unread. `write` may then block until the
+   * caller reads `output`.
+   */
+  enableBackpressure?(): void;
   resize(columns: number, rows: number): void;
   /**
    * Sends a signal to the process. Only sessions of a one-off run support signals; other sessions ignore the

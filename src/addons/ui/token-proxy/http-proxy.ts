@@ -74,4 +74,3 @@ export async function proxyRequest(holder: TokenHolder, request: Request, beatMs
 function picked(headers: Headers, names: readonly string[]): Record<string, string> {
   return Object.fromEntries([...headers].filter(([name]) => names.includes(name)));
 }
-

@@ -1,0 +1,92 @@
+/** A server's WebSocket as a stream of binary messages, with backpressure in both directions. */
+import type { ServerWebSocket, WebSocketHandler } from "bun";
+
+export interface MessageSocket {
+  /** Ends when the socket closes. */
+  readonly messages: AsyncIterable<Uint8Array>;
+  readonly closed: AbortSignal;
+  /** Queues the message at once, and resolves when there is room for another. */
+  send(message: Uint8Array): Promise<void>;
+}
+
+/** A request's result that continues on a WebSocket. The socket closes when `run` settles. */
+export interface SocketUpgrade {
+  readonly protocol: string;
+  run(socket: MessageSocket): Promise<void>;
+}
+
+const messageBytesMax = 1024 * 1024;
+const unreadMessagesMax = 8;
+const pongMs = 5_000;
+
+export const socketHandler: WebSocketHandler<UpgradedSocket> = {
+  maxPayloadLength: messageBytesMax,
+  // Above its limit, Bun would otherwise drop messages silently.
+  closeOnBackpressureLimit: true,
+  idleTimeout: 0,
+  open: (socket) => void socket.data.open(socket),
+  message: (socket, data) => socket.data.receive(Buffer.from(data)),
+  drain: (socket) => socket.data.wake(),
+  close: (socket) => socket.data.finished.abort(),
+};
+
+export class UpgradedSocket implements MessageSocket {
+  readonly messages = this.#read();
+  /** Aborts when the socket has closed. Aborting it closes the socket. */
+  readonly finished: AbortController;
+  readonly closed: AbortSignal;
+  readonly #upgrade: SocketUpgrade;
+  readonly #unread: Uint8Array[] = [];
+  #socket: ServerWebSocket<UpgradedSocket> | undefined;
+  #change = Promise.withResolvers<void>();
+
+  constructor(upgrade: SocketUpgrade, finished: AbortController) {
+    this.#upgrade = upgrade;
+    this.finished = finished;
+    this.closed = finished.signal;
+  }
+
+  async open(socket: ServerWebSocket<UpgradedSocket>): Promise<void> {
+    if (this.closed.aborted) return socket.terminate();
+    this.#socket = socket;
+    // A paused socket reads neither the client's pings nor its end. A pong satisfies the one and detects the other.
+    const timer = setInterval(() => socket.pong(), pongMs);
+    this.closed.addEventListener("abort", () => {
+      clearInterval(timer);
+      if (socket.readyState === WebSocket.OPEN) socket.terminate();
+      this.wake();
+    });
+    const code = await this.#upgrade.run(this).then(
+      () => 1000,
+      () => 1011,
+    );
+    socket.resume();
+    socket.close(code);
+  }
+
+  receive(message: Uint8Array): void {
+    if (this.#unread.push(message) > unreadMessagesMax) this.#socket?.pause();
+    this.wake();
+  }
+
+  wake(): void {
+    this.#change.resolve();
+    this.#change = Promise.withResolvers();
+  }
+
+  async send(message: Uint8Array): Promise<void> {
+    this.#socket?.send(message);
+    while (!this.closed.aborted && (this.#socket?.getBufferedAmount() ?? 0) > 0) await this.#change.promise;
+  }
+
+  async *#read(): AsyncGenerator<Uint8Array> {
+    while (!this.closed.aborted) {
+      const message = this.#unread.shift();
+      if (message !== undefined) yield message;
+      else {
+        this.#socket?.resume();
+        await this.#change.promise;
+      }
+    }
+  }
+}

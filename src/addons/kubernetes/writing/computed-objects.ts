@@ -1,0 +1,98 @@
+/** Writes to objects that are not stored: Nodes, replicas, and deployments that have no Kubernetes object. */
+import * as v from "valibot";
+import { keyOf, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
+import { StatusError } from "../status-error.ts";
+import { applyEdit, difference, type Edit } from "./edits.ts";
+import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
+
+const fromServices = "Muster computes endpoints from a Service's selector; change the Service";
+const refusals = new Map([
+  ["Pod", "the Pod is a replica; change the workload that owns it"],
+  [
+    "ReplicaSet",
+    "the ReplicaSet is a version of a Deployment; change the Deployment, or use kubectl rollout undo",
+  ],
+  ["Job", "the Job has no stored object; change its CronJob or its manifest, or see muster runs --help"],
+  [
+    "Node",
+    "only kubectl cordon and uncordon change a Node; use muster node to label, taint, drain or forget it",
+  ],
+  ["Event", "events come from the history of deployments, and are read-only"],
+  ["Endpoints", fromServices],
+  ["EndpointSlice", fromServices],
+  [
+    "PersistentVolumeClaim",
+    "the claim is a replica's volume; change the StatefulSet, or use muster volume rm",
+  ],
+  ["Namespace", "the namespace has no Kubernetes objects; use muster delete for its deployments"],
+  [
+    "CustomResourceDefinition",
+    "Muster has no custom resources; leave the definition out, with --skip-crds in Helm",
+  ],
+]);
+
+export function refusalOf({ kind, name }: ObjectKey): StatusError {
+  const reason =
+    refusals.get(kind) ??
+    "Muster computes this object from a deployment; change the deployment with muster apply";
+  return new StatusError("MethodNotAllowed", `cannot write ${`${kind} ${name}`.trim()}: ${reason}`);
+}
+
+/** Returns whether a computed object stands for a whole deployment. */
+export function isWholeDeployment({ kind, metadata }: KubernetesObject): boolean {
+  return (
+    ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"].includes(kind) &&
+    !metadata.ownerReferences?.length
+  );
+}
+
+const only = v.strictObject;
+const cordonPatch = only({ spec: only({ unschedulable: v.nullable(v.boolean()) }) });
+const scalePatch = only({ spec: only({ replicas: v.number() }) });
+const restartAnnotation = only({ "kubectl.kubernetes.io/restartedAt": v.string() });
+const restartPatch = only({
+  spec: only({ template: only({ metadata: only({ annotations: restartAnnotation }) }) }),
+});
+
+export async function editComputed(
+  write: WriteRequest,
+  live: KubernetesObject,
+  edit: Edit,
+): Promise<Response> {
+  const edited = applyEdit(live, edit);
+  checkPreconditions(write.target, preconditionsIn(edited), withRevision(live));
+  const action = actionFor(write, live, difference(live, edited));
+  if (write.dryRun) return Response.json(edited);
+  await action();
+  return Response.json((await write.session.reader.refresh(keyOf(live))) ?? edited);
+}
+
+function actionFor(
+  { session: { client } }: WriteRequest,
+  live: KubernetesObject,
+  patch: unknown,
+): () => Promise<unknown> {
+  const { namespace = "", name } = live.metadata;
+  if (Bun.deepEquals(patch, {})) return async () => {};
+  if (live.kind === "Node" && v.is(cordonPatch, patch))
+    return () => client.setAvailability(name, patch.spec.unschedulable ? "cordoned" : "open");
+  if (isWholeDeployment(live) && v.is(restartPatch, patch)) return () => client.restart({ namespace, name });
+  if (isWholeDeployment(live) && v.is(scalePatch, patch))
+    return () => client.scale({ namespace, name }, patch.spec.replicas);
+  throw refusalOf(keyOf(live));
+}
+
+/** Deletes a deployment, or restarts a Pod's replica in place. */
+export async function deleteComputed(
+  { session, dryRun }: WriteRequest,
+  live: KubernetesObject,
+): Promise<void> {
+  const { namespace = "", name, deletionTimestamp } = live.metadata;
+  if (deletionTimestamp !== undefined) return;
+  const pod = live.kind === "Pod" ? await session.reader.locatePod(namespace, name) : undefined;
+  if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
+  if (dryRun) return;
+  await (pod
+    ? session.client.restartReplica(pod.deployment, pod.replica)
+    : session.client.delete({ namespace, name }));
+}

@@ -1,0 +1,92 @@
+/** Deletes one object, or all that a selector matches. */
+import * as v from "valibot";
+import type { Diagnostic, KubernetesObject } from "../../../kubernetes/object.ts";
+import type { StoredObject } from "../../../kubernetes/objects/stored-object.ts";
+import { isWorkload } from "../../../kubernetes/resources.ts";
+import { notFound, withWarnings } from "../responses.ts";
+import { StatusError } from "../status-error.ts";
+import { deleteComputed } from "./computed-objects.ts";
+import { parseAs, readBody } from "./request-body.ts";
+import {
+  checkPreconditions,
+  keyIn,
+  preconditionsSchema,
+  withRevision,
+  type Preconditions,
+  type WriteRequest,
+} from "./write-request.ts";
+
+interface Deletion extends WriteRequest {
+  readonly preconditions: Preconditions;
+}
+
+const optionsSchema = v.object({
+  preconditions: preconditionsSchema,
+  dryRun: v.nullish(v.array(v.literal("All")), []),
+  propagationPolicy: v.nullish(v.string()),
+  orphanDependents: v.nullish(v.boolean()),
+});
+
+const success = { kind: "Status", apiVersion: "v1", metadata: {}, status: "Success" };
+
+export async function deleteObject(write: WriteRequest): Promise<Response> {
+  const { resource, name = "" } = write.target;
+  const removed = await remove(await readOptions(write));
+  if (removed === undefined) throw notFound(resource, name);
+  const details = { name, kind: resource.plural, uid: removed.object.metadata.uid };
+  return withWarnings(Response.json({ ...success, details }), removed.diagnostics);
+}
+
+export async function deleteCollection(write: WriteRequest): Promise<Response> {
+  const { session, target, request } = write;
+  if (target.resource.kind === "Namespace")
+    throw new StatusError("MethodNotAllowed", "delete each namespace by its name");
+  const deletion = await readOptions(write);
+  const url = new URL(request.url);
+  url.search = new URLSearchParams(
+    [...url.searchParams].filter(([name]) => name.endsWith("Selector")),
+  ).toString();
+  const list = await session.reader.serve(target, new Request(url.href));
+  const { items }: { readonly items: readonly KubernetesObject[] } = JSON.parse(await list.text());
+  const deletions = items.map(({ metadata: { name } }) => ({ ...deletion, target: { ...target, name } }));
+  // A dry run first, so that a refused request deletes nothing.
+  for (const one of deletions) await remove({ ...one, dryRun: true });
+  const diagnostics: Diagnostic[] = [];
+  for (const one of deletions) diagnostics.push(...((await remove(one))?.diagnostics ?? []));
+  return withWarnings(Response.json(success), diagnostics);
+}
+
+async function readOptions(write: WriteRequest): Promise<Deletion> {
+  const { request, target } = write;
+  const options = parseAs(optionsSchema, (await readBody(request)) ?? {});
+  const policy = options.propagationPolicy ?? new URL(request.url).searchParams.get("propagationPolicy");
+  if (
+    (policy === "Orphan" || options.orphanDependents) &&
+    isWorkload(target.resource) &&
+    target.resource.kind !== "Pod"
+  )
+    throw new StatusError("BadRequest", "replicas cannot outlive their workload; omit --cascade=orphan");
+  return {
+    ...write,
+    preconditions: options.preconditions,
+    dryRun: write.dryRun || options.dryRun.length > 0,
+  };
+}
+
+async function remove(
+  deletion: Deletion,
+): Promise<{ readonly object: KubernetesObject; readonly diagnostics: readonly Diagnostic[] } | undefined> {
+  const { session, target, preconditions, dryRun } = deletion;
+  const key = keyIn(target);
+  const check = (current: StoredObject): void => checkPreconditions(target, preconditions, current);
+  const deleted = await session.store.delete(key, { dryRun, check });
+  const object = deleted?.stored.object ?? (await session.reader.refresh(key));
+  if (object === undefined) return undefined;
+  if (deleted === undefined) {
+    check(withRevision(object));
+    await deleteComputed(deletion, object);
+  }
+  // The deletion has succeeded, even if this read fails.
+  if (!dryRun) await session.reader.refresh(key).catch(() => undefined);
+  return { object, diagnostics: deleted?.diagnostics ?? [] };
+}

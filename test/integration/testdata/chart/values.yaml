@@ -1,0 +1,4 @@
+greeting: hello
+replicas: 2
+extra: true
+hookExitCode: 0
