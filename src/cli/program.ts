@@ -46,7 +46,7 @@ import { registerWhoami } from "./machine/whoami.ts";
 import { registerNamespace } from "./network/namespace.ts";
 import { registerNet } from "./network/net.ts";
 import { registerPortForward } from "./network/port-forward.ts";
-import { registerKubectl } from "./kubernetes/kubectl.ts";
+import { kubectlCommand } from "./kubernetes/kubectl.ts";
 import { registerResolve } from "./network/resolve.ts";
 import { registerAdd } from "./addons/add.ts";
 import { registerGitops } from "./addons/gitops.ts";
@@ -364,12 +364,7 @@ export const commands: readonly CommandEntry[] = [
     description: "manage connections to remote fleets, and switch between them",
     register: registerContext,
   },
-  {
-    name: "kubectl",
-    group: groups.others,
-    description: "run kubectl or Helm against the fleet, or serve the Kubernetes API",
-    register: registerKubectl,
-  },
+  kubectlCommand,
   vmCommand,
   {
     name: "lab",

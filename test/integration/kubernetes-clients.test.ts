@@ -189,7 +189,7 @@ describe.skipIf(missing.length > 0)("muster kubectl", () => {
       "kubectl expose deployment web --name front --port 80 && exit 7",
     );
     expect(code, errors).toBe(7);
-    expect((await inspect("web")).spec.).toMatchObject([{ name: "front" }]);
+    expect((await inspect("web")).spec.aliasMaps).toMatchObject([{ name: "front" }]);
   });
 
   test.skipIf(!isLong)(

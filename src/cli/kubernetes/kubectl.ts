@@ -4,8 +4,16 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { parsePort } from "../ui.ts";
+import { groups } from "../usage/groups.ts";
 
-export function registerKubectl(program: Program, context: CliContext): void {
+export const kubectlCommand = {
+  name: "kubectl",
+  group: groups.others,
+  description: "run kubectl or Helm against the fleet, or serve the Kubernetes API",
+  register: registerKubectl,
+};
+
+function registerKubectl(program: Program, context: CliContext): void {
   program
     .command("kubectl")
     .argument("[command...]", "arguments for kubectl; without any, serve until interrupted")
