@@ -7,6 +7,7 @@ import type { Resource } from "../../kubernetes/resources.ts";
 import { hasRoleIn, systemNamespace, type Caller, type Role } from "../../model/permissions/caller.ts";
 import { servedResources } from "./discovery.ts";
 import type { Target } from "./reader.ts";
+import { kindsForViewers } from "./reading/objects/kinds.ts";
 import { StatusError } from "./status-error.ts";
 import { parseAs, readBody } from "./writing/request-body.ts";
 
@@ -25,7 +26,7 @@ function requirementOf(
 ): readonly [Role, string | undefined] {
   if (resource.kind === "Node") return [isRead ? "viewer" : "operator", undefined];
   if (resource.kind === "Namespace") return [isRead ? "viewer" : "editor", name];
-  if (isRead && resource.storage !== "document")
+  if (isRead && (resource.storage !== "document" || kindsForViewers.includes(resource.kind)))
     return ["viewer", resource.namespaced ? namespace : undefined];
   return ["editor", resource.namespaced ? namespace : systemNamespace];
 }

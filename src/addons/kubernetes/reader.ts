@@ -14,6 +14,8 @@ export interface Target {
 export interface PodLocation {
   readonly deployment: DeploymentKey;
   readonly replica: number;
+  /** For a job's Pod: the number of its run. */
+  readonly run?: number | undefined;
 }
 
 /** The methods throw StatusError and ProblemError. */

@@ -26,6 +26,12 @@ export function isStreamed({ url }: Request): boolean {
   return flagIn(searchParams, "watch") || pathname.endsWith("/log");
 }
 
+/** Returns whether the request is a watch, or the list with which kubectl begins to wait for one object. */
+function isWaiting({ url }: Request): boolean {
+  const query = new URL(url).searchParams;
+  return flagIn(query, "watch") || query.get("fieldSelector")?.startsWith("metadata.name=") === true;
+}
+
 /** A stream ends when `signal` aborts. */
 export async function route(
   session: Session,
@@ -95,6 +101,9 @@ function decodeSegment(segment: string | undefined): string | undefined {
 async function read({ caller, reader, store }: Session, target: Target, request: Request): Promise<Response> {
   const { namespace, name } = target;
   const isEditor = namespace !== undefined && hasRoleIn(caller, "editor", namespace);
+  // A client that waits for a rollout must see the updates that follow from its earlier writes.
+  if (isEditor && target.resource.storage === "deployment" && isWaiting(request))
+    await store.flush(namespace);
   if (isEditor) store.visit(namespace);
   const response = await reader.serve(target, request);
   if (!isEditor || name === undefined || request.headers.get("kubectl-command") !== "kubectl apply")

@@ -44,9 +44,13 @@ export class NamespaceQueue {
     this.#dirtySinceMs ??= performance.now();
   }
 
+  flush(): Promise<void> {
+    return this.run(() => this.#flush());
+  }
+
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.run(() => this.#flush());
+    await this.flush();
   }
 
   #schedule(delayMs: number): void {

@@ -115,6 +115,10 @@ class FleetObjectStore implements ObjectStore {
     void queue.run(async () => queue.markDirty());
   }
 
+  async flush(namespace: string): Promise<void> {
+    await this.#queues.get(namespace)?.flush();
+  }
+
   async close(): Promise<void> {
     await Promise.all(this.#queues.values().map((queue) => queue.close()));
   }

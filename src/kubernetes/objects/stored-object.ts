@@ -59,6 +59,8 @@ export interface ObjectStore {
   ): Promise<ObjectWrite | undefined>;
   /** Reconciles a namespace in the background, once, to repair a write that an earlier server left unfinished. */
   visit(namespace: string): void;
+  /** Runs a namespace's pending reconciliation now. */
+  flush(namespace: string): Promise<void>;
   /** Completes the pending reconciliations. */
   close(): Promise<void>;
 }

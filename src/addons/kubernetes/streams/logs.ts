@@ -27,6 +27,7 @@ export async function serveLogs(
     follow: flagIn(query, "follow") && !previous,
     signal,
     ...omitUndefined({
+      run: pod.run,
       previous: previous || undefined,
       container: query.get("container") || undefined,
       tail: countIn(query, "tailLines"),

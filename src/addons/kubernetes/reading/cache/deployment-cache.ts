@@ -12,6 +12,7 @@ import type { DeploymentView } from "../../../../model/views.ts";
 import type { DeploymentLine, WatchedDeployment } from "../../../../model/watch/stream.ts";
 import type { DeploymentState } from "../objects/deployment-objects.ts";
 import type { Needs } from "../objects/kinds.ts";
+import { isStuck } from "../objects/workload.ts";
 import { readEach, Slots, type Slot } from "./slots.ts";
 
 const eventsMax = 100;
@@ -92,6 +93,17 @@ export class DeploymentCache {
     const { spec, epoch, freshness } = value.view;
     slot.value = { ...value, view: { ...state, spec, epoch, freshness } };
     this.#onChange(key.namespace);
+  }
+
+  /** `nowMs` is on the agent's clock, like the times in a view. */
+  checkDeadlines(nowMs: number): void {
+    for (const slot of this.slots.in(undefined)) {
+      const { key, value } = slot;
+      if (value === undefined || value.stuckView === value.view || !isStuck(value.view, nowMs)) continue;
+      if (!agreesWithWatch(slot)) continue;
+      slot.value = { ...value, stuckView: value.view };
+      this.#onChange(key.namespace);
+    }
   }
 
   /** Returns the deployments for which the watch has another state, or that lack a needed detail. */

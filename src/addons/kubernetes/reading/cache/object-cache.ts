@@ -106,6 +106,7 @@ export class ObjectCache {
     const signal = AbortSignal.any([watch.signal, this.#closed]);
     try {
       for await (const line of watchFleet(this.#client, { kinds }, { signal })) {
+        if ("beat" in line) this.fleet.deployments.checkDeadlines(line.beat);
         if (signal.aborted || "beat" in line) continue;
         this.#isSynced ||= "synced" in line;
         this.fleet.receive(line);

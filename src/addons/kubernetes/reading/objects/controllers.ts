@@ -30,7 +30,9 @@ function progressOf(workload: Workload): Progress {
   const active = activeReplicas(view);
   const [replicas, ready, updated] = [active.length, countReady(active), updatedReplicas(workload).length];
   const { failure, status } = view.rollout ?? {};
-  const hasFailed = failure?.templateHash === view.templateHash && desired > 0 && !blocked;
+  const stuck = workload.isStuck ? "no replica has become ready in time" : undefined;
+  const cause = failure?.templateHash === view.templateHash ? formatReason(failure.cause) : stuck;
+  const hasFailed = cause !== undefined && desired > 0 && !blocked;
   // The leader applies minReadySeconds, and ends the update when the last replica has run for that long.
   const isMonitored =
     status === "under-way" && updated === replicas && Boolean(valueAt(object, "spec", "minReadySeconds"));
@@ -38,9 +40,7 @@ function progressOf(workload: Workload): Progress {
   return {
     ...{ replicas, ready, updated, available },
     isComplete: !blocked && !hasFailed && [replicas, updated, available].every((count) => count === desired),
-    failure: hasFailed
-      ? { reason: "ProgressDeadlineExceeded", message: formatReason(failure.cause) }
-      : undefined,
+    failure: hasFailed ? { reason: "ProgressDeadlineExceeded", message: cause } : undefined,
   };
 }
 

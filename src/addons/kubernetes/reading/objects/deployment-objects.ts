@@ -13,24 +13,28 @@ export interface DeploymentState {
   readonly view: DeploymentView;
   readonly versions?: readonly VersionDocument[];
   readonly history?: readonly HistoryEvent[];
+  /** The last view for which `isStuck` was true. */
+  readonly stuckView?: DeploymentView;
 }
 
 export interface DeploymentObjects extends WorkloadObjects {
   readonly workload: Workload;
 }
 
-export const deploymentObjectsOf = memoized(({ view, versions }: DeploymentState): DeploymentObjects => {
-  const workload = workloadOf(view, versions);
-  const { objects, pods } = workloadObjectsOf(workload);
-  // As in Kubernetes' background deletion, the workload disappears at once and its Pods terminate.
-  if (view.status !== "active")
-    return {
-      workload,
-      objects: [],
-      pods: pods.filter(({ instance }) => instance && instance.phase !== "broken"),
-    };
-  return { workload, objects, pods };
-});
+export const deploymentObjectsOf = memoized(
+  ({ view, versions, stuckView }: DeploymentState): DeploymentObjects => {
+    const workload = { ...workloadOf(view, versions), isStuck: stuckView === view };
+    const { objects, pods } = workloadObjectsOf(workload);
+    // As in Kubernetes' background deletion, the workload disappears at once and its Pods terminate.
+    if (view.status !== "active")
+      return {
+        workload,
+        objects: [],
+        pods: pods.filter(({ instance }) => instance && instance.phase !== "broken"),
+      };
+    return { workload, objects, pods };
+  },
+);
 
 function workloadObjectsOf(workload: Workload): WorkloadObjects {
   const { kind } = workload.object;

@@ -84,7 +84,8 @@ function causeOf(event: HistoryEvent): Cause {
   const reason =
     reasons.get(event.kind) ??
     kind.replace(/(?:^|[- ])(\w)/g, (_all, letter: string) => letter.toUpperCase());
-  return { reason, message: formatCause(event) || kind };
+  const message = event.cause === "reported" ? `replica ${event.replica} is ${kind}` : formatCause(event);
+  return { reason, message: message || kind };
 }
 
 /** Converts an Event of the core group to one of `events.k8s.io`. */

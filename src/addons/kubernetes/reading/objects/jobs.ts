@@ -3,7 +3,7 @@ import { formatReason } from "../../../../format/event-cause.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { withDefaults } from "../../../../kubernetes/schema/defaults.ts";
 import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
-import { parallelMax, type RunView } from "../../../../model/jobs/job.ts";
+import type { RunView } from "../../../../model/jobs/job.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import { condition, ownedBy, referenceTo, timestampOf, uidOf } from "./metadata.ts";
 import type { Instance } from "./pod-status.ts";
@@ -81,10 +81,12 @@ function runObjects(workload: Workload, job: KubernetesObject, run: RunView | un
   };
   const live = run?.result === "working" ? activeReplicas(workload.view) : [];
   const slots = new Set(live.map(({ replica }) => replica));
-  // A finished try has no replica, so its Pod is made from the run.
-  const finished = Math.min(parallelMax, run?.completed ?? 0);
+  // A finished try has no replica, so its Pod is made from the run. Completions share a slot's Pod and log.
+
   const hasUnfinished =
     live.length === 0 && (run === undefined ? workload.blocked !== undefined : run.result !== "ok");
+  const idle = (workload.view.spec.job?.parallel ?? 1) - live.length - Number(hasUnfinished);
+  const finished = Math.min(idle, run?.completed ?? 0);
   for (let replica = 0; slots.size < live.length + finished + Number(hasUnfinished); replica++)
     slots.add(replica);
   const pods = [...slots].map((replica, at): ReplicaPod => {

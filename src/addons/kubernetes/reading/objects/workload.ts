@@ -8,6 +8,7 @@ import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
 import { awardedHash } from "../../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec } from "../../../../model/deployment/spec.ts";
 import type { VersionDocument } from "../../../../model/deployment/template-document.ts";
+import { readyWithinMsDefault } from "../../../../model/deployment/update-policy.ts";
 import type { DeploymentView, ReplicaView } from "../../../../model/views.ts";
 import { workloadFromSpec } from "./from-spec.ts";
 import { memoized, timestampOf, uidOf, type Cause } from "./metadata.ts";
@@ -30,6 +31,7 @@ export interface Workload {
   readonly desired: number;
   /** Why the deployment does not run the object's spec yet. */
   readonly blocked: Cause | undefined;
+  readonly isStuck?: boolean;
   readonly current: Version;
   /** Newest first, including `current`. */
   readonly versions: readonly Version[];
@@ -122,6 +124,20 @@ export function isTerminating({ phase }: ReplicaView): boolean {
 /** Returns the replicas that Kubernetes counts: those that are neither terminating nor lost. */
 export function activeReplicas({ replicas }: DeploymentView): readonly ReplicaView[] {
   return replicas.filter((one) => !isTerminating(one) && one.phase !== "broken");
+}
+
+/** Returns whether a first version has no ready replica after its deadline. The leader judges only updates. */
+export function isStuck(
+  { spec, rollout, running, replicas, unplaced }: DeploymentView,
+  nowMs: number,
+): boolean {
+  if (rollout?.version !== 1 || spec.job !== undefined || running > 0) return false;
+  const limitMs = nowMs - (spec.update?.readyWithinMs ?? readyWithinMsDefault);
+  if (rollout.declaredMs > limitMs) return false;
+  if (replicas.length === 0) return rollout.status === "under-way" && unplaced.length > 0;
+  return replicas.every(
+    ({ phase, sinceMs }) => phase === "backoff" || (phase !== "broken" && sinceMs < limitMs),
+  );
 }
 
 export function lastChangeMs({ replicas, rollout }: DeploymentView): number {
