@@ -11,6 +11,7 @@ import { withheldSpec } from "../../src/model/permissions/redaction.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { lanLink, World } from "../world/world.ts";
 import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
+import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 
 const key = { namespace: "default", name: "web" };
 let world: World;
@@ -24,6 +25,11 @@ beforeEach(async () => {
     nodes: 3,
     link: lanLink,
     runtimeFailures: 0,
+    recoverAfterMs: 10_000,
+    programOf: ([program]) =>
+      program === "/job"
+        ? { ...waitingProgram, endsAfterMs: 100 }
+        : { ...waitingProgram, ignoresSignals: true },
     log: logDefaults,
     trace: (line) => log.push(line),
   });
@@ -119,15 +125,16 @@ test("a changed variable replaces the replica, and an undo restores all configs"
 test("a rollback restores the files of the replicas that kept running", async () => {
   await declare(specOf());
   const before = ids();
-  await declare(specOf({ conf: "second", image: "missing", update: { readyWithin: "20s" } }));
-  await world.run(30_000);
+  await declare(specOf({ conf: "second", image: "job" }));
+  await world.run(60_000);
+  expect((await inspect()).rollout?.failure).toBeDefined();
   expect([ids(), contents()]).toEqual([before, ["first"]]);
 });
 
 test("a changed file does not run a finished job again", async () => {
   await declare(specOf({ image: "job", job: {} }));
   const { job } = await inspect();
-  expect(JSON.stringify(job)).toContain("succeeded");
+  expect(JSON.stringify(job)).toContain('"result":"ok"');
   await declare(specOf({ image: "job", job: {}, conf: "second" }));
   expect((await inspect()).job).toEqual(job);
 });

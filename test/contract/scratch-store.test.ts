@@ -1,10 +1,11 @@
 /** The contract of the scratch store, for the fake and for the local adapter. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdtempSync, readdirSync, rmSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { LocalScratch } from "../../src/adapters/scratch/local-scratch.ts";
 import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
+import { runScratchStoreSuite } from "./scratch-store-suite.ts";
 
 let root: string;
 beforeEach(() => {
@@ -15,25 +16,8 @@ afterEach(() => rmSync(root, { recursive: true }));
 const local = () => new LocalScratch(join(root, "scratch"));
 const work = { name: "work" };
 
-describe.each([
-  ["memory", () => new MemoryScratch()],
-  ["local", local],
-] as const)("scratch store contract: %s", (_name, open) => {
-  test("each instance has its own directory until it is removed", async () => {
-    const store = open();
-    expect(await store.list()).toEqual([]);
-    const [first, again, other] = await Promise.all(["a", "a", "b"].map((id) => store.directory(id, work)));
-    expect(again).toBe(first);
-    expect(other).not.toBe(first);
-    await Promise.all(["a", "a", "unknown"].map((id) => store.remove(id)));
-    expect(await store.list()).toEqual(["b"]);
-  });
-
-  test.each(["", "..", "a/b"])("the name %p is refused", async (name) => {
-    await expect(open().directory("a", { name })).rejects.toThrow("not a valid name");
-    await expect(open().remove(name)).rejects.toThrow("not a valid name");
-  });
-});
+runScratchStoreSuite("memory", () => new MemoryScratch());
+runScratchStoreSuite("local", local);
 
 test("a local directory has mode 0777 below a private parent, and its removal follows no symlink", async () => {
   const [path, other] = [await local().directory("a", work), await local().directory("b", work)];

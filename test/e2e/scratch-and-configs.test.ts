@@ -11,7 +11,10 @@ import { startDaemon } from "./daemons.ts";
 import { Fleet } from "./fleet.ts";
 import { addressOf } from "./ingress-lab.ts";
 
-describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expand", () => {
+const missing = missingTools();
+if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
+
+describe.skipIf(missing.length > 0)("scratch mounts, own configs and expand", () => {
   let fleet: Fleet;
   beforeAll(async () => {
     fleet = await (isLong
@@ -23,7 +26,7 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
   const idle = "trap 'exit 0' TERM; sleep 9999 & wait";
   const shell = (script: string) => ({ image: fleet.image, command: ["sh", "-c", script] });
   const inside = (name: string, script: string) => fleet.text("n1", "exec", name, "--", "sh", "-c", script);
-  const work = { scratch: "work", target: "/work" };
+  const work = { scratch: "work", target: "/disk" };
   const keystore = Buffer.alloc(400_000, "\xfe\xed\0", "latin1");
   const keys = Array.from({ length: 120 }, (_, index) => `key${index}`);
 
@@ -53,13 +56,13 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
     const mounts = [work, { scratch: "ram", target: "/ram", memory: true, size: "1Mi" }, "tmpfs:/conf"];
     const files = [
       { path: "/conf/a/b/conf", from: "conf", reload: "none", mode: "0400" },
-      { path: "/work/keys/store", from: "store", reload: "none" },
+      { path: "/disk/keys/store", from: "store", reload: "none" },
       { path: "/conf/run", from: "script", mode: "0755" },
-      { path: "/work/run", from: "script", mode: "0755" },
+      { path: "/disk/run", from: "script", mode: "0755" },
     ];
     const common = { user: "1001:1001", readOnlyRoot: true, expand: true, mounts, files };
     const prepare =
-      "cat /conf/a/b/conf >/work/copy && for d in work ram; do busybox cp /conf/run /$d/tool; done";
+      "cat /conf/a/b/conf >/disk/copy && for d in disk ram; do busybox cp /conf/run /$d/tool; done";
     return {
       name,
       runtime,
@@ -74,7 +77,7 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
       },
       initContainers: [{ name: "init", ...common, ...shell(prepare) }],
       ...common,
-      ...shell(`echo '$(PASSWORD)' >/work/argument; ${idle}`),
+      ...shell(`echo '$(PASSWORD)' >/disk/argument; ${idle}`),
       env: {
         LINE: { from: "line" },
         EMPTY: { from: "empty" },
@@ -85,7 +88,7 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
       },
       probes: {
         readiness: {
-          exec: ["busybox", "grep", "-x", "$(PASSWORD)", "/work/argument"],
+          exec: ["busybox", "grep", "-x", "$(PASSWORD)", "/disk/argument"],
           period: "20s",
           timeout: "20s",
         },
@@ -108,9 +111,9 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
       await apply(manifestOf(name, "first\n", runtime));
       const checks = {
         "cat /conf/a/b/conf /copy /conf/key119; echo": "first\nfirst\nkey119",
-        "/conf/run; /work/run; /work/tool; /ram/tool": "ran\nran\nran\nran",
-        "busybox stat -c %a /work /ram /part /data": "777\n777\n777\n777",
-        "busybox sha256sum </work/keys/store": `${Bun.SHA256.hash(keystore, "hex")}  -`,
+        "/conf/run; /disk/run; /disk/tool; /ram/tool": "ran\nran\nran\nran",
+        "busybox stat -c %a /disk /ram /part /data": "777\n777\n777\n777",
+        "busybox sha256sum </disk/keys/store": `${Bun.SHA256.hash(keystore, "hex")}  -`,
         'echo "[$LINE][${EMPTY-unset}] $URL"': `[line\n][] hunter2@${name}-0/0/n2/$/$(constructor)`,
         'busybox grep -c "^$ADDRESS $HOSTNAME" /etc/hosts; echo $NODE_ADDRESS': `1\n${addressOf("n2")}`,
         "busybox head -c 2000000 /dev/zero >/ram/big 2>/dev/null || echo full": "full",
@@ -135,12 +138,12 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
         runtime: "wasm",
         job: { completions: 2 },
         expand: true,
-        command: ["/work/$(MUSTER_REPLICA)"],
+        command: ["/disk/$(MUSTER_REPLICA)"],
         configs: { text: { content: "a b\n" } },
         mounts: [work],
-        files: [0, 1].map((index) => ({ path: `/work/${index}`, from: "text" })),
+        files: [0, 1].map((index) => ({ path: `/disk/${index}`, from: "text" })),
       });
-      await untilOutput("/work/1: 1 lines, 2 words", "logs", "words");
+      await untilOutput("/disk/1: 1 lines, 2 words", "logs", "words");
     });
 
     test("a process gets expanded arguments", async () => {
@@ -191,7 +194,7 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
           name: "linked",
           ...shell(idle),
           mounts: [{ ...work, subpath: "link" }],
-          initContainers: [{ name: "init", ...shell("busybox ln -s .. /work/link"), mounts: [work] }],
+          initContainers: [{ name: "init", ...shell("busybox ln -s .. /disk/link"), mounts: [work] }],
         },
         [],
       );
@@ -204,9 +207,9 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
       ["disk", { mounts: [work], resources: { disk: "8Mi" } }],
     ])("a replica whose scratch files exceed its %s limit is replaced", async (name, fields) => {
       await apply({ name, ...shell(idle), ...fields });
-      await fleet.on("n1", "exec", name, "--", "sh", "-c", "busybox head -c 9000000 /dev/zero >/work/big");
+      await fleet.on("n1", "exec", name, "--", "sh", "-c", "busybox head -c 9000000 /dev/zero >/disk/big");
       await untilOutput("with its scratch files", "events", name);
-      await untilOutput("/work/*", "exec", name, "--", "sh", "-c", "echo /work/*");
+      await untilOutput("/disk/*", "exec", name, "--", "sh", "-c", "echo /disk/*");
       await remove(name);
     });
 
@@ -224,12 +227,12 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
 
     test("scratch files survive restarts of the agent and the container, and init containers refill memory after a power loss", async () => {
       await apply(manifestOf("kept", "first\n"));
-      await inside("kept", "echo disk >/work/mark; echo memory >/ram/mark");
+      await inside("kept", "echo disk >/disk/mark; echo memory >/ram/mark");
       await fleet.lab("kill-agent", "n2");
       await fleet.lab("start-agent", "n2");
       await fleet.untilAllAlive();
       await apply(manifestOf("kept", "second\n"));
-      await inside("kept", "echo >/work/argument");
+      await inside("kept", "echo >/disk/argument");
       await fleet.on("n1", "exec", "kept", "--", "sh", "-c", "kill 1");
       await untilOutput(
         "hunter2\ndisk\nmemory\nsecond\n",
@@ -237,8 +240,8 @@ describe.skipIf(missingTools().length > 0)("scratch mounts, own configs and expa
         "kept",
         "--",
         "cat",
-        "/work/argument",
-        "/work/mark",
+        "/disk/argument",
+        "/disk/mark",
         "/ram/mark",
         "/conf/a/b/conf",
       );

@@ -410,10 +410,7 @@ export class MonitoredContainers implements ContainerRuntime {
 
   async #killForDiskUsage(id: string, excess: Excess): Promise<void> {
     if (this.#status(id)?.phase !== "running") return;
-    this.#ports.log.warn("killing a container that exceeded its disk limit", {
-      container: id,
-      ...excess,
-    });
+    this.#ports.log.warn("killing a container that exceeded its disk limit", { container: id, ...excess });
     const { paths } = this.#container(id);
     writeFileSync(paths.ended, formatExcess(excess));
     if (excess.isScratch) writeFileSync(paths.scratchFull, "");
