@@ -196,7 +196,7 @@ describe.skipIf(missing.length > 0)("muster kubectl", () => {
     "the kubeconfig is private, belongs to one server, and is removed at the end",
     async () => {
       const server = api.start(muster);
-      const [, path = ""] = await server.printed(/export KUBECONFIG="?([^"\n]+)"?\n/);
+      const [, path = ""] = await server.printed(/export KUBECONFIG='(.+)'\n/);
       expect(statSync(path).mode & 0o777).toBe(0o600);
       expect(await api.kubectl(`--kubeconfig ${path} get --raw /readyz`)).toBe("ok");
       expect((await node.muster(`kubectl --kubeconfig ${path}`)).errors).toContain("in use by another");

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { shellQuote } from "../../format/shell-quote.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { userFile } from "../remote/contexts-file.ts";
 import { show } from "../root.ts";
@@ -39,7 +40,7 @@ export async function serveUntilInterrupted(
     const lines = [
       `serving the Kubernetes API at ${url} until you press Ctrl-C`,
       "to use kubectl, Helm or k9s, run this in another terminal:",
-      `  export KUBECONFIG=${Bun.$.escape(kubeconfig)}`,
+      `  export KUBECONFIG=${shellQuote(kubeconfig)}`,
     ];
     await show(context, flags, { url, kubeconfig }, () => `${lines.join("\n")}\n`);
     await stopped.promise;

@@ -2,6 +2,7 @@
  * Completion scripts for bash, zsh and fish. Each script contains tables of commands, options and values,
  * determines the subcommand at the cursor, and runs `muster completion names` to get deployment names.
  */
+import { shellQuote } from "../../format/shell-quote.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Completable, CompletionCommand } from "./completion-tree.ts";
 
@@ -21,11 +22,6 @@ export function completionScript(shell: Shell, tree: readonly CompletionCommand[
   }
 }
 
-/** Single-quotes a string for bash and zsh. */
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`;
-}
-
 /** Single-quotes a string for fish. */
 function fishQuoted(text: string): string {
   return `'${text.replaceAll("\\", "\\\\").replaceAll("'", "\\'")}'`;
@@ -38,7 +34,7 @@ function encodeCompletable(value: Completable): string {
 
 /** Returns a bash/zsh function that prints the table's value for the key in its first argument. */
 function shellTable(name: string, rows: readonly (readonly [string, string])[]): string {
-  const cases = rows.map(([key, value]) => `    ${quoted(key)}) printf '%s\\n' ${quoted(value)} ;;`);
+  const cases = rows.map(([key, value]) => `    ${shellQuote(key)}) printf '%s\\n' ${shellQuote(value)} ;;`);
   return `${name}() {\n  case "$1" in\n${cases.join("\n")}\n  esac\n}\n`;
 }
 

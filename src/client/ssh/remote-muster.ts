@@ -7,6 +7,7 @@ import * as v from "valibot";
 import { AgentUnreachable, CommandFailure } from "../failures.ts";
 import { formatSshCommand, type Host } from "./host.ts";
 import type { Login, RunResult } from "./login.ts";
+import { shellQuote } from "../../format/shell-quote.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface RemoteCommand<T> {
@@ -54,7 +55,7 @@ export async function runRemoteMuster<T>(
   host: Host,
   command: RemoteCommand<T>,
 ): Promise<T> {
-  const args = ["--json", ...agentFlags(host), ...command.words].map(quoted).join(" ");
+  const args = ["--json", ...agentFlags(host), ...command.words].map(shellQuote).join(" ");
   // Setting MUSTER_DATA_DIR overrides the remote account's current context.
   const script = `unset MUSTER_HOST MUSTER_CONTEXT
     export MUSTER_DATA_DIR="\${MUSTER_DATA_DIR:-/var/lib/muster}"
@@ -77,10 +78,6 @@ function agentFlags({ socketPath }: Host): readonly string[] {
   const directory = dirname(socketPath);
   const isInData = basename(socketPath) === "muster.sock" && basename(directory) !== "people";
   return isInData ? ["--data-dir", directory] : ["--socket", socketPath];
-}
-
-function quoted(word: string): string {
-  return `'${word.replaceAll("'", `'\\''`)}'`;
 }
 
 function failureOf(
