@@ -4,22 +4,26 @@
  */
 import type { MusterClient } from "../client/muster-client.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
-import type { ApplyOptions, AreRunning, Key, Write } from "./kind.ts";
+import type { ApplyOptions, AreRunning, Key, Work, Write } from "./kind.ts";
 import { kinds } from "./kinds.ts";
-import { joined, nothingWritten, writeEach, type SeveralWrites } from "./batch-writes.ts";
+import { joined, nothingWritten, writeConcurrently, writeEach, type SeveralWrites } from "./batch-writes.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { waitForAll } from "./waiting.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import { reconcileNamespaces, resolveObjects } from "./resolved.ts";
 
 const pruneWaitMs = 60_000;
+/** How often Kubernetes objects are resolved again after another writer has changed one of them. */
+const retriesMax = 3;
 
 export interface Applied extends SeveralWrites {
-  /** Deployments that the files do not declare any more and that were not pruned. */
+  /** Deployments and documents that the files do not declare any more and that were not pruned. */
   readonly left: readonly Key[];
 }
 
 /**
- * Throws only before the first write. Without pruning, resolves as soon as the writes are accepted; use
+ * Throws only before an attempt's first write. Without pruning, resolves as soon as the writes are accepted; use
  * `waitForAll` to wait for the rollout.
  */
 export async function apply(
@@ -28,6 +32,42 @@ export async function apply(
   options: ApplyOptions = {},
 ): Promise<Applied> {
   if (options.prune === true) refuseBlindPrune(declared);
+  let applied = await applyResolved(client, await resolveObjects(client, declared, options), options);
+  for (let retry = 0; retry < retriesMax; retry += 1) {
+    if (declared.kubernetes === undefined || !applied.refusals.some(isConcurrentWrite)) break;
+    const resolved = await resolveObjects(client, declared, { ...options, onMessages: undefined });
+    const again = await applyResolved(client, resolved, options);
+    const writes = new Map(applied.writes.map((write) => [deploymentName(write.key), write]));
+    for (const write of again.writes)
+      if (write.response.changed || !writes.has(deploymentName(write.key)))
+        writes.set(deploymentName(write.key), write);
+    applied = { ...again, writes: [...writes.values()] };
+  }
+  return applied;
+}
+
+function isConcurrentWrite(error: unknown): boolean {
+  return error instanceof ProblemError && ["changed", "already-exists"].includes(error.problem.code);
+}
+
+/** Writes one kind after the other. Deployments are computed from documents, so a refused document stops them. */
+async function writeAll(works: readonly Work[]): Promise<SeveralWrites> {
+  let all = nothingWritten;
+  for (const work of works) {
+    if (all.refusals.length > 0) return { ...all, untried: [...all.untried, ...work.steps] };
+    const written = await (work.isConcurrent === true ? writeConcurrently : writeEach)(work.steps, (step) =>
+      step.write(),
+    );
+    all = joined(all, written.isCutOff ? written : await work.finish(written));
+  }
+  return all;
+}
+
+async function applyResolved(
+  client: MusterClient,
+  declared: Declared,
+  options: ApplyOptions,
+): Promise<Applied> {
   const works = await Promise.all(kinds.map((kind) => kind.work(client, declared, options)));
   if (options.prune === true)
     refuseUnreadPrune(
@@ -36,9 +76,7 @@ export async function apply(
     );
   const refusals = works.flatMap((work) => work.refusals);
   if (refusals.length > 0) return { ...nothingWritten, refusals, left: works.flatMap((work) => work.left) };
-  const steps = works.flatMap((work) => work.steps);
-  let written = await writeEach(steps, (step) => step.write());
-  for (const work of works) if (!written.isCutOff) written = await work.finish(written);
+  const written = await writeAll(works);
   const reported = works.flatMap((work) => work.reportOrder ?? work.steps);
   const places = new Map(reported.map((key, at) => [deploymentName(key), at]));
   const placeOf = ({ key }: Write): number => places.get(deploymentName(key)) ?? 0;
@@ -55,10 +93,11 @@ export async function apply(
     failures.push(...missed.map(({ failure }) => failure));
     return missed.length === 0;
   };
+  let running: Promise<boolean> | undefined;
   const areRunning: AreRunning = (more) =>
-    (options.areRunning ?? waitUntilRunning)(
+    (running ??= (options.areRunning ?? waitUntilRunning)(
       [...done.writes, ...more].filter(({ end }) => end === undefined),
-    );
+    ));
   for (const work of works.toReversed()) {
     // Prune only if every write succeeded, so that a renamed deployment keeps running until its replacement
     // runs.
@@ -70,5 +109,14 @@ export async function apply(
     done.writes.flatMap(({ key, end }) => (end === "deleted" ? deploymentName(key) : [])),
   );
   const left = works.flatMap((work) => work.left).filter((key) => !deleted.has(deploymentName(key)));
+  // The specs already omit the objects to prune. Reconciling before those are gone would undo that.
+  if (done.refusals.length === 0 && (declared.resolved?.isPruning !== true || left.length === 0)) {
+    const pruned = done.writes.flatMap(({ kind, key, end }) =>
+      kind === "document" && end === "deleted" ? key.namespace : [],
+    );
+    failures.push(
+      ...(await reconcileNamespaces(client, [...(declared.resolved?.namespaces ?? []), ...pruned])),
+    );
+  }
   return { ...done, refusals: [...done.refusals, ...failures], left };
 }

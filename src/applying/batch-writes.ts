@@ -38,6 +38,19 @@ export async function writeEach<T extends Key>(
   return { ...nothingWritten, writes, refusals };
 }
 
+const concurrentWritesMax = 8;
+
+/** Like `writeEach`, for writes that do not depend on each other. */
+export async function writeConcurrently<T extends Key>(
+  all: readonly T[],
+  write: (one: T) => Promise<Write>,
+): Promise<SeveralWrites> {
+  const size = Math.ceil(all.length / concurrentWritesMax);
+  const parts = Array.from({ length: concurrentWritesMax }, (_, at) => all.slice(at * size, (at + 1) * size));
+  const results = await Promise.all(parts.map((part) => writeEach(part, write)));
+  return results.reduce(joined);
+}
+
 export function joined(first: SeveralWrites, second: SeveralWrites): SeveralWrites {
   return {
     writes: [...first.writes, ...second.writes],

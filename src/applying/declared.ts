@@ -6,9 +6,19 @@ import type { Composed } from "../manifest/compose/compose.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
 import type { Coverage } from "./prune-guard.ts";
+import type { Resolved } from "./resolved.ts";
+import type { FileObjects } from "../kubernetes/files/file-object.ts";
+import type { KubernetesObject } from "../kubernetes/object.ts";
+
+export interface DeclaredObjects extends FileObjects {
+  readonly application?: string;
+}
 
 export interface Declared {
   readonly declarations: readonly Declaration[];
+  /** Kubernetes objects. `resolveObjects` replaces them with further `declarations` and with `resolved`. */
+  readonly kubernetes?: DeclaredObjects | undefined;
+  readonly resolved?: Resolved | undefined;
   /**
    * Applications that the declarations define completely, as `NAMESPACE/NAME`. Only these applications can be
    * pruned. Setting `application` in a declaration is not enough, because other files may declare more
@@ -52,9 +62,10 @@ export function asApplication(declared: Declared, application: string): Declared
   const asPart = <D extends Declaration>(one: D): D => ({ ...one, spec: { ...one.spec, application } });
   return {
     ...declared,
+    kubernetes: declared.kubernetes && { ...declared.kubernetes, application },
     declarations: declared.declarations.map((one) => (services.has(one.spec) ? one : asPart(one))),
     fullyDeclared: new Set([
-      ...parts.map(({ namespace }) => `${namespace}/${application}`),
+      ...[...parts, ...objectKeys(declared)].map(({ namespace }) => `${namespace}/${application}`),
       ...(declared.fullyDeclared ?? []),
     ]),
   };
@@ -65,4 +76,34 @@ export function refuseBlindPrune({ declarations, fullyDeclared = new Set() }: De
   if (fullyDeclared.size > 0) return;
   const application = declarations.map(({ spec }) => spec.application).find((name) => name !== undefined);
   throw new OpenQuestion({ kind: "is-whole", application });
+}
+
+/** Returns the namespaces of the completely declared applications. */
+export function declaredNamespaces({
+  fullyDeclared = new Set(),
+}: Pick<Declared, "fullyDeclared">): readonly string[] {
+  return [...new Set([...fullyDeclared].map((name) => name.slice(0, name.indexOf("/"))))];
+}
+
+/** Returns the namespace that an object is in, or that it defines. */
+export function namespaceOfObject({ kind, metadata }: KubernetesObject): string | undefined {
+  return kind === "Namespace" ? metadata.name : metadata.namespace;
+}
+
+function objectKeys({ kubernetes }: Declared): readonly Key[] {
+  return (kubernetes?.objects ?? []).flatMap(({ object }) => {
+    const namespace = namespaceOfObject(object);
+    return namespace === undefined ? [] : { namespace, name: object.metadata.name };
+  });
+}
+
+/** Returns the keys of the declarations and of the Kubernetes objects that belong to a namespace. */
+export function declaredKeys(declared: Declared): readonly Key[] {
+  return [...declared.declarations.map(({ spec }) => spec), ...objectKeys(declared)];
+}
+
+/** Returns the `missing` field for a deployment's change or write. */
+export function missingObjects({ resolved }: Declared, key: Key): { readonly missing?: readonly string[] } {
+  const { missing = [] } = resolved?.workloads.get(deploymentName(key)) ?? {};
+  return missing.length === 0 ? {} : { missing };
 }

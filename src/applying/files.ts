@@ -1,12 +1,8 @@
-/** Reads and validates manifests, directories of manifests and Compose files. */
+/** Reads and validates files and directories in any of the formats. */
 import { readdir, realpath, stat } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { namespaceDefault } from "../model/deployment/declaration.ts";
-import { ProblemError } from "../model/problems/problem.ts";
-import { omitUndefined } from "../model/omit-undefined.ts";
+import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { readAtMost } from "../client/bounded-input.ts";
-import { readCompose } from "../manifest/compose/compose.ts";
-import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { isBelow, outsideMessage, diskHost } from "../manifest/compose/files/disk.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
@@ -14,8 +10,9 @@ import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
-import { parseManifests, type ManifestFile } from "./manifests.ts";
 import { isLfsPointer } from "./prune-guard.ts";
+import type { InputFile } from "./formats/format.ts";
+import { groupByFormat } from "./formats/formats.ts";
 
 /**
  * Limits on the number of files in a directory and on each file's size. Both are far above what valid
@@ -28,8 +25,6 @@ const depthMax = 16;
 const suggestedFilesMax = 5;
 
 const manifestEnding = /\.(ya?ml|json)$/i;
-
-const composeNext = "fix the errors above; docs/reference/compose.md lists the supported keys";
 
 /** The path of a file or a directory of manifests, or in-memory content. */
 export type Source = string | Content;
@@ -114,9 +109,9 @@ function refuseLfsPointer(content: Uint8Array, name: string, { isCheckout }: Rea
 
 /** Returns the declarations of all sources. Throws if any is invalid. */
 export async function readDeclarations(sources: readonly Source[], options: ReadOptions): Promise<Declared> {
-  const { folder = ".", namespace, within, isCheckout, envFiles = [], profiles = [] } = options;
-  const named: ManifestFile[] = [];
-  const found: ManifestFile[] = [];
+  const { folder = ".", within, isCheckout, envFiles = [], profiles = [] } = options;
+  const named: InputFile[] = [];
+  const found: InputFile[] = [];
   const read: string[] = [];
   const coverage = { roots: rootsOf(sources, options), read, folder: resolve(folder), within, isCheckout };
   for (const source of sources) {
@@ -124,43 +119,37 @@ export async function readDeclarations(sources: readonly Source[], options: Read
       for (const file of await readPath(source, options)) {
         const path = resolve(folder, file.file);
         const real = await realpath(path).catch(() => path);
-        if (file.file === source) named.push(file);
+        if (file.isNamed) named.push(file);
         // Symlinks may lead to the same file twice.
         else if (!read.includes(real)) found.push(file);
         read.push(real);
       }
     } else {
       const { file, called = file } = source;
-      named.push({ file, text: await readBounded(source.open(), called, options) });
+      named.push({ file, isNamed: true, text: await readBounded(source.open(), called, options) });
     }
   }
-  const hasCompose = named.some(({ text }) => isComposeText(text));
-  const isOfCompose = ({ text }: ManifestFile): boolean => hasCompose && isComposeText(text, true);
-  const manifests = [...named.filter((file) => !isOfCompose(file)), ...found];
-  const own = parseManifests(manifests, namespace ?? namespaceDefault);
-  if (!hasCompose) {
-    if (!own.ok) throw new ProblemError(own.error);
-    if (envFiles.length > 0 || profiles.length > 0) throw new OpenQuestion({ kind: "which-compose-file" });
-    return { declarations: own.value, coverage };
+  const host = observedSurroundings(options, read);
+  const problems: Problem[] = [];
+  let declared: Declared = { declarations: [], coverage };
+  for (const [format, files] of groupByFormat([...named, ...found])) {
+    const part = await format.read(files, options, host);
+    if (!part.ok) problems.push(part.error);
+    else
+      declared = {
+        ...declared,
+        ...part.value,
+        declarations: [...part.value.declarations, ...declared.declarations],
+      };
   }
-  const architecture = await options.farArchitecture?.();
-  const composed = readCompose(
-    named.filter(isOfCompose).map(({ file = "-", text }) => ({ name: file, text })),
-    { envFiles, profiles, refusesUnset: isCheckout, ...omitUndefined({ namespace }) },
-    {
-      ...observedSurroundings(options, read),
-      ...(architecture === undefined ? {} : { architecture, isOutside: true }),
-    },
-  );
-  const faults = [...(composed.ok ? [] : composed.error), ...(own.ok ? [] : (own.error.places ?? []))];
-  if (!composed.ok || !own.ok) throw new ProblemError(manifestProblem(faults, composeNext));
-  const services = composed.value.specs.map((spec) => ({ kind: "deployment", spec }) as const);
-  return {
-    declarations: [...own.value, ...services],
-    fullyDeclared: new Set([composed.value.project]),
-    composed: composed.value,
-    coverage,
-  };
+  const [first, second] = problems;
+  if (first !== undefined) {
+    const faults = problems.flatMap(({ places = [] }) => places);
+    throw new ProblemError(second === undefined ? first : manifestProblem(faults, first.next));
+  }
+  if (declared.composed === undefined && envFiles.length + profiles.length > 0)
+    throw new OpenQuestion({ kind: "which-compose-file" });
+  return declared;
 }
 
 function rootsOf(
@@ -180,20 +169,18 @@ function onDisk(path: string, { folder, within, onAccess }: ReadOptions): string
   return folder === undefined ? path : resolve(folder, path);
 }
 
-type PathFile = ManifestFile & { readonly file: string };
-
-async function readPath(path: string, options: ReadOptions): Promise<readonly PathFile[]> {
+async function readPath(path: string, options: ReadOptions): Promise<readonly InputFile[]> {
   let current = path;
   try {
     const isFolder = (await Bun.file(onDisk(path, options)).stat()).isDirectory();
     const names = isFolder ? await manifestsIn(path, [], options) : [path];
     if (names.length === 0) throw usageError(`${path} contains no .yaml, .yml or .json file`);
     if (names.length > filesMax) throw usageError(`${path} contains more than ${filesMax} manifests`);
-    const files: PathFile[] = [];
+    const files: InputFile[] = [];
     for (current of names) {
       const text = await readBounded(onDisk(current, options), current, options);
       refuseLfsPointer(text, current, options);
-      files.push({ file: current, text });
+      files.push({ file: current, text, isNamed: !isFolder });
     }
     return files;
   } catch (error) {

@@ -3,17 +3,15 @@
  * implementation receives the declarations of all kinds, because declarations often depend on each other, and
  * selects its own.
  */
-import type { Declaration, DeclarationKind } from "../model/deployment/declaration.ts";
-import type { Outcome } from "../model/outcome.ts";
-import type { FilePlace } from "../model/problems/problem.ts";
+import type { DeclarationKind } from "../model/deployment/declaration.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
-import type { Fields } from "../manifest/manifest-text.ts";
-import type { Fault, SourceDocument } from "../manifest/yaml/source.ts";
 import type { Declared } from "./declared.ts";
 import type { DeploymentChange } from "./deployments/plan.ts";
 import type { DeploymentWrite } from "./deployments/writes.ts";
 import type { SeveralWrites, Step } from "./batch-writes.ts";
+import type { DocumentChange, DocumentWrite } from "./documents/document-kind.ts";
+import type { FileMessage } from "../kubernetes/files/file-object.ts";
 
 export interface Key {
   readonly namespace: string;
@@ -21,10 +19,10 @@ export interface Key {
 }
 
 /** The planned change to one object. The union has one member per kind. */
-export type Change = DeploymentChange;
+export type Change = DeploymentChange | DocumentChange;
 
 /** A write that the fleet has accepted. The union has one member per kind. */
-export type Write = DeploymentWrite;
+export type Write = DeploymentWrite | DocumentWrite;
 
 /** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";
@@ -42,6 +40,8 @@ export interface ApplyOptions {
   readonly areRunning?: AreRunning;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
+  /** Receives the warnings and notes about Kubernetes objects, before the first write. */
+  readonly onMessages?: ((messages: readonly FileMessage[]) => Promise<void>) | undefined;
 }
 
 export interface Plan {
@@ -61,6 +61,8 @@ export interface Work {
   readonly refusals: readonly Error[];
   /** The steps in execution order. */
   readonly steps: readonly Step[];
+  /** True if the steps do not depend on each other. */
+  readonly isConcurrent?: boolean;
   /** The order in which to report the writes, if it differs from the execution order. */
   readonly reportOrder?: readonly Key[];
   /**
@@ -78,20 +80,6 @@ export interface Work {
 }
 
 export interface Kind<K extends DeclarationKind> {
-  readonly name: K;
-
-  /** Top-level keys that identify this kind. A document belongs to the first kind whose keys it all has. */
-  readonly identifyingKeys: readonly string[];
-  /** Parses a document. `namespace` is the default if the document does not set one. */
-  read(document: SourceDocument, namespace: string): Outcome<Declaration, readonly Fault[]>;
-  /**
-   * Returns the errors that involve several declarations, such as a dependency cycle. `placeOf` returns the
-   * file position of a field in a declaration of this kind.
-   */
-  faults(all: readonly Declaration[], placeOf: (name: string, field: string) => FilePlace): readonly Fault[];
-  /** Converts a declaration back to a manifest. */
-  manifest(declaration: Extract<Declaration, { kind: K }>): Fields;
-
   /** Computes the changes without writing anything. */
   plan(client: MusterClient, declared: Declared, options: ApplyOptions): Promise<Plan>;
   /** Prepares the writes without performing them. */

@@ -2,12 +2,11 @@
 import type { DeclarationKind } from "../model/deployment/declaration.ts";
 import { deploymentKind } from "./deployments/deployment-kind.ts";
 import type { Kind } from "./kind.ts";
+import { documentKind } from "./documents/document-kind.ts";
 
-/**
- * Kinds are applied in this order and pruned in reverse. `deployment` must stay last: it has no identifying
- * keys, so it matches every document.
- */
+/** Kinds are applied in this order and pruned in reverse. */
 const table: { readonly [K in DeclarationKind]: Kind<K> } = {
+  document: documentKind,
   deployment: deploymentKind,
 };
 

@@ -24,6 +24,8 @@ export type Note =
       readonly source: GuestVolume;
       readonly cause: "not-found" | "pruned" | "no-copies" | "no-volume" | "no-replica";
     }
+  /** A warning or note about a line of a Kubernetes file. */
+  | { readonly kind: "file"; readonly reason: string }
   /** No reachable node knows whether the deployment exists. */
   | { readonly kind: "not-known"; readonly reason: string }
   /** No machine has the address of a published port. */

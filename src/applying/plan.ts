@@ -5,6 +5,7 @@ import { refuseBlindPrune, type Declared } from "./declared.ts";
 import type { ApplyOptions, Change, Plan } from "./kind.ts";
 import { kinds } from "./kinds.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
+import { resolveObjects } from "./resolved.ts";
 
 export interface PlanOptions extends ApplyOptions {
   /** Shows the values of private fields, which may include passwords. */
@@ -17,7 +18,8 @@ export async function plan(
   options: PlanOptions = {},
 ): Promise<Plan> {
   if (options.prune === true) refuseBlindPrune(declared);
-  const plans = await Promise.all(kinds.map((kind) => kind.plan(client, declared, options)));
+  const resolved = await resolveObjects(client, declared, options);
+  const plans = await Promise.all(kinds.map((kind) => kind.plan(client, resolved, options)));
   const changes = plans.flatMap((one) => one.changes);
   refuseUnreadPrune(
     declared.coverage,

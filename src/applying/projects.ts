@@ -20,6 +20,7 @@ import type { Coverage } from "./prune-guard.ts";
 
 export interface Projects {
   readonly specs: readonly DeploymentSpec[];
+  readonly kubernetes: Declared["kubernetes"];
   /** Services disabled by their profiles. */
   readonly off: readonly Key[];
   /** Services whose hosts, if any, come from labels for Traefik. */
@@ -45,6 +46,7 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
   const { folder, within, isCheckout } = options;
   return {
     specs: all.flatMap(({ declarations }) => deploymentsIn(declarations)),
+    kubernetes: all.find(({ kubernetes }) => kubernetes !== undefined)?.kubernetes,
     off: all.flatMap(({ composed }) => composed?.off ?? []),
     routed: all.flatMap(({ composed }) => composed?.routed ?? []),
     services: all.flatMap(({ composed }) => composed?.specs.map(deploymentName) ?? []),

@@ -1,5 +1,5 @@
 /**
- * A check that prevents pruning a deployment only because its file was skipped. The check lists all files
+ * A check that prevents pruning a deployment or document only because its file was skipped. The check lists all files
  * under the sources and inspects every file that was not read, whatever the reason for skipping it.
  */
 import { existsSync, lstatSync, readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
@@ -12,6 +12,8 @@ import { readText } from "../manifest/yaml/decoding.ts";
 import { readSource } from "../manifest/yaml/source.ts";
 import { usageError } from "./failures.ts";
 import type { Key } from "./kind.ts";
+import { fieldsOf } from "./formats/format.ts";
+import { formats } from "./formats/formats.ts";
 
 /** The files that an apply could have read, and those that it did read. All paths are absolute. */
 export interface Coverage {
@@ -34,7 +36,6 @@ const entriesMax = 100_000;
 const fileBytesMax = 8 * 1024 * 1024;
 /** Also matches `web.yaml.tpl` and `web.jsonnet`, but not editor swap files. */
 const manifestLikeName = /\.(ya?ml|json)(?!\.sw.$)/i;
-const declaringKey = /\b(image|containers|services)["']?\s*:/;
 
 export function isLfsPointer(text: string): boolean {
   return text.startsWith("version https://git-lfs.github.com/spec/");
@@ -47,14 +48,17 @@ export function isLfsPointer(text: string): boolean {
 export function refuseUnreadPrune(coverage: Coverage | undefined, left: readonly Key[]): void {
   if (coverage === undefined || left.length === 0) return;
   for (const unread of unreadOf(coverage)) {
-    const key = "reason" in unread ? left[0] : left.find((one) => declares(unread, one));
+    const key = "reason" in unread ? left[0] : firstDeclared(unread, left);
     if (key === undefined) continue;
     const [name, path] = [deploymentName(key), shownPath(unread.path, coverage.folder)];
+    const deleteHint = key.name.includes(".")
+      ? ""
+      : `; if ${name} is no longer wanted, run muster delete ${name}`;
     throw usageError(
       "reason" in unread
         ? `${name} would be deleted, but ${path} ${unread.reason} and may declare it`
         : `${name} would be deleted, but ${path} declares it and is not among the files being applied`,
-      `include ${path} in the files being applied, or remove it; if ${name} is no longer wanted, run muster delete ${name}`,
+      `include ${path} in the files being applied, or remove it${deleteHint}`,
     );
   }
 }
@@ -117,25 +121,29 @@ function isListedSubmodule(path: string): boolean {
 }
 
 /**
- * Returns whether the text has a manifest or a Compose service for `key`. If the file is not valid YAML, as
- * with a text template, falls back to a text search for the name.
+ * Returns the first of `keys` that the text declares in any format. If the file is not valid YAML, as with a
+ * text template, falls back to a text search for the name.
  */
-function declares({ path, text }: { readonly path: string; readonly text: string }, key: Key): boolean {
-  if (!declaringKey.test(text)) return false;
+function firstDeclared(
+  { path, text }: { readonly path: string; readonly text: string },
+  keys: readonly Key[],
+): Key | undefined {
+  if (!formats.some(({ declaringKey }) => declaringKey.test(text))) return undefined;
   const { documents, faults } = readSource(text, path);
-  if (documents.some(({ value }) => namesIn(value, key.namespace).includes(key.name))) return true;
-  if (faults.length === 0 || !manifestLikeName.test(basename(path))) return false;
-  const names = text.matchAll(/\bname["']?\s*:\s*["']?([\w.-]+)|^[ \t]+["']?([\w.-]+)["']?:/gm);
-  return [...names].some(([, named, service = ""]) => labelOf(named ?? service) === key.name);
+  const declared = keys.find(({ namespace, name }) =>
+    documents.some(({ value }) => namesIn(value, namespace).includes(name)),
+  );
+  if (declared !== undefined || faults.length === 0 || !manifestLikeName.test(basename(path)))
+    return declared;
+  const matches = text.matchAll(
+    /\bname["']?\s*:\s*["']?([\w.-]+)|^[ \t]+(?!["']?name["']?:[ \t]*\S)["']?([\w.-]+)["']?:/gm,
+  );
+  const names = new Set(matches.map(([, named, service = ""]) => labelOf(named ?? service)));
+  // A document's name begins with its kind and a dot.
+  return keys.find(({ name }) => names.has(labelOf(name.slice(name.indexOf(".") + 1))));
 }
 
 function namesIn(document: unknown, namespace: string): readonly string[] {
   if (Array.isArray(document)) return document.flatMap((item) => namesIn(item, namespace));
-  const fields = new Map<string, unknown>(Object.entries(document ?? {}));
-  const [services, name] = [fields.get("services"), fields.get("name")];
-  if (typeof services === "object") return Object.keys(services ?? {}).map(labelOf);
-  const isManifest = fields.has("image") || fields.has("containers");
-  return isManifest && typeof name === "string" && (fields.get("namespace") ?? namespace) === namespace
-    ? [name]
-    : [];
+  return formats.flatMap((format) => format.namesIn(fieldsOf(document), namespace));
 }

@@ -1,6 +1,5 @@
 /** Selects declarations by name. */
-import type { Declaration } from "../model/deployment/declaration.ts";
-import { deploymentName } from "../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";
@@ -8,22 +7,38 @@ import { usageError } from "./failures.ts";
 /** Maximum number of names listed in an error. */
 const namedMax = 12;
 
+interface Candidate {
+  readonly spec: Pick<DeploymentSpec, "namespace" | "name" | "after" | "aliases">;
+}
+
 /**
  * Returns the named declarations and, unless `only` is set, their dependencies. The result is only part of an
  * application, so it cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
  */
 export function selectDeclarations(
-  { declarations, composed }: Declared,
+  { declarations, composed, kubernetes }: Declared,
   names: readonly string[],
   { only = false }: { readonly only?: boolean } = {},
 ): Declared {
-  const byName = new Map(declarations.map((one) => [deploymentName(one.spec), one]));
-  const taken = new Set(names.map((name) => findDeclaration(declarations, name)));
+  const objects = (kubernetes?.objects ?? []).map((one) => {
+    const { namespace = "", name } = one.object.metadata;
+    return { ...one, spec: { namespace, name } };
+  });
+  const candidates: readonly Candidate[] = [
+    ...declarations,
+    ...objects.filter(({ isWorkload }) => isWorkload),
+  ];
+  const byName = new Map(candidates.map((one) => [deploymentName(one.spec), one]));
+  const taken = new Set(names.map((name) => findDeclaration(candidates, name)));
   // Iterating over a Set also visits the entries added during the loop.
   for (const { spec } of only ? [] : taken)
     for (const other of Object.keys(spec.after ?? {}).flatMap((name) => byName.get(name) ?? []))
       taken.add(other);
+  // Any other Kubernetes object may affect a workload, and so counts as its dependency.
+  const takesOthers = !only && objects.some((one) => taken.has(one));
+  const chosen = objects.filter((one) => (one.isWorkload ? taken.has(one) : takesOthers));
   return {
+    kubernetes: kubernetes && { ...kubernetes, objects: chosen },
     declarations: declarations.filter((one) => taken.has(one)),
     ...omitUndefined({ composed }),
   };
@@ -33,7 +48,7 @@ export function selectDeclarations(
  * Finds a declaration by name or alias. Aliases count because a Compose service whose name is not a valid
  * deployment name is renamed, and keeps its original name as an alias.
  */
-function findDeclaration(declarations: readonly Declaration[], name: string): Declaration {
+function findDeclaration(declarations: readonly Candidate[], name: string): Candidate {
   const own = declarations.filter(({ spec }) => spec.name === name || deploymentName(spec) === name);
   const found =
     own.length > 0 ? own : declarations.filter(({ spec }) => spec.aliases?.includes(name) === true);
@@ -44,7 +59,7 @@ function findDeclaration(declarations: readonly Declaration[], name: string): De
   throw usageError(`the files declare no ${JSON.stringify(name)}`, `name one of ${namesOf(declarations)}`);
 }
 
-function namesOf(declarations: readonly Declaration[]): string {
+function namesOf(declarations: readonly Candidate[]): string {
   const names = declarations.slice(0, namedMax).map(({ spec }) => deploymentName(spec));
   const more = declarations.length - names.length;
   return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;

@@ -87,7 +87,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "apply",
     group: groups.everyday,
-    description: "create or update deployments from manifests or Compose files",
+    description: "create or update deployments from Muster, Compose or Kubernetes files",
     register: registerApply,
   },
   {
@@ -255,7 +255,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "manifest",
     group: groups.files,
-    description: "convert Compose files to manifests",
+    description: "convert Compose or Kubernetes files to manifests",
     register: registerManifest,
   },
   {

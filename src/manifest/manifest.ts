@@ -50,7 +50,7 @@ export function manifestProblem(
 }
 
 /** Orders errors by file name, line and column. Errors at the same position keep their order. */
-function byPlace(a: Fault, b: Fault): number {
+export function byPlace(a: Fault, b: Fault): number {
   if (a.file !== b.file) return (a.file ?? "") < (b.file ?? "") ? -1 : 1;
   return (a.line ?? 0) - (b.line ?? 0) || (a.column ?? 0) - (b.column ?? 0);
 }

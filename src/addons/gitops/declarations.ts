@@ -10,6 +10,8 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RunContext, Values } from "../addon.ts";
+import type { Key } from "../../applying/kind.ts";
+import { managerOf } from "./status.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 
@@ -32,21 +34,41 @@ export async function readCommit(
   const farArchitecture = async (): Promise<string> => (process.arch === "x64" ? "amd64" : process.arch);
   const where = { folder, within: folder, isCheckout: true, namespace: self.namespace };
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
-  if (projects.specs.length === 0) throw usageError("the repository's files declare no deployment");
+  if (projects.specs.length + (projects.kubernetes?.objects.length ?? 0) === 0)
+    throw usageError("the repository's files declare no deployment");
   const specs = projects.specs.map((spec) => {
     if (spec.namespace !== self.namespace)
       throw usageError(
         `${deploymentName(spec)} is not in the namespace ${self.namespace}`,
         "install a separate gitops add-on in each namespace",
       );
-    if (spec.name === self.name)
-      throw usageError(
-        `${deploymentName(spec)} has the same name as the GitOps add-on`,
-        "rename the deployment",
-      );
+    refuseOwnName(self, spec);
     return { ...spec, application: self.name };
   });
   return { ...projects, specs };
+}
+
+export function refuseOwnName(self: Key, key: Key): void {
+  if (key.name === self.name)
+    throw usageError(
+      `${deploymentName(key)} has the same name as the GitOps add-on`,
+      "rename the deployment",
+    );
+}
+
+/** Throws if `application`, which the deployment or document `name` has now, is another GitOps add-on. */
+export function refuseOtherManager(
+  self: Key,
+  name: string,
+  application: string | undefined,
+  views: readonly DeploymentView[],
+): void {
+  const owner = managerOf({ name, spec: { application } }, views);
+  if (owner !== undefined && owner.name !== self.name)
+    throw usageError(
+      `${name} is already managed by the GitOps add-on ${deploymentName(owner)}`,
+      "declare it in only one repository",
+    );
 }
 
 /**
@@ -73,25 +95,26 @@ export async function withHostPorts(
 }
 
 /**
- * Returns the managed deployments that the commit no longer declares, so that they can be pruned. Throws if
+ * Returns the managed deployments and documents that the commit no longer declares, for pruning. Throws if
  * one may be missing for another reason, such as a changed `path` parameter or a file that was not read.
  * `sourceBefore` is `sourceOf()` for the last accepted commit.
  */
 export function removedFrom(
-  { specs, off, coverage }: Projects,
+  { specs, off, coverage, orphans }: Projects & { readonly orphans: readonly Key[] },
   owned: readonly DeploymentView[],
   values: Values,
   sourceBefore: string | undefined,
-): readonly DeploymentView[] {
+): readonly Key[] {
   if (values["prune"] === "false") return [];
-  const undeclared = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
+  const deployments = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
+  const undeclared = [...deployments, ...orphans];
   const paths = pathsOf(values).map((path) => normalize(`${path}/`));
   const pathsBefore = sourceBefore?.split(" ").slice(2).join(" ").split(",") ?? [];
   const isPathDropped = pathsBefore.some((path) => !paths.includes(normalize(`${path || "."}/`)));
   if (
     sourceBefore !== sourceOf(values) &&
     undeclared.length > 0 &&
-    (isPathDropped || undeclared.length === owned.length)
+    (isPathDropped || deployments.length === owned.length)
   )
     throw usageError(
       `the configured repository, branch and path do not declare ${undeclared.map(({ name }) => name).join(", ")}, which would be deleted`,

@@ -11,7 +11,6 @@
 import { apply } from "../../applying/apply.ts";
 import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
 import { isRunning, syncStatusOf } from "../../applying/deployments/sync-status.ts";
-import { usageError } from "../../applying/failures.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -21,9 +20,10 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
 import { decide, type DesiredDeployment } from "./decide.ts";
-import { readCommit, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";
+import { readCommit, refuseOtherManager, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";
 import { readPause } from "./pause.ts";
-import { managerOf, readStatus, statusKey, statusLines, type Status } from "./status.ts";
+import { readStatus, statusKey, statusLines, type Status } from "./status.ts";
+import { resolveCommit, type ResolvedCommit } from "./objects.ts";
 
 /** Limits that keep the status within one store value. */
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
@@ -88,29 +88,21 @@ async function applyCommit(
     before.outcome === "applying" ||
     before.outcome === "refused";
   try {
-    const projects = await withHostPorts(client, await readCommit(running, checkout.folder), isNew);
-    const { specs, off, routed, services, coverage } = projects;
+    const files = await withHostPorts(client, await readCommit(running, checkout.folder), isNew);
     const views = (await client.deployments(self.namespace))
       .filter(isKnown)
       .filter(({ status }) => status === "active");
+    const projects = await resolveCommit(running, files, views);
+    const { specs, off, documents, pending } = projects;
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
     const removed = removedFrom(projects, owned, values, before.source);
-    const notes = [
-      ...projects.notes,
-      ...owned
-        .filter(({ name }) => off.some((key) => key.name === name))
-        .map(
-          ({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`,
-        ),
-    ]
-      .slice(0, linesMax)
-      .map((note) => note.slice(0, lineLengthMax));
+    const notes = notesOf(projects, owned);
     const wanted: DesiredDeployment[] = [];
     const moves = hostMovesOf({ specs, live: views, pruned: [], isOperator: false });
     for (const spec of specs) wanted.push(await desiredDeploymentOf(running, spec, views, moves));
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
-    const faults = [...waiting];
+    const faults = [...waiting, ...projects.waiting.map((line) => line.slice(0, lineLengthMax))];
     let { putBack } = before;
     // A rename looks like one removed and one new deployment. The old deployment is pruned only after a later
     // round sees the new one running. If the old deployment prevents the new one from starting, `apply`
@@ -119,29 +111,33 @@ async function applyCommit(
     const starting = wanted
       .filter(({ name, has }) => has !== "same" || !up.includes(name))
       .map(({ name }) => name);
-    const prune = removed.length > 0 && failed.length + waiting.length === 0;
+    const prune = removed.length > 0 && failed.length + faults.length === 0;
     const notYetPruned = new Set(removed.map(({ name }) => name));
-    if (declared.length > 0 || (prune && starting.length === 0)) {
+    if (declared.length + pending.length > 0 || (prune && starting.length === 0)) {
       const isRetry = known !== undefined && before.outcome === "refused";
       await save(isNew && !isRetry ? { commit, outcome: "applying", faults: [], failed, notes } : {}, true);
       // `apply` can move a pruned deployment's host names without downtime only if the deployment that takes
       // them over is part of the same apply. So include every deployment that has a route.
       const movesHosts =
-        prune && starting.length === 0 && removed.some(({ spec }) => spec.programs !== undefined);
+        prune &&
+        starting.length === 0 &&
+        owned.some(({ name, spec }) => notYetPruned.has(name) && spec.programs !== undefined);
       const declarations = specs
         .filter(({ name, programs }) => declared.includes(name) || (movesHosts && programs !== undefined))
         .map((spec) => ({ kind: "deployment", spec }) as const);
+      const kept = [self, ...specs, ...off, ...documents];
       const fullyDeclared = new Set([deploymentName(self)]);
       const { writes, refusals } = await apply(
         client,
-        { declarations, fullyDeclared, kept: [self, ...specs, ...off], routed, services, coverage },
+        { ...projects, declarations: [...pending, ...declarations], fullyDeclared, kept },
         { prune, areRunning: async () => starting.length === 0 },
       );
       const isUntouched = isNew && !writes.some(({ response }) => response.changed);
       if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
+      const changes = [...differing, ...documents.map(driftOf)];
       for (const { key, response, end } of writes) {
-        const one = differing.find(({ name }) => name === key.name);
+        const one = changes.find(({ name }) => name === key.name);
         const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
         if (end !== undefined) notYetPruned.delete(key.name);
         if (end !== undefined) log(`${key.name}: deleted`);
@@ -183,19 +179,31 @@ async function desiredDeploymentOf(
   moves: readonly HostMove[],
 ): Promise<DesiredDeployment> {
   const view = views.find(({ name }) => name === spec.name);
-  const owner = view && managerOf(view, views);
-  if (owner !== undefined && owner.name !== self.name)
-    throw usageError(
-      `${spec.name} is already managed by the GitOps add-on ${deploymentName(owner)}`,
-      "declare it in only one repository",
-    );
+  refuseOtherManager(self, spec.name, view?.spec.application, views);
   const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
   const newHostOwners = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
   const isDown = spec.replicas > 0 && view?.running === 0;
   return { name: spec.name, after, newHostOwners, isDown, ...(await syncStatusOf(client, spec, view)) };
 }
 
-function formatDrift({ name, has, fields }: DesiredDeployment): string {
+function notesOf({ notes, off }: ResolvedCommit, owned: readonly DeploymentView[]): string[] {
+  const disabled = owned
+    .filter(({ name }) => off.some((key) => key.name === name))
+    .map(({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`);
+  return [...notes, ...disabled].slice(0, linesMax).map((note) => note.slice(0, lineLengthMax));
+}
+
+type Drift = Pick<DesiredDeployment, "name" | "has" | "fields">;
+
+function driftOf({ name, action, fields }: ResolvedCommit["documents"][number]): Drift {
+  return {
+    name,
+    has: action === "create" ? "nothing" : "other-fields",
+    fields: fields.map(({ path }) => path),
+  };
+}
+
+function formatDrift({ name, has, fields }: Drift): string {
   return `${name}, ${has === "nothing" ? "which was deleted" : `changed in ${fields.join(", ")}`}`.slice(
     0,
     lineLengthMax,

@@ -53,7 +53,10 @@ export async function readStatus(client: MusterClient, self: Instance, stale: bo
  * Returns the GitOps add-on that manages the deployment `view`, if any. `all` holds the deployments in the
  * namespace of `view`.
  */
-export function managerOf(view: DeploymentView, all: readonly DeploymentView[]): DeploymentView | undefined {
+export function managerOf(
+  view: { readonly name: string; readonly spec: { readonly application?: string | undefined } },
+  all: readonly DeploymentView[],
+): DeploymentView | undefined {
   const owner = all.find(({ name }) => name === view.spec.application && name !== view.name);
   return owner?.status === "active" &&
     owner.spec.template.api !== undefined &&
@@ -84,7 +87,7 @@ export function statusLines(
       : []),
     ...faults.map((fault) => `  ${fault}`),
     ...failed.map(({ name, cause }) => `  ${name} failed, and this version will not be retried: ${cause}`),
-    ...notes.map((note) => `note: ${note}`),
+    ...notes.map((note) => (note.startsWith("warning: ") ? note : `note: ${note}`)),
     ...putBack.map(({ atMs, what }) => `reverted${ago("", atMs)}: ${what}`),
     ...(problem ? [`stalled${ago("since ", problem.sinceMs)}: ${problem.why}`] : []),
   ];

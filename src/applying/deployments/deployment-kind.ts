@@ -1,11 +1,6 @@
 /** The `Kind` implementation for deployments. Each deployment is stored in the Raft log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { formatNextRun } from "../../format/next-run.ts";
-import { deploymentsIn } from "../../model/deployment/declaration.ts";
-import { ok } from "../../model/outcome.ts";
-import { shortManifest } from "../../manifest/manifest-text.ts";
-import { specOf } from "../../manifest/manifest.ts";
-import { orderFaults } from "../../manifest/schemas/after-schema.ts";
 import type { Key, Kind } from "../kind.ts";
 import { planDeployments, type DeploymentChange } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";
@@ -13,19 +8,15 @@ import { waitFor } from "./writes.ts";
 import { formatMilestones, type Prerequisites } from "../../model/deployment/start-order.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
-  name: "deployment",
-  identifyingKeys: [],
-  read(document, namespace) {
-    const spec = specOf(document, namespace);
-    return spec.ok ? ok({ kind: "deployment", spec: spec.value }) : spec;
-  },
-  faults: (all, placeOf) => orderFaults(deploymentsIn(all), (name) => placeOf(name, "after")),
-  manifest: ({ spec }) => shortManifest(spec),
   plan: planDeployments,
   work: workOfDeployments,
   wait: waitFor,
-  formatChange: (change) => `${formatChange(change)}${formatAwaited(change, change.awaits)}`,
-  formatWrite: ({ key, response, awaits, job }, reached) => {
+  formatChange: (change) =>
+    change.missing === undefined
+      ? `${formatChange(change)}${formatAwaited(change, change.awaits)}`
+      : `${change.action === "none" ? "unchanged" : change.action}, waiting for ${change.missing.join(", ")}`,
+  formatWrite: ({ key, response, awaits, job, missing }, reached) => {
+    if (missing !== undefined) return `waiting for ${missing.join(", ")}`;
     const state = response.changed ? reached : "unchanged";
     const isStopped = "replicas" in key && key.replicas === 0;
     const text =

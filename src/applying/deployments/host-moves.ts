@@ -168,7 +168,11 @@ export class HostMoves {
       ready.map(({ from }) => from),
       declare,
     );
-    const responses = new Map(last.writes.map(({ key, response }) => [deploymentName(key), response]));
+    const responses = new Map(
+      last.writes
+        .filter((write) => write.kind === "deployment")
+        .map(({ key, response }) => [deploymentName(key), response]),
+    );
     const writes = written.writes.map((write) => {
       const response = responses.get(deploymentName(write.key));
       return response === undefined ? write : { ...write, response: { ...response, changed: true } };

@@ -5,7 +5,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Declared } from "../declared.ts";
+import { declaredNamespaces, type Declared } from "../declared.ts";
 
 /**
  * Returns the orphans of completely declared applications. Deployments created by other means have a
@@ -19,7 +19,7 @@ export async function findOrphans(
   const named = new Set(
     [...deploymentsIn(declarations), ...kept, ...(composed?.off ?? [])].map(deploymentName),
   );
-  const namespaces = [...new Set([...fullyDeclared].map((name) => name.slice(0, name.indexOf("/"))))];
+  const namespaces = declaredNamespaces({ fullyDeclared });
   const read = async () => {
     const listed = await Promise.all(namespaces.map((namespace) => client.deployments(namespace)));
     return listed.flat().filter((one) => one.status === "active" && !named.has(deploymentName(one)));

@@ -13,7 +13,7 @@ import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { differences, type Difference } from "../../manifest/differences.ts";
-import type { Declared } from "../declared.ts";
+import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
@@ -46,6 +46,8 @@ export interface DeploymentChange {
   readonly step?: number;
   /** The dependencies that the new version waits for. */
   readonly awaits?: Prerequisites;
+  /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
+  readonly missing?: readonly string[];
   /** For a job: `once` if the new version will run, `again` if a failed run will be repeated. */
   readonly runs?: "once" | "again";
 }
@@ -90,6 +92,7 @@ export async function planDeployments(
       ...(isOther && view !== undefined && sequence.runsWhenDeclared(written)
         ? ({ runs: "once" } as const)
         : {}),
+      ...missingObjects(declared, spec),
       ...(before.length === 0 ? {} : { awaits }),
       ...(takenPorts.length === 0 ? {} : { takenPorts }),
       notes: [

@@ -1,7 +1,7 @@
 /** Builds the ordered steps that write and prune deployments. */
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Declared } from "../declared.ts";
+import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
 import { handOver, handoverOf, blockedErrors } from "./handover.ts";
 import { HostMoves, hostMovesOf } from "./host-moves.ts";
@@ -37,17 +37,22 @@ export async function workOfDeployments(
       shrinking: quota.first,
     }),
   );
+  const send =
+    declared.resolved === undefined
+      ? client.declare.bind(client)
+      : await (await import("../kubernetes/writes.ts")).conditionalDeclare(client, declared.resolved, specs);
   const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);
     const response = await withMountSources(spec, missing, () =>
-      client.declare(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
+      send(moves.current(spec), { createOnly: false, pins: tags.pins, ...order }),
     );
     return {
       kind: "deployment",
       key: spec,
       response,
       job: spec.job,
+      ...missingObjects(declared, spec),
       notes: [...notesOf(spec), ...tagNotes(tags)],
     };
   };

@@ -8,6 +8,8 @@ import type { Note } from "../note.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
 
 export interface DeploymentWrite {
   readonly kind: "deployment";
@@ -24,6 +26,8 @@ export interface DeploymentWrite {
   readonly update?: { readonly undoTo?: number };
   /** The dependencies that the new version waits for. */
   readonly awaits?: Prerequisites;
+  /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
+  readonly missing?: readonly string[];
   /** Set if the deployment was deleted or scaled to zero. Undefined if it should run as declared. */
   readonly end?: "deleted" | { readonly replicasBefore: number };
 }
@@ -34,9 +38,14 @@ export async function deletion(client: MusterClient, key: Key): Promise<Deployme
 
 export function waitFor(
   client: MusterClient,
-  { key, response, end }: DeploymentWrite,
+  { key, response, end, missing }: DeploymentWrite,
 ): (options: WaitOptions) => Promise<Reached> {
   if (end === "deleted") return (options) => waitUntilGone(client, key, response, options).then(() => "gone");
+  if (missing !== undefined) {
+    const message = `${deploymentName(key)} is waiting for ${missing.join(", ")}`;
+    const next = "apply the missing objects; the workload then starts by itself";
+    return () => Promise.reject(new ProblemError({ code: "conflict", message, next }));
+  }
   const untilReady = readinessWaiter(client, key, response);
   return async (options) => {
     const { running, desired, spec } = await untilReady(options);

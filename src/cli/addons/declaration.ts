@@ -1,7 +1,7 @@
 /**
  * Add-ons as deployments: builds an add-on's declaration, and identifies the add-on that a deployment runs.
  */
-import type { Declaration } from "../../model/deployment/declaration.ts";
+import type { DeploymentDeclaration } from "../../model/deployment/declaration.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Quota } from "../../model/quota/quota.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -51,7 +51,7 @@ export async function listInstalledAddons(
 }
 
 export interface AddonDeclaration {
-  readonly declarations: readonly Declaration[];
+  readonly declarations: readonly DeploymentDeclaration[];
   readonly declaring: InstallContext;
   /** Names of the parameters that keep their previous values. */
   readonly kept: readonly string[];

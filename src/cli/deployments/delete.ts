@@ -5,24 +5,48 @@ import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
-import { connect, show, type Program } from "../root.ts";
+import { connect, explicitNamespace, show, type Program } from "../root.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { waitUntilGone } from "../../client/waiting/wait.ts";
 import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
+import { declaredKeys } from "../../applying/declared.ts";
+import { envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
+import { messageOutput } from "./apply/file-messages.ts";
+import { deleteDeclared } from "../../applying/delete.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
     .command("delete")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
+    .option(...fileOption)
+    .option(...envFileOption)
+    .option(...profileOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
       const flags = command.optsWithGlobals();
+      if (flags.file.length > 0) {
+        if (nameArgument !== undefined || flags.all === true)
+          throw usageFailure(
+            "-f names a file, and cannot be used with a name or --all",
+            "muster delete -f FILE deletes everything that the file declares",
+          );
+        const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
+        const client = connect(flags, context);
+        const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
+        const output = messageOutput(context, flags);
+        const { writes, ...rest } = await deleteDeclared(client, declared, output);
+        await noteGitops(writes);
+        await showWrites(context, client, output.withMessages(writes), flags, rest);
+        return;
+      }
+      if (flags.envFile.length + flags.profile.length > 0)
+        throw usageFailure("--env-file and --profile require a Compose file", "specify the file with -f");
       const name = nameUnlessAll(nameArgument, flags);
       const client = connect(flags, context);
       if (name === undefined) {

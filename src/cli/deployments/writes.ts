@@ -15,6 +15,7 @@ import { show } from "../root.ts";
 import { formatNote, formatKeptUpdate } from "./apply/notes.ts";
 import { printCrashOutput } from "./status/crash-output.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
+import type { DeploymentWrite } from "../../applying/deployments/writes.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -57,7 +58,7 @@ export async function showWrites(
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
-    for (const { write } of arrived.filter(isUpdated))
+    for (const write of arrived.flatMap(updatedDeployment))
       await context.console.writeError(withoutControlChars(`note: ${formatKeptUpdate(write)}\n`));
   if (flags.json !== true && untried.length > 0)
     await context.console.writeError(withoutControlChars(`note: skipped: ${someOf(untried)}\n`));
@@ -65,8 +66,9 @@ export async function showWrites(
   if (failures.length === 1) throw failures[0];
 }
 
-function isUpdated({ write, reached }: Arrived): boolean {
-  return write.update !== undefined && (reached !== "accepted" || write.awaits === undefined);
+function updatedDeployment({ write, reached }: Arrived): readonly DeploymentWrite[] {
+  if (write.kind !== "deployment" || write.update === undefined) return [];
+  return reached !== "accepted" || write.awaits === undefined ? [write] : [];
 }
 
 function notesOf({ key, response, notes = [] }: Write): readonly string[] {
@@ -76,6 +78,7 @@ function notesOf({ key, response, notes = [] }: Write): readonly string[] {
 function jsonOf({ write }: Arrived): object {
   const { key, response, end } = write;
   return {
+    ...(write.kind === "deployment" ? { missing: write.missing } : { kind: write.kind }),
     ...{ namespace: key.namespace, name: key.name, ...response, notes: notesOf(write) },
     ...(end === undefined ? {} : end === "deleted" ? { deleted: true } : end),
   };
@@ -92,7 +95,7 @@ function someOf(keys: readonly Key[]): string {
 function lineOf({ write, reached }: Arrived): string {
   const { key, end } = write;
   const hasWaited = reached !== "accepted";
-  if (end === "deleted") return deletionLine(key, hasWaited);
+  if (end === "deleted") return deletionLine(key, hasWaited || write.kind === "document");
   if (end !== undefined) return stopLine(write, end.replicasBefore, hasWaited);
   return `${deploymentName(key)}: ${kindOf(write).formatWrite(write, reached)}\n`;
 }

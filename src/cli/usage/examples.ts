@@ -190,7 +190,11 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster volume rm db/data",
     "muster volume forget db n1",
   ],
-  delete: ["muster delete web --wait --timeout 2m", "muster delete --all -n shop --yes"],
+  delete: [
+    "muster delete web --wait --timeout 2m",
+    "muster delete -f k8s/",
+    "muster delete --all -n shop --yes",
+  ],
   install: [
     "muster install --dry-run",
     "muster install",

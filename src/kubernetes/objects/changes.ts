@@ -147,7 +147,7 @@ function takeoverNotes({ key, before }: DeploymentChange): readonly Diagnostic[]
   return [{ severity: "note", object: key, path: ["metadata", "name"], message }];
 }
 
-function removalNotes(key: ObjectKey): readonly Diagnostic[] {
+export function removalNotes(key: ObjectKey): readonly Diagnostic[] {
   if (key.kind !== "PersistentVolumeClaim") return [];
   const message = `the data of ${formatKey(key)} stays, and a new claim of that name gets it; muster volume rm deletes it`;
   return [{ severity: "warning", object: key, path: [], message }];

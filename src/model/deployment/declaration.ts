@@ -1,4 +1,5 @@
-/** The documents of a manifest. Each document declares one object of one kind. */
+/** The things that files declare. */
+import type { DocumentSpec } from "../storage/document.ts";
 import type { DeploymentSpec } from "./spec.ts";
 
 export interface DeploymentDeclaration {
@@ -7,7 +8,7 @@ export interface DeploymentDeclaration {
 }
 
 /** One union member per kind. Every spec has a namespace and a name, and may name an application. */
-export type Declaration = DeploymentDeclaration;
+export type Declaration = DeploymentDeclaration | { readonly kind: "document"; readonly spec: DocumentSpec };
 
 export type DeclarationKind = Declaration["kind"];
 
@@ -16,4 +17,8 @@ export const namespaceDefault = "default";
 
 export function deploymentsIn(declarations: readonly Declaration[]): readonly DeploymentSpec[] {
   return declarations.flatMap((one) => (one.kind === "deployment" ? [one.spec] : []));
+}
+
+export function documentsIn(declarations: readonly Declaration[]): readonly DocumentSpec[] {
+  return declarations.flatMap((one) => (one.kind === "document" ? [one.spec] : []));
 }

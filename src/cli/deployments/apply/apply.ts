@@ -19,9 +19,11 @@ import {
 import { printOrphanNotes } from "./notes.ts";
 import { prepareGitopsNotes } from "../gitops-notes.ts";
 import { printCrashOutput } from "../status/crash-output.ts";
-import { writeManifests } from "./manifest.ts";
+import { equivalentDeployments, writeManifests } from "./manifest.ts";
 import { waitWithProgress } from "../wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault } from "../writes.ts";
+import { messageOutput } from "./file-messages.ts";
+import { declaredKeys } from "../../../applying/declared.ts";
 
 export function registerApply(program: Program, context: CliContext): void {
   program
@@ -49,10 +51,11 @@ export function registerApply(program: Program, context: CliContext): void {
         explicitNamespace(command, flags, context),
         context,
       );
-      if (options.manifest === true) return writeManifests(context, flags, declared.declarations);
+      if (options.manifest === true)
+        return writeManifests(context, flags, await equivalentDeployments(context, declared));
       const client = connect(flags, context);
-      const keys = declared.declarations.map(({ spec }) => spec);
-      const noteGitops = await prepareGitopsNotes(context, flags, client, keys);
+      const { onMessages, withMessages } = messageOutput(context, flags);
+      const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
       const outlastsJobs = command.getOptionValueSource("timeout") === "default";
       const work = outlastsJobs ? { work: { seenMs: 0 } } : {};
       const missed: Missed[] = [];
@@ -63,7 +66,8 @@ export function registerApply(program: Program, context: CliContext): void {
         missed.push(...waited.missed);
         return missed.length === 0;
       };
-      const { writes, left, ...rest } = await apply(client, declared, { ...options, areRunning });
+      const { left, ...rest } = await apply(client, declared, { ...options, areRunning, onMessages });
+      const writes = withMessages(rest.writes);
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);
       if (missed.length === 0) return showWrites(context, client, writes, { ...flags, outlastsJobs }, rest);

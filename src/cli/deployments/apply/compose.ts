@@ -6,7 +6,7 @@ import { deploymentsIn } from "../../../model/deployment/declaration.ts";
 import { imagesOf, mainContainer, pidsDefault } from "../../../model/deployment/template.ts";
 import { pidsLimitNote } from "../../../manifest/compose/services/deploy/deploy.ts";
 import type { CliContext } from "../../terminal/console.ts";
-import { showManifests } from "./manifest.ts";
+import { equivalentDeployments, showManifests } from "./manifest.ts";
 import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
 import { explicitNamespace, show, type Program } from "../../root.ts";
 
@@ -30,7 +30,8 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option("--images", "print the images of the services")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { declarations } = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declarations = await equivalentDeployments(context, declared);
       const specs = deploymentsIn(declarations);
       if (options.quiet === true) return;
       if (options.services === true)

@@ -15,7 +15,7 @@ const appendValue = (path: string, previous: readonly string[]): readonly string
 
 export const fileOption = [
   "-f, --file <path>",
-  "a manifest or Compose file, a directory of manifests (read recursively), or - for standard input; may be repeated",
+  "a Muster manifest, Kubernetes manifest or Compose file, a directory of manifests (read recursively), or - for standard input; may be repeated",
   appendValue,
   [],
 ] as const;
@@ -46,7 +46,7 @@ export const profileOption = [
 
 export const pruneOption = [
   "--prune",
-  "delete the application's deployments that are no longer in the files",
+  "delete the application's deployments and objects that are no longer in the files",
 ] as const;
 
 export const applicationOption = [

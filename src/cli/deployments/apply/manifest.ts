@@ -2,12 +2,14 @@
 import { deploymentsIn, type Declaration } from "../../../model/deployment/declaration.ts";
 import { hasSecrets, visibleContent } from "../../../model/container/secret-file.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { kindOf } from "../../../applying/kinds.ts";
-import { manifestText } from "../../../manifest/manifest-text.ts";
+import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
 import { connect, explicitNamespace, show, type Program } from "../../root.ts";
+import { messageOutput } from "./file-messages.ts";
+import type { Declared } from "../../../applying/declared.ts";
+import { resolveObjects } from "../../../applying/resolved.ts";
 
 export function registerManifest(program: Program, context: CliContext): void {
   program
@@ -19,7 +21,8 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const { declarations } = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
+      const declarations = await equivalentDeployments(context, declared);
       if (options.seal !== true) return writeManifests(context, flags, declarations);
       const client = connect(flags, context);
       const sealed: Declaration[] = [];
@@ -31,13 +34,27 @@ export function registerManifest(program: Program, context: CliContext): void {
     });
 }
 
+/** Returns the deployments that the files give in an empty fleet, without their Kubernetes objects. */
+export async function equivalentDeployments(
+  context: CliContext,
+  declared: Declared,
+): Promise<readonly Declaration[]> {
+  // A manifest has no field for messages, so they go to standard error even with `--json`.
+  const { declarations, resolved } = await resolveObjects(undefined, declared, messageOutput(context, {}));
+  return deploymentsIn(declarations).map((spec) => {
+    const { document: _document, ...template } = spec.template;
+    const isTranslated = resolved?.workloads.has(deploymentName(spec)) === true;
+    return { kind: "deployment", spec: isTranslated ? { ...spec, template } : spec };
+  });
+}
+
 /** Prints the declarations as one multi-document file. */
 export async function showManifests(
   context: CliContext,
   flags: { readonly json?: true },
   declarations: readonly Declaration[],
 ): Promise<void> {
-  const manifests = declarations.map((one) => kindOf(one).manifest(one));
+  const manifests = deploymentsIn(declarations).map((spec) => shortManifest(spec));
   await show(context, flags, manifests, (all) => all.map(manifestText).join("---\n"));
 }
 

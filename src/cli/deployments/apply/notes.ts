@@ -1,7 +1,8 @@
 /** Formats the notes of `apply` and `plan` for the command line. */
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { stopsFirstWarning } from "../../../model/deployment/stop-first.ts";
-import type { Key, Write } from "../../../applying/kind.ts";
+import type { Key } from "../../../applying/kind.ts";
+import type { DeploymentWrite } from "../../../applying/deployments/writes.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatBlock } from "../../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
@@ -13,6 +14,7 @@ const listFormat = new Intl.ListFormat("en-GB");
 
 export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
+    case "file":
     case "not-known":
     case "not-scraped":
     case "host-port":
@@ -79,9 +81,11 @@ export async function printOrphanNotes(
 ): Promise<void> {
   if (flags.json === true) return;
   for (const name of left.map(deploymentName)) {
+    // Only the name of a document has a dot.
+    const deleteHint = name.includes(".") ? "" : `; muster delete ${name} deletes it`;
     const next =
       flags.prune === true
-        ? `it was kept because other deployments were rejected or are not running; muster delete ${name} deletes it`
+        ? `it was kept because other deployments were rejected or are not running${deleteHint}`
         : "--prune deletes it";
     await console.writeError(`note: ${name} is no longer in the file: ${next}\n`);
   }
@@ -91,7 +95,7 @@ export async function printOrphanNotes(
  * Returns the note for a deployment that was updated although another part of the same apply failed. The note
  * says that the update is not rolled back.
  */
-export function formatKeptUpdate({ key, update }: Write): string {
+export function formatKeptUpdate({ key, update }: DeploymentWrite): string {
   const name = deploymentName(key);
   const version = update?.undoTo;
   const undo =

@@ -18,6 +18,7 @@ import {
   readChosen,
 } from "./file-flags.ts";
 import { formatNote, printOrphanNotes } from "./notes.ts";
+import { messageOutput } from "./file-messages.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program
@@ -45,17 +46,22 @@ export function registerPlan(program: Program, context: CliContext): void {
         explicitNamespace(command, flags, context),
         context,
       );
-      const { changes, left, refusals } = await plan(connect(flags, context), declared, options);
+      const { onMessages, withMessages } = messageOutput(context, flags);
+      const { changes, left, refusals } = await plan(connect(flags, context), declared, {
+        ...options,
+        onMessages,
+      });
       await printOrphanNotes(context, flags, left);
-      await show(context, flags, changes.map(jsonOf), () => formatChanges(changes));
+      await show(context, flags, withMessages(changes).map(jsonOf), () => formatChanges(changes));
       if (refusals.length > 0) throw new SeveralFailures(refusals);
       if (changes.some(({ action }) => action !== "none")) context.exitCode = exitCodes.changes;
     });
 }
 
 /** Converts a change for JSON output. Each note becomes the same string as in the text output. */
-function jsonOf({ kind: _kind, notes, ...change }: Change): object {
+function jsonOf({ kind, notes, ...change }: Change): object {
   return {
+    ...(kind === "deployment" ? {} : { kind }),
     ...change,
     ...(notes.length === 0 ? {} : { notes: notes.map((note) => formatNote(change, note)) }),
   };
@@ -64,7 +70,7 @@ function jsonOf({ kind: _kind, notes, ...change }: Change): object {
 function formatChanges(changes: readonly Change[]): string {
   const count = (action: Change["action"]): number => changes.filter((one) => one.action === action).length;
   const lines = changes.flatMap((change) => [
-    `${change.step === undefined ? "" : `${change.step}. `}${deploymentName(change)}: ${kindOf(change).formatChange(change)}\n`,
+    `${change.kind === "document" || change.step === undefined ? "" : `${change.step}. `}${deploymentName(change)}: ${kindOf(change).formatChange(change)}\n`,
     ...change.fields.map(lineOf),
     ...(change.kind === "deployment" ? (change.takenPorts ?? []).map(portLine) : []),
     ...change.notes.map((note) => `  ${formatNote(change, note)}\n`),

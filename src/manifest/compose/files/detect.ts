@@ -17,7 +17,7 @@ export function isComposeText(text: string | Uint8Array, isPart = false): boolea
   const keys = isPart ? partKeys : ownKeys;
   const { text: content } = readText(text);
   // Most files can be ruled out without parsing.
-  if (!keys.some((key) => content.includes(key))) return false;
+  if (!keys.some((key) => content.includes(key)) || /^apiVersion:/m.test(content)) return false;
   const { parsed } = parseDocuments(text, undefined);
   // If the YAML has syntax errors, find the top-level keys in the raw text. The Compose or manifest reader
   // reports the errors later.

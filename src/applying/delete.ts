@@ -1,0 +1,39 @@
+/** Deletes the deployments and objects that files declare. */
+import type { MusterClient } from "../client/muster-client.ts";
+import type { FileMessage } from "../kubernetes/files/file-object.ts";
+import { deploymentsIn } from "../model/deployment/declaration.ts";
+import { deploymentName } from "../model/deployment/spec.ts";
+import { joined, writeConcurrently, writeEach, type SeveralWrites } from "./batch-writes.ts";
+import type { Declared } from "./declared.ts";
+import { existing } from "./deployments/plan.ts";
+import { deletion } from "./deployments/writes.ts";
+import { deleteDocument } from "./documents/document-kind.ts";
+import type { ApplyOptions, Key } from "./kind.ts";
+import { reconcileNamespaces } from "./resolved.ts";
+
+/** A declaration that does not exist in the fleet is only noted, so that an interrupted deletion can be repeated. */
+export async function deleteDeclared(
+  client: MusterClient,
+  { declarations, kubernetes }: Declared,
+  { onMessages }: Pick<ApplyOptions, "onMessages">,
+): Promise<SeveralWrites> {
+  const keys: Key[] = [];
+  const absent: FileMessage[] = [];
+  for (const spec of deploymentsIn(declarations).toReversed()) {
+    const { view, doubts } = await existing(client, spec);
+    if (view !== undefined || doubts !== undefined) keys.push(spec);
+    else absent.push({ severity: "note", message: `${deploymentName(spec)} does not exist` });
+  }
+  const stored =
+    kubernetes &&
+    (await (await import("./kubernetes/stored.ts")).findStored(client, kubernetes.objects, keys));
+  const { deployments = [], documents = [], messages = [] } = stored ?? {};
+  await onMessages?.([...absent, ...messages]);
+  const first = await writeEach([...keys, ...deployments], (key) => deletion(client, key));
+  // A workload that is still running keeps its Services and network policies.
+  if (first.refusals.length > 0) return { ...first, untried: [...first.untried, ...documents] };
+  const done = joined(first, await writeConcurrently(documents, (view) => deleteDocument(client, view)));
+  if (done.isCutOff) return done;
+  const namespaces = kubernetes?.objects.flatMap(({ object }) => object.metadata.namespace ?? []) ?? [];
+  return { ...done, refusals: [...done.refusals, ...(await reconcileNamespaces(client, namespaces))] };
+}

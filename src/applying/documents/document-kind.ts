@@ -1,0 +1,104 @@
+/** The `Kind` implementation for documents, which store the Kubernetes objects other than workloads. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { Difference } from "../../manifest/differences.ts";
+import { documentsIn } from "../../model/deployment/declaration.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { DocumentSpec, DocumentView } from "../../model/storage/document.ts";
+import { nothingWritten, writeConcurrently } from "../batch-writes.ts";
+import type { Declared } from "../declared.ts";
+import type { Key, Kind } from "../kind.ts";
+import type { Note } from "../note.ts";
+import { findOrphanDocuments } from "./orphans.ts";
+
+export interface DocumentChange extends Key {
+  readonly kind: "document";
+  readonly action: "create" | "change" | "delete" | "none";
+  readonly fields: readonly Difference[];
+  readonly notes: readonly Note[];
+}
+
+export interface DocumentWrite {
+  readonly kind: "document";
+  readonly key: Key;
+  readonly response: { readonly changed: boolean; readonly notes: readonly string[] };
+  readonly notes?: readonly Note[];
+  readonly end?: "deleted";
+}
+
+export const documentKind: Kind<"document"> = {
+  async plan(client, declared, { prune }) {
+    const left = await findOrphanDocuments(client, declared);
+    const changes = documentsIn(declared.declarations).map((spec) => documentChangeOf(spec, declared));
+    if (prune !== true) return { changes, left, refusals: [] };
+    const deletions = left.map(({ namespace, name }): DocumentChange => ({
+      kind: "document",
+      namespace,
+      name,
+      action: "delete",
+      fields: [],
+      notes: [],
+    }));
+    return { changes: [...changes, ...deletions], left: [], refusals: [] };
+  },
+  async work(client, declared) {
+    const left = await findOrphanDocuments(client, declared);
+    return {
+      refusals: [],
+      steps: documentsIn(declared.declarations).map((spec) => ({
+        namespace: spec.namespace,
+        name: spec.name,
+        write: () => put(client, spec, declared),
+      })),
+      isConcurrent: true,
+      finish: async (written) => written,
+      left,
+      prune: async (areRunning) =>
+        left.length > 0 && (await areRunning([]))
+          ? writeConcurrently(left, (view) => deleteDocument(client, view))
+          : nothingWritten,
+      heldUp: [],
+    };
+  },
+  wait:
+    (_client, { end }) =>
+    async () =>
+      end === "deleted" ? "gone" : "accepted",
+  formatChange: ({ action }) => (action === "none" ? "unchanged" : action),
+  formatWrite: ({ response }) => (response.changed ? "stored" : "unchanged"),
+};
+
+export function documentChangeOf(
+  spec: DocumentSpec,
+  { resolved }: Pick<Declared, "resolved">,
+): DocumentChange {
+  const { before, fields = [] } = resolved?.documents.get(deploymentName(spec)) ?? {};
+  const action =
+    before === undefined
+      ? "create"
+      : Bun.deepEquals(before, { ...spec, etag: before.etag })
+        ? "none"
+        : "change";
+  return { kind: "document", namespace: spec.namespace, name: spec.name, action, fields, notes: [] };
+}
+
+async function put(client: MusterClient, spec: DocumentSpec, declared: Declared): Promise<DocumentWrite> {
+  const { namespace, name, action } = documentChangeOf(spec, declared);
+  const ifMatch = declared.resolved?.documents.get(deploymentName(spec))?.before?.etag;
+  const condition = ifMatch === undefined ? { createOnly: true } : { ifMatch };
+  const changed = action !== "none" && (await client.documents.put(spec, condition)).changed;
+  return { kind: "document", key: { namespace, name }, response: { changed, notes: [] } };
+}
+
+export async function deleteDocument(
+  client: MusterClient,
+  { namespace, name, etag }: DocumentView,
+): Promise<DocumentWrite> {
+  await client.documents.delete({ namespace, name }, omitUndefined({ ifMatch: etag }));
+  return {
+    kind: "document",
+    key: { namespace, name },
+    response: { changed: true, notes: [] },
+    end: "deleted",
+  };
+}

@@ -1,0 +1,82 @@
+/** Merges the objects of the files into one namespace's stored objects, as `kubectl apply` does. */
+import type { FileObject } from "../../kubernetes/files/file-object.ts";
+import { hookAnnotation } from "../../kubernetes/files/skipped.ts";
+import {
+  idOf,
+  keyOf,
+  type Diagnostic,
+  type FieldMessage,
+  type KubernetesObject,
+  type ObjectKey,
+} from "../../kubernetes/object.ts";
+import { planChanges, type PlannedChanges, type Put } from "../../kubernetes/objects/changes.ts";
+import type { ChangeContext, NamespaceSnapshot } from "../../kubernetes/objects/snapshot.ts";
+import type { StoredObject } from "../../kubernetes/objects/stored-object.ts";
+import { clientSideApply } from "../../kubernetes/patch/apply.ts";
+import { PatchError } from "../../kubernetes/patch/patch-error.ts";
+import { isWorkload } from "../../kubernetes/resources.ts";
+import { validateUpdate } from "../../kubernetes/schema/validate.ts";
+
+export interface NamespaceInput {
+  readonly objects: readonly FileObject[];
+  readonly application: string | undefined;
+  /** The stored objects that this apply prunes, or replaces with a deployment of another format. */
+  readonly leaving: readonly ObjectKey[];
+}
+
+export function planNamespace(
+  snapshot: NamespaceSnapshot,
+  { objects, application, leaving }: NamespaceInput,
+  context: ChangeContext,
+): PlannedChanges {
+  const put: Put[] = [];
+  const errors: Diagnostic[] = [];
+  for (const sent of objects) {
+    const key = keyOf(sent.object);
+    const current = snapshot.get(key);
+    const { object, faults } = merged(current?.object, sent);
+    put.push({ object, application: applicationOf(key, current, application) });
+    for (const fault of faults) errors.push({ ...fault, severity: "error", object: key });
+  }
+  // A workload runs until it is pruned, so network policies should allow its connections until then. That is
+  // impossible if its successor needs something exclusive, such as its node port.
+  const trial = { ...context, takenPorts: new Set(context.takenPorts) };
+  let planned = planChanges(snapshot, { put, remove: leaving.filter((key) => !isWorkload(key)) }, trial);
+  if (leaving.some(isWorkload) && planned.diagnostics.some(({ severity }) => severity === "error"))
+    planned = planChanges(snapshot, { put, remove: leaving }, context);
+  else for (const port of trial.takenPorts) context.takenPorts.add(port);
+  const gone = new Set(leaving.filter(isWorkload).map(idOf));
+  return {
+    documents: planned.documents,
+    deployments: planned.deployments.filter(({ key }) => !gone.has(idOf(key))),
+    diagnostics: [...errors, ...planned.diagnostics.filter(({ object }) => !gone.has(idOf(object)))],
+  };
+}
+
+function merged(
+  live: KubernetesObject | undefined,
+  { object: sent, manifest }: FileObject,
+): { readonly object: KubernetesObject; readonly faults: readonly FieldMessage[] } {
+  try {
+    const object = clientSideApply(live, sent, manifest);
+    // Helm replaces a hook instead of updating it, so a chart may change any of its fields.
+    const isHook = sent.metadata.annotations?.[hookAnnotation] !== undefined;
+    return { object, faults: live === undefined || isHook ? [] : validateUpdate(live, object) };
+  } catch (error) {
+    if (!(error instanceof PatchError)) throw error;
+    return { object: sent, faults: [{ path: [], message: error.message }] };
+  }
+}
+
+/**
+ * Applications often share a Namespace, which stays with the first. Other cluster-scoped objects belong to no
+ * application, because an application's name is unique only within a namespace.
+ */
+function applicationOf(
+  { kind, namespace }: ObjectKey,
+  current: StoredObject | undefined,
+  application: string | undefined,
+): string | undefined {
+  if (kind === "Namespace") return current?.application ?? application;
+  return namespace === undefined ? undefined : application;
+}

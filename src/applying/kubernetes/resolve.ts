@@ -1,0 +1,146 @@
+/** Resolves Kubernetes objects against the fleet into document and deployment declarations. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import {
+  formatKey,
+  idOf,
+  keyOf,
+  type Diagnostic,
+  type KubernetesObject,
+  type ObjectKey,
+} from "../../kubernetes/object.ts";
+import type { DocumentChange } from "../../kubernetes/objects/changes.ts";
+import type { DeploymentChange } from "../../kubernetes/objects/deployment-change.ts";
+import { checkDeployment } from "../../kubernetes/objects/reconcile.ts";
+import { documentKeyOf, objectInDocument } from "../../kubernetes/objects/records.ts";
+import {
+  hasCode,
+  NamespaceSnapshot,
+  readChangeContext,
+  readNamespace,
+  isHelmRelease,
+  type ChangeContext,
+} from "../../kubernetes/objects/snapshot.ts";
+import { byPlace } from "../../manifest/manifest.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { namespaceOfObject, type Declared, type DeclaredObjects } from "../declared.ts";
+import { publishedBy } from "../deployments/port-conflicts.ts";
+import { problemIn } from "../formats/kubernetes-format.ts";
+import type { Resolved, ResolvedDocument, ResolvedWorkload } from "../resolved.ts";
+import { planNamespace } from "./merge.ts";
+import { messagesOf, storageKeyOf } from "./messages.ts";
+import { objectDifferences } from "./object-differences.ts";
+
+type Report = (severity: Diagnostic["severity"], object: ObjectKey, message: string) => void;
+
+export async function withObjects(
+  client: MusterClient | undefined,
+  declared: Declared,
+  files: DeclaredObjects,
+  isPruning: boolean,
+): Promise<Declared & { readonly resolved: Resolved }> {
+  const diagnostics: Diagnostic[] = [];
+  const report: Report = (severity, object, message) =>
+    void diagnostics.push({ severity, object, path: ["metadata", "name"], message });
+  const all = files.objects.map(({ object }) => object);
+  const inFiles = new Set(all.map((object) => idOf(keyOf(object))));
+  const others = new Set(declared.declarations.map(({ spec }) => deploymentName(spec)));
+  const isInOtherFormat = (key: ObjectKey): boolean => others.has(deploymentName(storageKeyOf(key)));
+  for (const key of all.map(keyOf).filter(isInOtherFormat))
+    report("error", key, `a manifest or Compose file also declares ${key.name}; rename one of the two`);
+  const context = client === undefined ? emptyFleetContext(all) : await readChangeContext(client, all);
+  const skipped = new Set(
+    context.isOperator ? [] : all.filter((object) => namespaceOfObject(object) === undefined),
+  );
+  for (const key of [...skipped].map(keyOf))
+    report(
+      "note",
+      key,
+      `${formatKey(key)} is skipped: only an operator can store it, and it has no effect in Muster`,
+    );
+
+  const declarations = [...declared.declarations];
+  const [documents, workloads] = [new Map<string, ResolvedDocument>(), new Map<string, ResolvedWorkload>()];
+  const stored = files.objects.filter(({ object }) => !skipped.has(object));
+  for (const [namespace, objects] of Map.groupBy(
+    stored,
+    ({ object }) => documentKeyOf(keyOf(object)).namespace,
+  )) {
+    const skipsHelmReleases = !objects.some(({ object }) => isHelmRelease(keyOf(object)));
+    const snapshot =
+      client === undefined
+        ? new NamespaceSnapshot(namespace)
+        : await readNamespace(client, namespace, { skipsHelmReleases });
+    const isPruned = (application = ""): boolean =>
+      isPruning && declared.fullyDeclared?.has(`${namespace}/${application}`) === true;
+    const leaving = snapshot.objects.flatMap(({ object, application }) => {
+      const key = keyOf(object);
+      return !inFiles.has(idOf(key)) && (isPruned(application) || isInOtherFormat(key)) ? [key] : [];
+    });
+    // A Service may take over the ports of an ordinary deployment that these files replace.
+    const names = new Set(
+      objects.flatMap(({ object, isWorkload }) => (isWorkload ? object.metadata.name : [])),
+    );
+    for (const { spec } of snapshot.deployments.values()) {
+      const isReplaced =
+        names.has(spec.name) || (isPruned(spec.application) && !others.has(deploymentName(spec)));
+      if (isReplaced && spec.template.document === undefined)
+        for (const { port, protocol } of publishedBy(spec)) context.takenPorts.delete(`${port}/${protocol}`);
+    }
+    const planned = planNamespace(snapshot, { objects, application: files.application, leaving }, context);
+    for (const diagnostic of planned.diagnostics) diagnostics.push(diagnostic);
+    for (const change of planned.documents) {
+      declarations.push({ kind: "document", spec: change.spec });
+      documents.set(deploymentName(change.spec), resolvedDocument(change, snapshot));
+    }
+    for (const change of planned.deployments) {
+      const isInFiles = inFiles.has(idOf(change.key));
+      if (!isInFiles && client !== undefined && !(await needsUpdate(client, change, report))) continue;
+      declarations.push({ kind: "deployment", spec: change.spec });
+      workloads.set(deploymentName(change.spec), { ...change, isInFiles });
+    }
+  }
+  const messages = [...files.messages, ...messagesOf(diagnostics, files.objects)].toSorted(byPlace);
+  const problem = problemIn(messages);
+  if (problem !== undefined) throw new ProblemError(problem);
+  const namespaces = [...new Set(all.flatMap(({ metadata }) => metadata.namespace ?? []))];
+  return { ...declared, declarations, resolved: { documents, workloads, namespaces, isPruning, messages } };
+}
+
+function emptyFleetContext(objects: readonly KubernetesObject[]): ChangeContext {
+  const clusterObjects = objects.filter(({ metadata }) => metadata.namespace === undefined);
+  return {
+    isOperator: true,
+    nowMs: 0,
+    newUid: () => crypto.randomUUID(),
+    takenPorts: new Set(),
+    clusterObjects,
+  };
+}
+
+function resolvedDocument(
+  { key, spec, before }: DocumentChange,
+  snapshot: NamespaceSnapshot,
+): ResolvedDocument {
+  const current = snapshot.get(key);
+  const next = current && objectInDocument(spec);
+  return {
+    before,
+    fields: current === undefined || next === undefined ? [] : objectDifferences(current, next),
+  };
+}
+
+/** Returns whether a workload outside the files changes, and whether the caller may change it. */
+async function needsUpdate(client: MusterClient, change: DeploymentChange, report: Report): Promise<boolean> {
+  try {
+    return (await checkDeployment(client, change)) !== undefined;
+  } catch (error) {
+    if (!hasCode(error, "forbidden")) throw error;
+    report(
+      "warning",
+      change.key,
+      "these files take effect here only after an operator applies this workload again",
+    );
+    return false;
+  }
+}

@@ -1,0 +1,60 @@
+/** Finds the stored objects that `muster delete -f` deletes. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { FileMessage, FileObject } from "../../kubernetes/files/file-object.ts";
+import { formatKey, keyOf, type Diagnostic, type ObjectKey } from "../../kubernetes/object.ts";
+import { removalNotes } from "../../kubernetes/objects/changes.ts";
+import { documentKeyOf, objectInDeployment } from "../../kubernetes/objects/records.ts";
+import { findDeployment } from "../../kubernetes/objects/snapshot.ts";
+import { isWorkload } from "../../kubernetes/resources.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import type { DocumentView } from "../../model/storage/document.ts";
+import { namespaceOfObject } from "../declared.ts";
+import type { Key } from "../kind.ts";
+import { messagesOf, storageKeyOf } from "./messages.ts";
+
+export interface Stored {
+  readonly deployments: readonly Key[];
+  readonly documents: readonly DocumentView[];
+  readonly messages: readonly FileMessage[];
+}
+
+/** `others` are the deployments that files of other formats declare. */
+export async function findStored(
+  client: MusterClient,
+  objects: readonly FileObject[],
+  others: readonly Key[],
+): Promise<Stored> {
+  const deployments: Key[] = [];
+  const documents: DocumentView[] = [];
+  const diagnostics: Diagnostic[] = [];
+  const note = (object: ObjectKey, text: string): void =>
+    void diagnostics.push({ severity: "note", object, path: [], message: `${formatKey(object)} ${text}` });
+  const isOperator = (await client.self()).role === "operator";
+  const keys: ObjectKey[] = [];
+  for (const { object } of objects)
+    if (isOperator || namespaceOfObject(object) !== undefined) keys.push(keyOf(object));
+    else note(keyOf(object), "is skipped: only an operator can delete it");
+  for (const key of keys.filter(isWorkload)) {
+    const view = await findDeployment(client, storageKeyOf(key));
+    if (view !== undefined && objectInDeployment(view.spec)?.object.kind === key.kind) deployments.push(view);
+    else note(key, "does not exist");
+  }
+  const inDocuments = keys.filter((key) => !isWorkload(key));
+  const deleted = new Set([...others, ...deployments, ...inDocuments.map(documentKeyOf)].map(deploymentName));
+  for (const [namespace, own] of Map.groupBy(inDocuments, (key) => documentKeyOf(key).namespace)) {
+    const listed = new Map((await client.documents.list(namespace)).map((view) => [view.name, view]));
+    const active = (await client.deployments(namespace)).filter(({ status }) => status === "active");
+    const staying = [...active, ...listed.values()].find((one) => !deleted.has(deploymentName(one)));
+    for (const key of own) {
+      const view = listed.get(documentKeyOf(key).name);
+      if (view === undefined) note(key, "does not exist");
+      else if (key.kind === "Namespace" && staying !== undefined)
+        note(key, `is kept, because it holds ${staying.name}, which is not in the files`);
+      else {
+        documents.push(view);
+        diagnostics.push(...removalNotes(key));
+      }
+    }
+  }
+  return { deployments, documents, messages: messagesOf(diagnostics, objects) };
+}

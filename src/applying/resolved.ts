@@ -1,0 +1,60 @@
+/**
+ * The step that turns Kubernetes objects into document and deployment declarations. A workload's spec depends
+ * on the objects that the fleet already has. The code in `kubernetes/` loads only if it has work to do.
+ */
+import type { MusterClient } from "../client/muster-client.ts";
+import type { FileMessage } from "../kubernetes/files/file-object.ts";
+import type { DeploymentChange } from "../kubernetes/objects/deployment-change.ts";
+import type { Difference } from "../manifest/differences.ts";
+import { formatPlace } from "../manifest/manifest.ts";
+import type { Document } from "../model/storage/document.ts";
+import type { Declared } from "./declared.ts";
+import type { ApplyOptions } from "./kind.ts";
+
+export interface ResolvedDocument {
+  readonly before: Document | undefined;
+  readonly fields: readonly Difference[];
+}
+
+export interface ResolvedWorkload extends DeploymentChange {
+  /** False for a stored workload that changes only because other objects in the files affect it. */
+  readonly isInFiles: boolean;
+}
+
+/** The state from which the declarations were computed, by `NAMESPACE/NAME`. Writes require that state. */
+export interface Resolved {
+  readonly documents: ReadonlyMap<string, ResolvedDocument>;
+  readonly workloads: ReadonlyMap<string, ResolvedWorkload>;
+  readonly namespaces: readonly string[];
+  /** True if the specs were computed without the objects that the files no longer declare. */
+  readonly isPruning: boolean;
+  /** Warnings and notes. */
+  readonly messages: readonly FileMessage[];
+}
+
+/** Changes nothing. Without a client, resolves against an empty fleet. Throws if an object is refused. */
+export async function resolveObjects(
+  client: MusterClient | undefined,
+  { kubernetes, ...declared }: Declared,
+  { prune = false, onMessages }: ApplyOptions,
+): Promise<Declared> {
+  if (kubernetes === undefined) return declared;
+  const { withObjects } = await import("./kubernetes/resolve.ts");
+  const result = await withObjects(client, declared, kubernetes, prune);
+  await onMessages?.(result.resolved.messages);
+  return result;
+}
+
+/** Updates each workload whose objects were deleted, or changed by a concurrent writer. Returns the errors. */
+export async function reconcileNamespaces(
+  client: MusterClient,
+  namespaces: readonly string[],
+): Promise<readonly unknown[]> {
+  if (namespaces.length === 0) return [];
+  return (await import("./kubernetes/writes.ts")).reconcileEach(client, namespaces);
+}
+
+/** Formats a message without its severity. */
+export function formatMessage({ message, path, ...place }: FileMessage): string {
+  return [place.file && formatPlace(place), path, message].filter(Boolean).join(": ");
+}

@@ -1,0 +1,231 @@
+/** Tests the commands that take Kubernetes files, against an in-memory agent. */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import { join } from "node:path";
+import { userAt } from "../../../../test/callers.ts";
+import { createMemoryNode, type MemoryNode } from "../../../../test/memory-node.ts";
+import { apply } from "../../../applying/apply.ts";
+import { readDeclarations } from "../../../applying/files.ts";
+import {
+  deployment,
+  egressPolicy,
+  fileOf,
+  object,
+  secret,
+  service,
+  usesSecret,
+} from "../../../applying/testing/kubernetes-files.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+
+let node: MemoryNode;
+let client: MusterClient;
+
+beforeEach(async () => {
+  node = await createMemoryNode();
+  client = new MusterClient(node.socketPath);
+});
+afterEach(() => node.close());
+
+const attempt = (command: string, ...documents: readonly string[]) =>
+  node.muster(`${command} -n shop -f -`, fileOf(...documents));
+
+async function run(command: string, ...documents: readonly string[]) {
+  const result = await attempt(command, ...documents);
+  expect(result).toMatchObject({ code: 0 });
+  return result;
+}
+
+const view = (name: string) => client.inspect({ namespace: "shop", name });
+const read = (...documents: readonly string[]) =>
+  readDeclarations([{ file: "f", open: () => new Blob([fileOf(...documents)]).stream() }], {
+    namespace: "shop",
+    signal: new AbortController().signal,
+  });
+
+async function stored(): Promise<readonly string[]> {
+  const active = (await client.deployments(undefined)).filter(({ status }) => status === "active");
+  return [...active, ...(await client.documents.list(undefined))].map(({ name }) => name).toSorted();
+}
+
+const prune = "apply --application app --prune";
+
+test("objects are planned, applied once and deleted", async () => {
+  const files = [deployment("web", usesSecret), service("front", "web"), secret("one")];
+  expect((await attempt("plan", ...files)).out).toContain("3 to create");
+  expect(await stored()).toEqual([]);
+  expect((await run("apply --wait", ...files)).out).toBe(
+    "shop/Service.front: stored\nshop/Secret.db: stored\nshop/web: running, 1 replica\n",
+  );
+  expect((await run("plan", ...files)).out).toContain("3 unchanged");
+  expect(JSON.parse((await run("apply --json", ...files)).out)).toMatchObject([
+    { kind: "document", changed: false },
+    { changed: false },
+    { name: "web", changed: false },
+  ]);
+  await run("delete --wait", ...files);
+  expect(await stored()).toEqual([]);
+  expect((await run("delete", ...files)).errors).toContain("deployment/web does not exist");
+});
+
+test("no output has a Secret's value or a stored object's text", async () => {
+  await run("apply", deployment("web", usesSecret), secret("hunter1"));
+  for (const command of [
+    "plan --values",
+    "plan --values --json",
+    "manifest",
+    "manifest --json",
+    "manifest --seal",
+    "compose config",
+    "apply --json",
+  ]) {
+    const { out, errors } = await attempt(command, deployment("web", usesSecret, 2), secret("hunter2"));
+    expect(out).toContain("web");
+    expect(out + errors).not.toMatch(/hunter|aHVudGVy|apiVersion/);
+  }
+  expect((await attempt("plan", secret("x"))).out).toMatch(/data.PASSWORD: changes\nshop\/web: change/);
+});
+
+test("the printed manifest gives the same version as the objects", async () => {
+  const files = [deployment("web"), service("front", "web", 30080)];
+  await run("apply", (await run("manifest", ...files)).out);
+  const { templateHash } = await view("web");
+  await run("apply", ...files);
+  expect(await view("web")).toMatchObject({ templateHash });
+});
+
+test("a plan shows a change that replaces no replica", async () => {
+  const web = deployment(
+    "web",
+    "volumeMounts: [{name: v, mountPath: /v}]\n      volumes: [{name: v, secret: {secretName: db}}]",
+  );
+  await run("apply --wait", web, secret("one"));
+  for (const text of [secret("two"), web.replace("name: web", "name: web, labels: {a: b}")])
+    expect((await attempt("plan", text)).out).toContain("shop/web: change, no replicas replaced");
+});
+
+test("an exported object is unchanged at its second apply", async () => {
+  const exported = deployment("web").replace(
+    "name: web",
+    "name: web, uid: u, generation: 7, resourceVersion: '3'",
+  );
+  await run("apply", `${exported}\nstatus: {replicas: 1}`);
+  await run("plan", `${exported}\nstatus: {replicas: 1}`);
+});
+
+test("a warning has its line at every apply, also in JSON", async () => {
+  const files = [egressPolicy, deployment("web")];
+  await run("apply", ...files);
+  expect((await run("apply", ...files)).errors).toMatch(/^warning: -:4:/m);
+  expect((await run("apply --json", ...files)).out).toContain("warning: -:4:");
+});
+
+test("a refused field is reported at its line, and nothing is stored", async () => {
+  const { errors } = await attempt(
+    "apply",
+    deployment("web", "resources: {limits: {nvidia.com/gpu: 1}}"),
+    secret("x"),
+  );
+  expect(errors).toContain("-:12:");
+  expect(await stored()).toEqual([]);
+  await run("apply", deployment("web"));
+  expect((await attempt("apply", deployment("web").replaceAll("app:", "tier:"))).errors).toMatch(
+    /-:5:.*selector/,
+  );
+});
+
+test("a workload waits for a missing Secret, and keeps its application when another brings it", async () => {
+  const web = deployment("web", usesSecret);
+  expect((await run(prune, web)).out).toBe("shop/web: waiting for secret/db\n");
+  expect((await attempt("apply --wait", web)).errors).toContain("shop/web is waiting for secret/db");
+  expect((await run("apply --wait --application other", secret("x"))).out).toContain(
+    "shop/web: running, 1 replica",
+  );
+  expect((await view("web")).spec.application).toBe("app");
+});
+
+test("pruning hands a node port to a renamed Service and to a renamed workload", async () => {
+  await run(prune, deployment("web"), service("old", "web", 30080));
+  await run(prune, deployment("web"), service("new", "web", 30080));
+  await run(prune, deployment("web").replace("name: web", "name: next"), service("new", "web", 30080));
+  expect(await stored()).toEqual(["Service.new", "next"]);
+  expect((await view("next")).spec.aliasMaps).toMatchObject([{ name: "new" }]);
+});
+
+test("pruning an application's last object updates the workload that it selected", async () => {
+  await run("apply", deployment("web"));
+  await run(prune, service("front", "web"));
+  expect((await view("web")).spec.aliasMaps).toHaveLength(1);
+  await run(prune, "{name: own, image: web}");
+  expect((await view("web")).spec.aliasMaps).toBeUndefined();
+});
+
+test("a Namespace stays while it holds objects outside the application", async () => {
+  const [namespace, config] = [object("Namespace", "shop"), object("ConfigMap", "c")];
+  await run(prune, namespace, config);
+  await run("apply", secret("x"));
+  await run(prune, config);
+  expect((await run("delete", namespace)).errors).toContain("namespace/shop is kept");
+  expect(await stored()).toEqual(["ConfigMap.c", "Namespace.shop", "Secret.db"]);
+  await run("delete", secret("x"));
+  await run(prune, config);
+  expect(await stored()).toEqual(["ConfigMap.c"]);
+});
+
+test("an object in a skipped file is not pruned", async () => {
+  const [config, folder] = [object("ConfigMap", "c"), join(node.directory, "k8s")];
+  await run(prune, config, secret("x"), deployment("web", "", 0));
+  await Bun.write(join(folder, "c.yaml"), config);
+  for (const text of [secret("x"), deployment("web"), "{{ if x }}\napiVersion: v1\nmetadata:\n  name: db"]) {
+    await Bun.write(join(folder, "other.yaml.off"), text);
+    expect((await node.muster(`${prune} -n shop -f ${folder}`)).errors).toContain(
+      "other.yaml.off declares it",
+    );
+  }
+});
+
+test("a name selects one workload, with the objects that are not workloads", async () => {
+  await run("apply web", deployment("web"), deployment("other"), secret("x"));
+  expect(await stored()).toEqual(["Secret.db", "web"]);
+});
+
+test("a paused Deployment starts its update only when it is resumed", async () => {
+  await run("apply --wait", deployment("web"));
+  await run("apply", `${deployment("web", "args: [x]")}\n  paused: true`);
+  expect((await view("web")).rollout?.status).toBe("paused");
+  await run("apply --wait", deployment("web", "args: [x]"));
+});
+
+test("an apply merges again after a concurrent write", async () => {
+  await run("apply", deployment("web"));
+  const onMessages = async (): Promise<void> => void (await run("apply", service("front", "web")));
+  expect((await apply(client, await read(deployment("web", "", 2)), { onMessages })).refusals).toEqual([]);
+  expect((await view("web")).spec).toMatchObject({ replicas: 2, aliasMaps: [{ name: "front" }] });
+});
+
+test("an editor's apply skips cluster-scoped objects", async () => {
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  const text = fileOf(object("ClusterRole", "r", "", "rbac.authorization.k8s.io/v1"), secret("x"));
+  const result = await editor.muster("apply -n shop -f -", text).finally(() => editor.close());
+  expect(result).toMatchObject({ code: 0, errors: expect.stringContaining("clusterrole/r is skipped") });
+  expect(await stored()).toEqual(["Secret.db"]);
+});
+
+test("only a Kubernetes file makes apply load src/kubernetes", async () => {
+  const preload = join(node.directory, "preload.ts");
+  await Bun.write(
+    preload,
+    'process.on("exit", () => console.log(Object.keys(require.cache).some((path) => path.includes("/src/kubernetes/"))));',
+  );
+  const loads = async (text: string): Promise<string> => {
+    const command = [
+      join(import.meta.dir, "../../../main.ts"),
+      ...`${prune} -f - --socket`.split(" "),
+      node.socketPath,
+    ];
+    return Bun.spawn([process.execPath, "--preload", preload, ...command], {
+      stderr: "ignore",
+      stdin: new Blob([text]),
+    }).stdout.text();
+  };
+  expect(await loads("{name: own, image: web}")).toEndWith("replica\nfalse\n");
+  expect(await loads(secret("x"))).toEndWith("\ntrue\n");
+});
