@@ -46,7 +46,7 @@ function merge(versions: Versions, field: Field | undefined, side: Side): unknow
   if (isMap(live) && isMap(sent ?? previous) && !isAtomic) {
     const merged = mergeMap(versions, field, side);
     // Server-side apply removes an optional map together with its last field.
-    const isEmptied = Bun.deepEquals(merged, {}) && Object.keys(live).length > 0;
+    const isEmptied = Bun.deepEquals([merged, sent ?? {}], [{}, {}]) && Object.keys(live).length > 0;
     return side === "server" && field?.shape === "pointer" && isEmptied ? undefined : merged;
   }
   // A value that another writer has changed belongs to that writer.

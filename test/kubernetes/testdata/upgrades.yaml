@@ -53,7 +53,7 @@
               - {name: D, valueFrom: {resourceFieldRef: {resource: limits.cpu}}}
               - {name: A, valueFrom: {secretKeyRef: {name: web, key: a}}}
             resources: {limits: {cpu: 2000m}}
-            securityContext: {runAsUser: 1, capabilities: {}}
+            securityContext: {capabilities: {}}
             readinessProbe: {exec: {command: ["true"]}}
             volumeMounts: [{name: data, mountPath: /srv, readOnly: true}]
         volumes: [{name: cache, hostPath: {path: /var/cache}}, {name: data, secret: {secretName: web, defaultMode: 0400}}]
