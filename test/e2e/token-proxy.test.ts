@@ -244,6 +244,35 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
       expect([code, out], errors).toEqual([4, expect.stringContaining("typed\n")]);
     });
 
+    test.skipIf(!isLong)("exec -it starts its command with the terminal's size", async () => {
+      let out = "";
+      const child = Bun.spawn([...lab.asClient(..."kubectl exec -it site -- busybox stty size".split(" "))], {
+        env: editor.env,
+        terminal: { cols: 91, rows: 17, data: (_terminal, data) => void (out += Buffer.from(data)) },
+      });
+      expect(await child.exited, out).toBe(0);
+      await waitFor("the size is printed", () => out.includes("17 91") || notYet(out));
+      child.terminal?.close();
+    });
+
+    test.skipIf(!isLong)("a stalled reader blocks the writer of an exec, in both directions", async () => {
+      const zeros = "busybox head -c 200000000 /dev/zero";
+      const exec = "kubectl exec site --";
+      const script = `
+        ${exec} sh -c '${zeros}; touch /tmp/out' | { sleep 15; ${exec} ls /tmp/out; wc -c; } &
+        { ${zeros}; ${exec} touch /tmp/in; } | kubectl exec -i site -- sh -c 'sleep 15; ls /tmp/in; busybox wc -c'
+        wait`;
+      const { out, errors } = await editor.run(["sh", "-c", script]);
+      expect(out, errors).toBe("200000000\n200000000\n");
+      expect(errors.match(/No such file/g)).toHaveLength(2);
+    });
+
+    test.skipIf(!isLong)("muster kubectl works over HTTPS", async () => {
+      const env = { ...editor.env, ...envOf(tokens.ci) };
+      const ran = await run(command(["kubectl", "exec", "site", "--", "echo", "inside"]), env);
+      expect(ran).toEqual({ code: 0, out: "inside\n", errors: "" });
+    });
+
     test("a viewer reads no Secret and no variable, and an editor nothing of another namespace", async () => {
       expect((await viewer.run("kubectl get secret large")).errors).toContain("Forbidden");
       expect((await editor.run("kubectl get pods -n muster")).errors).toContain("Forbidden");

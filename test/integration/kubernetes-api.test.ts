@@ -127,6 +127,15 @@ test("a server-side apply removes only its own manager's fields, also after a pa
   expect((await apply({ c: "3" })).object["data"]).toEqual({ constructor: "2", c: "3" });
 });
 
+test("a replace removes omitted fields, and does not store the computed ones", async () => {
+  const service = { metadata: { name: "db", labels: { a: "1" } }, spec: { ports: [{ port: 80 }] } };
+  const created = await send("POST", `${core}/services`, service);
+  const replaced = await send("PUT", `${core}/services/db`, { ...created.object, metadata: { name: "db" } });
+  expect(replaced).toMatchObject({ code: 200, warning: created.warning });
+  expect(replaced.object.metadata).not.toHaveProperty("labels");
+  expect(replaced.object.metadata.uid).toBe(created.object.metadata.uid);
+});
+
 test("deletecollection removes the objects that its selector matches", async () => {
   for (const name of ["x1", "x2"]) await send("POST", maps, { metadata: { name, labels: { old: "yes" } } });
   expect(await codeOf("DELETE", `${maps}?labelSelector=old`)).toBe(200);

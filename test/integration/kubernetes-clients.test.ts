@@ -6,7 +6,7 @@ import { MusterClient } from "../../src/client/muster-client.ts";
 import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { isLong } from "../rounds.ts";
-import { deadlineMs } from "../wait-for.ts";
+import { deadlineMs, waitFor } from "../wait-for.ts";
 
 const missing = missingKubernetesClients();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -108,7 +108,7 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
       await api.kubectl("scale deployment/plain --replicas=2");
 
       await api.kubectl("rollout restart deployment/plain");
-      expect(await inspect("plain")).toMatchObject({ desired: 2, rollout: { version: 2 } });
+      expect(await inspect("plain")).toMatchObject({ desired: 2, rollout: { former: [{ version: 1 }] } });
       expect((await api.run("kubectl set image deployment/plain *=job")).errors).toContain("muster apply");
       await api.kubectl("delete deployment/plain");
       expect(await api.kubectl("get deployments -o name")).not.toContain("plain");
@@ -121,9 +121,10 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
       const { node: name } = await client.self();
       const { code, errors } = await api.run(`kubectl drain ${name}`);
       expect([code, errors]).toEqual([1, expect.stringContaining("muster node drain")]);
-      expect((await node.muster("nodes")).out).toContain("cordoned");
+      const isCordoned = async () => (await node.muster("nodes")).out.includes("cordoned");
+      await waitFor("the node is cordoned", isCordoned);
       await api.kubectl(`uncordon ${name}`);
-      expect((await node.muster("nodes")).out).not.toContain("cordoned");
+      await waitFor("the node is open", async () => !(await isCordoned()));
     },
   );
 });
@@ -144,7 +145,7 @@ describe.skipIf(missing.length > 0).each(isLong ? [true, false] : [true])(
       expect(before.running).toBe(2);
       expect((await inspect("migrate", namespace)).job?.last?.result).toBe("ok");
       await api.helm(`upgrade shop ${chart} --set greeting=hi,extra=false ${flags}`);
-      expect((await inspect("web", namespace)).rollout?.version).toBe(2);
+      expect((await inspect("web", namespace)).rollout?.former).toHaveLength(1);
       expect(await variables()).not.toContain("EXTRA");
       expect(await password()).toBe(first);
     });

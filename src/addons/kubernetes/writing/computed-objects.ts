@@ -61,7 +61,9 @@ export async function editComputed(
 ): Promise<Response> {
   const edited = applyEdit(live, edit);
   checkPreconditions(write.target, preconditionsIn(edited), withRevision(live));
-  const action = actionFor(write, live, difference(live, edited));
+  // Every patch also normalizes the object, for example by dropping empty lists.
+  const unchanged = edit.type === "replace" ? live : applyEdit(live, { type: "merge", body: {} });
+  const action = actionFor(write, live, difference(unchanged, edited));
   if (write.dryRun) return Response.json(edited);
   await action();
   return Response.json((await write.session.reader.refresh(keyOf(live))) ?? edited);

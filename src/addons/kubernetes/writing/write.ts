@@ -93,15 +93,12 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
   });
 }
 
+/** Applies an edit that the client made to the served object, without storing the fields that the server adds. */
 function editStored({ object, revision }: StoredObject, live: KubernetesObject, edit: Edit): unknown {
-  if (edit.type !== "json") return applyEdit(object, edit);
-  try {
-    return applyEdit(object, edit);
-  } catch {
-    // A JSON patch may name the resourceVersion or an annotation, which only the served object has.
-    const served = withRevision(live).revision === revision ? live : object;
-    return mergePatch(object, difference(served, applyEdit(served, edit)));
-  }
+  // A merging patch names only the fields that it changes.
+  const isMerging = edit.type !== "json" && edit.type !== "replace";
+  if (isMerging || withRevision(live).revision !== revision) return applyEdit(object, edit);
+  return mergePatch(object, difference(live, applyEdit(live, edit)));
 }
 
 function apply(write: WriteRequest, body: unknown): Promise<Response> {
