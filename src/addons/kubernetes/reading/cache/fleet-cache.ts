@@ -18,8 +18,8 @@ export class FleetCache {
   readonly #onChange: (namespace: string) => void;
   #nodes = new Map<string, NodeView>();
   #namespaces: readonly string[] = [];
-  /** The namespaces of the watch's objects when `#namespaces` was read. */
-  #watchedNamespaces = new Set<string>();
+  /** The namespaces that had contents at the last read. The read is repeated until the watch agrees. */
+  #occupied = new Set<string>();
 
   /** `onChange` gets the namespace "" for a change of the nodes or of the list of namespaces. */
   constructor(
@@ -97,7 +97,7 @@ export class FleetCache {
     if (needs.documents !== undefined)
       for (const key of this.documents.outdated(needs.documents, namespace))
         reads.set(`${key.namespace}/${key.name}`, () => this.documents.read(key));
-    if (needs.namespaces && !Bun.deepEquals(this.#watchedNamespaces, this.#namespacesInWatch()))
+    if (needs.namespaces && !Bun.deepEquals(this.#occupied, this.#namespacesInWatch()))
       reads.set("", () => this.#readNamespaces());
     return reads;
   }
@@ -122,14 +122,13 @@ export class FleetCache {
       this.#client.namespaces(),
       this.readsDocuments(undefined) ? this.#client.documents.list(undefined) : [],
     ]);
-    const names = new Set([
-      "default",
+    this.#occupied = new Set([
       ...watched,
-      ...listed.map(({ name }) => name),
+      ...listed.filter(({ deployments }) => deployments > 0).map(({ name }) => name),
       ...documents.map(({ namespace }) => namespace),
     ]);
+    const names = new Set(["default", ...this.#occupied, ...listed.map(({ name }) => name)]);
     this.#namespaces = [...names].filter((name) => hasNamespace(this.#caller, name));
-    this.#watchedNamespaces = watched;
     this.#onChange("");
   }
 }

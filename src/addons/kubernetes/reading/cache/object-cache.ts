@@ -142,7 +142,8 @@ export class ObjectCache {
   }
 
   #schedule(): void {
-    this.#batch ??= setTimeout(() => {
+    if (this.#batch !== undefined) return;
+    this.#batch = setTimeout(() => {
       this.#batch = undefined;
       try {
         for (const { target } of this.#subscriptions.values()) this.#update(target);

@@ -1,5 +1,5 @@
 /** The status of workloads that keep replicas running, and their versions as ReplicaSets and ControllerRevisions. */
-import { formatReason } from "../../../../format/event-cause.ts";
+import { formatReason, formatSchedulingReasons } from "../../../../format/event-cause.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
 import type { ReplicaView } from "../../../../model/views.ts";
@@ -30,7 +30,9 @@ function progressOf(workload: Workload): Progress {
   const active = activeReplicas(view);
   const [replicas, ready, updated] = [active.length, countReady(active), updatedReplicas(workload).length];
   const { failure, status } = view.rollout ?? {};
-  const stuck = workload.isStuck ? "no replica has become ready in time" : undefined;
+  const stuck = workload.isStuck
+    ? formatSchedulingReasons(view.unplaced) || "no replica has become ready in time"
+    : undefined;
   const cause = failure?.templateHash === view.templateHash ? formatReason(failure.cause) : stuck;
   const hasFailed = cause !== undefined && desired > 0 && !blocked;
   // The leader applies minReadySeconds, and ends the update when the last replica has run for that long.

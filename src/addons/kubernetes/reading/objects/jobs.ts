@@ -94,7 +94,7 @@ function runObjects(workload: Workload, job: KubernetesObject, run: RunView | un
     const shown = instance ?? (run && endedTry(run, version, at < live.length + finished));
     const metadata = {
       name: `${name}-${replica}`,
-      uid: uidOf(uid, run?.number, replica),
+      uid: uidOf(uid, run?.number, replica, instance?.restarts ?? 0),
       labels,
       ownerReferences: ownedBy(job),
     };

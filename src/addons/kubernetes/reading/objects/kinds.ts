@@ -34,12 +34,12 @@ export interface Inputs {
 
 interface Recipe {
   readonly needs: Needs;
-  /** Of two objects with one name, the first is served. */
+  /** If two objects have one name, the first is served. */
   objects(inputs: Inputs): readonly KubernetesObject[];
 }
 
 /** The kinds in documents that a viewer gets in a form made from the deployments. */
-export const kindsForViewers: readonly string[] = ["Service", "HorizontalPodAutoscaler", "Namespace"];
+export const kindsForViewers: readonly string[] = ["Service", "HorizontalPodAutoscaler"];
 
 export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
   const stored = (inputs: Inputs) => inputs.stored?.map(servedFormOf) ?? [];

@@ -18,13 +18,14 @@ const unknownExitCode = 137;
 export function pendingStatus({ view, blocked, current }: Workload, spec: PodSpec): object {
   const unplaced = { reason: "Unschedulable", message: formatSchedulingReasons(view.unplaced) };
   const cause = blocked ?? (view.unplaced.length > 0 ? unplaced : {});
-  const state = { waiting: { ...blocked, reason: "CreateContainerConfigError" } };
+  const pullFailure = view.obstacles?.find(({ kind }) => kind === "no-image");
+  const state = { waiting: { ...cause, reason: blocked ? "CreateContainerConfigError" : "ErrImagePull" } };
   return {
     phase: "Pending",
     message: cause.message,
     conditions: ["PodScheduled", "Ready"].map((type) => condition(type, false, current.declaredMs, cause)),
     containerStatuses:
-      blocked &&
+      (blocked ?? pullFailure) &&
       spec.containers.map(({ name, image }) => ({
         name,
         image,

@@ -7,7 +7,7 @@ import type { ReplicaView } from "../../../../model/views.ts";
 import { versionHeader, versionLabels } from "./controllers.ts";
 import { ownedBy, timestampOf, uidOf } from "./metadata.ts";
 import { pendingStatus, podStatus, type Instance } from "./pod-status.ts";
-import { findVersion, isTerminating, type Version, type Workload } from "./workload.ts";
+import { activeReplicas, findVersion, isTerminating, type Version, type Workload } from "./workload.ts";
 
 export interface ReplicaPod {
   readonly object: KubernetesObject;
@@ -69,7 +69,15 @@ function byPrecedence(a: ReplicaView, b: ReplicaView): number {
 export function podsOf(workload: Workload): readonly ReplicaPod[] {
   const { view, desired } = workload;
   const slots = Map.groupBy(view.replicas, ({ replica }) => replica);
-  for (let replica = 0; slots.size < desired; replica++) if (!slots.has(replica)) slots.set(replica, []);
+  // A Deployment's update that cannot begin shows its reason in an additional pending Pod.
+  const isBlocked = view.unplaced.length > 0 || workload.blocked !== undefined;
+  const hasSurge =
+    isBlocked &&
+    workload.object.kind === "Deployment" &&
+    desired > 0 &&
+    activeReplicas(view).length === desired;
+  for (let replica = 0; slots.size < desired + Number(hasSurge); replica++)
+    if (!slots.has(replica)) slots.set(replica, []);
   return [...slots].flatMap(([replica, instances]) => {
     const [first, ...others] = instances.toSorted(byPrecedence);
     return [

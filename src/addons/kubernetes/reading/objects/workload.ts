@@ -126,15 +126,19 @@ export function activeReplicas({ replicas }: DeploymentView): readonly ReplicaVi
   return replicas.filter((one) => !isTerminating(one) && one.phase !== "broken");
 }
 
-/** Returns whether a first version has no ready replica after its deadline. The leader judges only updates. */
+/**
+ * Returns whether the progress deadline has passed in a case that the leader does not report as a failure: the
+ * version cannot be scheduled, or it is the first version and has no ready replica.
+ */
 export function isStuck(
   { spec, rollout, running, replicas, unplaced }: DeploymentView,
   nowMs: number,
 ): boolean {
-  if (rollout?.version !== 1 || spec.job !== undefined || running > 0) return false;
+  if (rollout === undefined || spec.job !== undefined) return false;
   const limitMs = nowMs - (spec.update?.readyWithinMs ?? readyWithinMsDefault);
   if (rollout.declaredMs > limitMs) return false;
-  if (replicas.length === 0) return rollout.status === "under-way" && unplaced.length > 0;
+  if (rollout.status === "under-way" && unplaced.length > 0) return true;
+  if (rollout.version > 1 || running > 0 || replicas.length === 0) return false;
   return replicas.every(
     ({ phase, sinceMs }) => phase === "backoff" || (phase !== "broken" && sinceMs < limitMs),
   );

@@ -1,0 +1,130 @@
+/** Tests of the reader's freshness, against in-memory agents. Another client makes the writes. */
+import { expect, spyOn, test } from "bun:test";
+import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { waitFor } from "../../../../test/wait-for.ts";
+import { MusterClient } from "../../../client/muster-client.ts";
+import { textLines } from "../../../client/streams/text-lines.ts";
+import { documentKeyOf, formatRecord } from "../../../kubernetes/objects/records.ts";
+import { resourceOf } from "../../../kubernetes/resources.ts";
+import { defined } from "../../../model/assert.ts";
+import { rootCaller } from "../../../model/permissions/caller.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { openReader } from "./open-reader.ts";
+
+const namespace = "default";
+const secretKey = (name: string) => ({ kind: "Secret", namespace, name });
+
+async function harness(nodes = 1) {
+  const node = await createMemoryNode({ nodes });
+  const [client, writer] = [new MusterClient(node.socketPath), new MusterClient(node.socketPath)];
+  const reader = openReader(client, rootCaller);
+  const serve = (kind: string, query = "", accept = "application/json") => {
+    const resource = defined(resourceOf(kind), kind);
+    const request = new Request(`http://muster/?${query}`, { headers: { accept } });
+    return reader.serve({ resource, namespace: resource.namespaced ? namespace : undefined }, request);
+  };
+  return {
+    ...{ node, client, writer, reader },
+    list: async (kind: string, accept?: string) => (await serve(kind, "", accept)).text(),
+    putSecret(name: string, type: string) {
+      const object = { apiVersion: "v1", kind: "Secret", metadata: { namespace, name, uid: name }, type };
+      return writer.documents.put({ ...documentKeyOf(secretKey(name)), content: formatRecord({ object }) });
+    },
+    /** Returns a list that grows with each event. */
+    async watch(kind: string): Promise<readonly string[]> {
+      const { body } = await serve(kind, "watch=true");
+      const events: string[] = [];
+      void (async () => {
+        for await (const line of textLines(defined(body ?? undefined, "the stream"))) {
+          if (line.trim() === "") continue;
+          const { type, object } = JSON.parse(line);
+          events.push(`${type} ${object.metadata.name}`);
+        }
+      })();
+      return events;
+    },
+    async [Symbol.asyncDispose]() {
+      reader.close();
+      await node.close();
+    },
+  };
+}
+
+test("a list shows another client's write at once, and reads only changed documents of its kind", async () => {
+  await using one = await harness();
+  const get = spyOn(one.client.documents, "get");
+  // Without the fleet's watch, all reads come from the lists.
+  spyOn(one.client, "watch").mockImplementation(() => {
+    throw new Error("no watch");
+  });
+  await one.putSecret("a", "first");
+  await one.list("ConfigMap");
+  expect(get).toHaveBeenCalledTimes(0);
+  expect(await one.list("Secret")).toContain("first");
+  expect(
+    await one.list("Secret", "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"),
+  ).not.toContain("first");
+  expect(get).toHaveBeenCalledTimes(1);
+  await one.putSecret("a", "second");
+  expect(await one.list("Secret")).toContain("second");
+});
+
+test("an unavailable document fails gets and lists, and its watch continues without a deletion", async () => {
+  await using one = await harness();
+  await one.putSecret("a", "first");
+  const events = await one.watch("Secret");
+  const get = spyOn(one.client.documents, "get").mockImplementation(() =>
+    Promise.reject(new ProblemError({ code: "no-steward", message: "unavailable" })),
+  );
+  await one.putSecret("a", "second");
+  const results = await Promise.allSettled([one.list("Secret"), one.reader.refresh(secretKey("a"))]);
+  expect(results.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+  get.mockRestore();
+  await waitFor("the change arrives", () => events.length > 1);
+  await one.writer.documents.delete(documentKeyOf(secretKey("a")));
+  await waitFor("the deletion arrives", () => events.length > 2);
+  expect(events).toEqual(["ADDED a", "MODIFIED a", "DELETED a"]);
+});
+
+test("watches share one watch of the fleet, and follow restarts and new namespaces", async () => {
+  await using one = await harness();
+  await one.node.muster("run web --name web --wait");
+  const watch = spyOn(one.client, "watch");
+  const [pods, namespaces] = [await one.watch("Pod"), await one.watch("Namespace")];
+  await one.writer.restartReplica({ namespace, name: "web" }, 0);
+  await waitFor("the Pod is replaced", () => pods.join().includes("DELETED web-0,ADDED web-0"));
+  await one.node.muster("run web --name web -n shop");
+  await waitFor("the namespace appears", () => namespaces.includes("ADDED shop"));
+  await one.node.muster("delete web -n shop");
+  await waitFor("the namespace disappears", () => namespaces.includes("DELETED shop"));
+  expect(watch.mock.calls.filter(([, signal]) => !signal.aborted).length).toBeLessThan(2);
+});
+
+test("reads and watches continue with two of three machines off", async () => {
+  await using one = await harness(3);
+  const { world } = one.node;
+  await one.putSecret("a", "first");
+  await one.node.muster("run web --name web --replicas 3 --wait");
+  await waitFor(
+    "the deployment has three voters",
+    async () => (await one.writer.inspect({ namespace, name: "web" })).tolerates === 1,
+  );
+  const [secrets, deployments] = [await one.watch("Secret"), await one.watch("Deployment")];
+  for (const number of [2, 3]) world.powerOff(world.node(number));
+  await waitFor(
+    "two replicas are lost",
+    async () => (await one.list("Pod")).match(/NodeLost/g)?.length === 2,
+  );
+  await one.writer.recover({ namespace, name: "web" }, false);
+  await waitFor("the replicas run on the last machine", async () => {
+    const pods = await one.list("Pod");
+    return pods.match(/"nodeName":"n1"/g)?.length === 3;
+  });
+  expect(await one.list("Secret")).toContain("first");
+  expect(await one.list("Event")).toContain("Recovered");
+  for (const kind of ["Secret", "Deployment", "Pod"])
+    expect(await one.reader.refresh({ kind, namespace, name: "absent-0" })).toBeUndefined();
+  await one.putSecret("b", "second");
+  await waitFor("the new Secret arrives", () => secrets.includes("ADDED b"));
+  expect([...secrets, ...deployments].join()).not.toContain("DELETED");
+});
