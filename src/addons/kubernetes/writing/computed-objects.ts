@@ -5,6 +5,9 @@ import { StatusError } from "../status-error.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
 
+/** Longer than the default grace period of a Pod. */
+const restartWaitMs = 40_000;
+
 const fromServices = "Muster computes endpoints from a Service's selector; change the Service";
 const refusals = new Map([
   ["Pod", "the Pod is a replica; change the workload that owns it"],
@@ -97,4 +100,10 @@ export async function deleteComputed(
   await (pod
     ? session.client.restartReplica(pod.deployment, pod.replica)
     : session.client.delete({ namespace, name }));
+  if (pod === undefined) return;
+  // kubectl gets the Pod and then lists it. If the uid changes in between, kubectl waits for ever.
+  for (const untilMs = performance.now() + restartWaitMs; performance.now() < untilMs; await Bun.sleep(200)) {
+    const current = await session.reader.refresh(keyOf(live)).catch(() => undefined);
+    if (current?.metadata.uid !== live.metadata.uid) return;
+  }
 }
