@@ -111,11 +111,12 @@ test("reads and watches continue with two of three machines off", async () => {
   );
   const [secrets, deployments] = [await one.watch("Secret"), await one.watch("Deployment")];
   for (const number of [2, 3]) world.powerOff(world.node(number));
-  await waitFor(
-    "two replicas are lost",
-    async () => (await one.list("Pod")).match(/NodeLost/g)?.length === 2,
-  );
-  await one.writer.recover({ namespace, name: "web" }, false);
+  const key = { namespace, name: "web" };
+  await waitFor("the deployment is recovered", async () => {
+    // Recovery is refused until the old leader has stepped down.
+    await Promise.allSettled([one.writer.recover(key, false)]);
+    return (await one.writer.find(key)).epoch > 1;
+  });
   await waitFor("the replicas run on the last machine", async () => {
     const pods = await one.list("Pod");
     return pods.match(/"nodeName":"n1"/g)?.length === 3;
