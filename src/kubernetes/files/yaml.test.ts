@@ -40,6 +40,7 @@ test.each([
   ["too many values", `a0: &a0 x\n${bomb}`],
   ["larger than 16 MiB", `a0: &a0 ${"x".repeat(50_000)}\n${bomb}`],
   ["nested more than 100", "a: &a [*a]"],
+  ["invalid escape sequence; use", String.raw`a: "\Upassword"`],
   ["found 2", "a: 1\n---\na: 2"],
 ])("invalid input is refused with %j", (message, text) => {
   expect(parseYamlValue(text)).toEqual({ ok: false, error: expect.stringContaining(message) });

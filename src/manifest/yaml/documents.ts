@@ -172,6 +172,8 @@ export function syntaxMessage({ code, message }: YAMLError): string {
         return "a string that contains a colon followed by a space needs quotes";
       if (/^Implicit (map )?keys need/.test(message))
         return "a key must be followed by a colon and a space, as in NAME: value";
+      if (code === "BAD_DQ_ESCAPE")
+        return "invalid escape sequence; use single quotes, or write a backslash twice";
       // Drop the quoted input, because it may be a password.
       return (message.split("\n", 1)[0] ?? message).replace(
         /(?<=extra characters|in YAML stream|in YAML document): .*/,
