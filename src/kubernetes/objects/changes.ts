@@ -67,7 +67,7 @@ export function planChanges(
     if (record === undefined) return [];
     const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
     const errors = escalationErrors(change, workload, { snapshot, objects, context });
-    diagnostics.push(...errors, ...takeoverNotes(change));
+    diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
     return errors.length === 0 ? [change] : [];
   });
   const documents = [...written.values()]
@@ -139,6 +139,12 @@ function sizeErrors({ key, spec }: DocumentChange): readonly Diagnostic[] {
   if (Buffer.byteLength(spec.content) <= documentBytesMax) return [];
   const message = `${formatKey(key)} is larger than ${documentBytesMax / 1024} KiB when stored; split it`;
   return [{ severity: "error", object: key, path: [], message }];
+}
+
+function missingNotes({ key, missing }: DeploymentChange): readonly Diagnostic[] {
+  if (missing.length === 0) return [];
+  const message = `this version starts only after you apply ${missing.join(", ")}`;
+  return [{ severity: "note", object: key, path: ["spec"], message }];
 }
 
 function takeoverNotes({ key, before }: DeploymentChange): readonly Diagnostic[] {

@@ -9,6 +9,8 @@ import type { TranslatedWorkload } from "../translate/translation.ts";
 import { canonicalJson, formatRecord, lacksReplicaCount, specOf } from "./records.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
+import { hookAnnotation } from "../files/skipped.ts";
+import { withDefaults } from "../schema/defaults.ts";
 
 export interface DeploymentChange {
   readonly key: ObjectKey;
@@ -65,7 +67,12 @@ export function deploymentChangeOf(
 
 /** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */
 function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRecord): boolean {
-  if (after.kind === "Job") return true;
+  // Only a Helm hook may change a Job's pod, which `muster apply` then runs again.
+  if (after.kind === "Job")
+    return (
+      after.metadata.annotations?.[hookAnnotation] === undefined ||
+      Bun.deepEquals(specOf(withDefaults(before))["template"], specOf(withDefaults(after))["template"])
+    );
   const { restartPolicy = "Always" } = specOf(after);
   const runsOnce = after.kind === "Pod" && restartPolicy !== "Always";
   return runsOnce && canonicalJson(before["spec"]) === canonicalJson(after["spec"]);

@@ -111,6 +111,20 @@ test("an exported object is unchanged at its second apply", async () => {
   await run("plan", `${exported}\nstatus: {replicas: 1}`);
 });
 
+test("a hook Job gets a new version when its pod changes", async () => {
+  const job = (folder: string): string =>
+    object(
+      "Job",
+      "migrate, annotations: {helm.sh/hook: pre-install}",
+      `spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: job, workingDir: ${folder}}]}}}`,
+      "batch/v1",
+    );
+  await run("apply --wait", job("/one"));
+  const { templateHash } = await view("migrate");
+  await run("apply --wait", job("/two"));
+  expect((await view("migrate")).templateHash).not.toBe(templateHash);
+});
+
 test("a warning has its line at every apply, also in JSON", async () => {
   const files = [egressPolicy, deployment("web")];
   await run("apply", ...files);
@@ -134,6 +148,7 @@ test("a refused field is reported at its line, and nothing is stored", async () 
 
 test("a workload waits for a missing Secret, and keeps its application when another brings it", async () => {
   const web = deployment("web", usesSecret);
+  expect((await run("manifest", web)).errors).toMatch(/^(note|warning): -:\d+:.*secret\/db/m);
   expect((await run(prune, web)).out).toBe("shop/web: waiting for secret/db\n");
   expect((await attempt("apply --wait", web)).errors).toContain("shop/web is waiting for secret/db");
   expect((await run("apply --wait --application other", secret("x"))).out).toContain(
