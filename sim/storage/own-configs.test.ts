@@ -9,9 +9,11 @@ import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { withheldSpec } from "../../src/model/permissions/redaction.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import { isolate } from "../workloads/exclusive.ts";
 import { lanLink, World } from "../world/world.ts";
 import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
+import { isLong } from "../../test/rounds.ts";
 
 const key = { namespace: "default", name: "web" };
 let world: World;
@@ -174,4 +176,59 @@ test("scratch directories are removed after a deletion that their node missed, a
   await world.startAgent(node);
   await world.run(120_000);
   for (const { scratch } of world.nodes) expect(await scratch.list()).toEqual([]);
+});
+
+test("a config that is reverted while the agent is down after an unfinished reload reaches the file", async () => {
+  const startDeclare = (conf: string) =>
+    valueOf(
+      agent().deployments.declare(specOf({ conf, reload: "SIGHUP", place: { on: ["node=n3"] } }), {
+        ...write(),
+        createOnly: false,
+      }),
+    );
+  // The reload of a container that has just started stays unfinished until the signal is repeated.
+  for (const conf of ["first", "second"]) {
+    await startDeclare(conf);
+    await world.run(2_000);
+    expect(contents()).toEqual([conf]);
+  }
+  const before = ids();
+  world.killAgent(world.node(3));
+  await startDeclare("first");
+  await world.startAgent(world.node(3));
+  await world.run(20_000);
+  expect([ids(), contents(), containers()[0]?.signals]).toEqual([before, ["first"], [1, 1]]);
+});
+
+test("the log of a deployment with large configs stays short", async () => {
+  for (let count = 0; count < 12; count++) {
+    const spec = specOf({ replicas: 0, conf: `${count}`.padEnd(140_000, "x") });
+    await valueOf(agent().deployments.declare(spec, { ...write(), createOnly: false }));
+  }
+  const { id } = defined(agent().cohorts()[0], "a member");
+  const stored = await world.settle(defined(world.node(1).store, "a store").readLog(id), 1_000);
+  expect(stored?.length).toBeLessThan(6);
+});
+
+test.if(isLong).each([
+  ["document", (text: string) => ({ document: text })],
+  ["configs", (text: string) => ({ conf: text })],
+  ["large configs", (text: string) => ({ conf: text.padEnd(140_000, "x") })],
+  ["aliases", (text: string) => ({ aliases: [{ name: text, ports: ["80:8080"] }] })],
+])("a minority's change of only %s is adopted, or else reported as a conflict", async (_field, fieldsOf) => {
+  const versionOf = (text: string) => specOf({ replicas: 3, ...fieldsOf(text) });
+  await declare(versionOf("first"));
+  for (const hasConflict of [false, true]) {
+    isolate(world, world.node(1));
+    await world.run(30_000);
+    await declare(versionOf(`minority-${hasConflict}`));
+    const winner = versionOf(hasConflict ? "majority" : "minority-false");
+    const { deployments } = defined(world.node(2).agent, "an agent");
+    if (hasConflict) await valueOf(deployments.declare(winner, { ...write(), createOnly: false }));
+    world.net.healAll();
+    await world.run(60_000);
+    expect((await inspect()).spec).toEqual(await valueOf(deployments.sealed(winner)));
+    expect(contents()).toEqual(Array(3).fill(winner.template.ownConfigs?.[0]?.content));
+    expect(log.some((line) => line.includes("conflict: a change"))).toBe(hasConflict);
+  }
 });

@@ -95,6 +95,8 @@ export interface PromiseEntry {
   readonly network?: ReplicaNetwork;
   /** The problems that the replica reports about itself through the API. Absent if there are none. */
   readonly reported?: { readonly problems: readonly ReportedProblem[]; readonly ttlMs: number };
+  /** The own configs whose files may differ from `terms`, because a reload has begun. */
+  readonly reloading?: readonly string[];
   readonly sleep?: SleepStatus;
   /** Set while a step of scale to zero keeps failing. A restarted agent drops the field, and tries again. */
   readonly sleepProblem?: ReportedProblem;
@@ -200,6 +202,8 @@ export type SupervisorInput =
       readonly promise: PromiseId;
       readonly copies: readonly ConfigCopy[];
       readonly ownConfigs: readonly OwnConfig[];
+      /** Replaces the field of the same name in `PromiseEntry`. */
+      readonly reloading?: readonly string[];
     }
   /** The first input, sent once: the stored promise table, and the node's containers and endpoints. */
   | {
@@ -576,6 +580,7 @@ export interface PromiseEntryView {
   readonly containers: readonly HeldContainer[];
   readonly releaseReason?: string;
   readonly reported?: ProblemReport;
+  readonly reloading?: readonly string[];
   /** The newest state, which may not have been reported yet. */
   readonly report: InstanceReport;
 }

@@ -56,6 +56,7 @@ export const promiseTableRecordSchema = v.variant("kind", [
     message: v.exactOptional(textSchema),
     chosenPorts: v.exactOptional(portsSchema),
     network: v.exactOptional(networkSchema),
+    reloading: v.exactOptional(v.array(v.string())),
     reported: v.exactOptional(v.object({ problems: reportedProblemsSchema, ttlMs: countSchema })),
     sleep: v.exactOptional(sleepStatusSchema),
     portsBeforeSleep: v.exactOptional(

@@ -263,12 +263,21 @@ export class PromiseTable {
   }
 
   /** Stores reloaded configs in the promise, so that containers that start later get the new contents. */
-  reloaded({ promise, copies, ownConfigs }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
+  reloaded({
+    promise,
+    copies,
+    ownConfigs,
+    reloading,
+  }: Extract<SupervisorInput, { readonly kind: "reloaded" }>): void {
     const instance = this.#instances.get(promise);
     if (instance === undefined) return;
-    const { terms } = instance.entry;
+    const { terms, reloading: _reloading, ...entry } = instance.entry;
     const template = withCopies(terms.template, newerCopiesFor(terms.template, copies));
-    updateEntry(instance, { terms: { ...terms, template: withOwnConfigs(template, ownConfigs) } });
+    instance.entry = {
+      ...entry,
+      terms: { ...terms, template: withOwnConfigs(template, ownConfigs) },
+      ...(reloading && { reloading }),
+    };
     instance.isDirty = true;
   }
 

@@ -101,7 +101,7 @@ function contentOf(entry: PromiseEntry): string {
  */
 export function viewOf(instance: Instance): PromiseEntryView {
   const { entry, parts } = instance;
-  const { terms, cohort, desired, releaseReason, reported } = entry;
+  const { terms, cohort, desired, releaseReason, reported, reloading } = entry;
   const containers = parts.map((part): HeldContainer => {
     const { imageDigest, hasStartedUp } = entryOf(instance, part);
     const id = replacedIdOf(instance, part) ?? runIdOf(instance, part);
@@ -119,7 +119,7 @@ export function viewOf(instance: Instance): PromiseEntryView {
     desired,
     containers,
     report: reportOf(entry),
-    ...omitUndefined({ reported }),
+    ...omitUndefined({ reported, reloading }),
   };
   return releaseReason === undefined ? view : { ...view, releaseReason };
 }

@@ -12,10 +12,10 @@ export interface SnapshotsPorts {
 }
 
 /**
- * A cohort with a document discards its whole log at this size. Each change logs the complete document, so a
- * limit on the number of entries alone would allow gigabytes.
+ * A cohort with a document or own configs discards its whole log at this size. Each change logs all their
+ * content, so a limit on the number of entries alone would allow gigabytes.
  */
-const documentLogBytesMax = 256 * 1024;
+const contentLogBytesMax = 256 * 1024;
 
 export class Snapshots {
   readonly #ports: SnapshotsPorts;
@@ -40,8 +40,8 @@ export class Snapshots {
     this.#appliedIndex = entries.at(-1)?.index ?? this.#appliedIndex;
     this.#appliedSinceLast += entries.length;
     for (const entry of entries) this.#appliedBytes += "data" in entry ? entry.data.byteLength : 0;
-    const hasDocument = this.#ports.cohort.state?.spec.template.document !== undefined;
-    if (hasDocument && this.#appliedBytes >= documentLogBytesMax) {
+    const { document, ownConfigs } = this.#ports.cohort.state?.spec.template ?? {};
+    if ((document ?? ownConfigs) !== undefined && this.#appliedBytes >= contentLogBytesMax) {
       this.#appliedBytes = 0;
       this.take(0);
     } else if (this.#appliedSinceLast >= this.#entriesPerSnapshot) this.take();

@@ -3,7 +3,8 @@
  * each container its reload signal. A `ConfigCopy` is the content of one version of a config.
  *
  * The promise table records a config version only after all signals have been sent. If the agent dies before
- * that, it sends the signals again after its restart, so no signal is missed.
+ * that, it sends the signals again after its restart, so no signal is missed. An own config has no version and
+ * may be reverted meanwhile, so the promise table also records its name before its file is written.
  */
 import { ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
@@ -79,7 +80,10 @@ export interface ReloadsPorts {
   readonly entries: () => readonly PromiseEntryView[];
   readonly keepAwake: (promise: PromiseId) => Promise<() => void>;
   /** Stores the config versions in the promise table, and resolves once they are durable. */
-  readonly keep: (promise: PromiseId, contents: Contents) => Promise<void>;
+  readonly keep: (
+    promise: PromiseId,
+    contents: Contents & Pick<PromiseEntryView, "reloading">,
+  ) => Promise<void>;
 }
 
 export class Reloads {
@@ -169,8 +173,12 @@ export class Reloads {
     const current = withOwnConfigs(template, replica.ownConfigs);
     const isStale = isBefore(cohort, replica.sentAt ?? view.cohort);
     if (!isStale) replica.sentAt = cohort;
-    if (changedOwnConfigs(current, offered.ownConfigs).length > 0) {
+    const changed = changedOwnConfigs(current, offered.ownConfigs).map(({ name }) => name);
+    const reloading = [...new Set([...(view.reloading ?? []), ...changed])];
+    if (reloading.length > 0) {
       if (isStale) return false;
+      if (reloading.length !== view.reloading?.length)
+        await keep(promise, { copies: [], ownConfigs: [], reloading });
       replica.ownConfigs = reloadedOwnConfigs(withOwnConfigs(current, offered.ownConfigs));
     }
     if (news.length + replica.ownConfigs.length === 0) return true;
@@ -203,9 +211,12 @@ export class Reloads {
     const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
     const fresh = copies.filter(({ name, setMs }) => copyOf(taken, name)?.setMs !== setMs);
     const inFiles = withOwnConfigs(view.terms.template, run?.takenOwn);
+    // The previous agent may have written any content to these files.
+    const interrupted =
+      run === undefined ? ownConfigs.filter(({ name }) => view.reloading?.includes(name) === true) : [];
     const written = await this.#write(id, container, {
       copies: fresh,
-      ownConfigs: changedOwnConfigs(inFiles, ownConfigs),
+      ownConfigs: [...changedOwnConfigs(inFiles, ownConfigs), ...interrupted],
     });
     const next: Run = {
       ...{ id, startedAt, taken: copies, takenOwn: ownConfigs, signals: signals.union(written) },
