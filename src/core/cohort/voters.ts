@@ -56,7 +56,8 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const wantedLearners = wantedVoters === 0 && nodeCount === 2 && voters.length === 1 ? 1 : wantedVoters;
   const lostLearners = learners.filter(isLost);
   const liveLearners = learners.filter((node) => !isLost(node));
-  const newcomers = candidatesOf(situation).slice(0, Math.max(0, wantedLearners - liveLearners.length));
+  const missing = wantedLearners - liveLearners.length;
+  const newcomers = missing > 0 ? candidatesOf(situation).slice(0, missing) : [];
   if (newcomers.length > 0) return { addLearners: newcomers, promote: [], remove: lostLearners };
   const idle = liveLearners.slice(wantedLearners);
   if (idle.length > 0) return { addLearners: [], promote: [], remove: [...lostLearners, ...idle] };

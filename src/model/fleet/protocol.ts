@@ -65,6 +65,9 @@ const noSignalSince = 4;
 /** The protocol version that added problems reported by programs. */
 export const reportedProblemsSince = 4;
 
+/** The first protocol version whose ingress serves the host `*`. */
+export const anyHostSince = 4;
+
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 
@@ -102,7 +105,7 @@ function newestIn(part: object, since: Readonly<Record<string, number>>): number
 }
 
 /** Returns the protocol version that a node must support to run this template. */
-function protocolOf(template: ReplicaTemplate): number {
+export function protocolOfTemplate(template: ReplicaTemplate): number {
   const all = [...template.initContainers, ...template.containers];
   return Math.max(
     newestIn(template, replicaSince),
@@ -122,7 +125,7 @@ export function protocolOfCopies(copies: readonly Pick<ConfigCopy, "binary">[]):
  * guarantee, job and sleep settings.
  */
 export function protocolOfReplica({ template, guarantee, job, sleep }: DeploymentSpec): number {
-  return Math.max(protocolOf(template), newestIn({ guarantee, job, sleep }, deploymentSince));
+  return Math.max(protocolOfTemplate(template), newestIn({ guarantee, job, sleep }, deploymentSince));
 }
 
 function protocolOfContainer(container: ContainerTemplate): number {
@@ -142,7 +145,7 @@ function protocolOfContainer(container: ContainerTemplate): number {
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const ofUpdate = spec.update?.onFailure === "wait" ? waitOnFailureSince : oldestProtocol;
-  return Math.max(protocolOf(spec.template), newestIn(spec, deploymentSince), ofUpdate);
+  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), ofUpdate);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */
