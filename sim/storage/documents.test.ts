@@ -8,15 +8,19 @@ import { documentsMax, type DocumentConditions } from "../../src/model/storage/d
 import { logDefaults } from "../../src/node/log-options.ts";
 import { isLong } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { isolate } from "../workloads/exclusive.ts";
 
 const seeds = Array.from({ length: isLong ? 30 : 3 }, (_, at) => at + 1);
 /** Too large for a directory record. */
 const padding = " ".repeat(140 * 1024);
 let world: World;
+let log: string[];
 let requests = 0;
 
 async function boot(nodes: number, seed = 1): Promise<void> {
+  log = [];
   world = new World({
+    trace: (line) => log.push(line),
     seed,
     nodes,
     link: lanLink,
@@ -220,4 +224,58 @@ test.if(isLong)("a full namespace refuses only new documents", async () => {
   for (let at = 0; at < documentsMax; at++) await put(world.node(1), `shop/d${at}`, "1");
   expect(codeOf(await settled(startPut(world.node(1), "shop/more", "1")))).toBe("over-quota");
   for (const path of ["shop/d0", "bank/more"]) await put(world.node(1), path, "2");
+});
+
+test("a conflict is logged with the document's name, and without its content", async () => {
+  await boot(3);
+  await put(world.node(1), "shop/a", "first");
+  isolate(world, world.node(1));
+  await world.run(15_000);
+  await put(world.node(1), "shop/a", "hunter1");
+  await put(world.node(2), "shop/a", "hunter2");
+  world.net.healAll();
+  await world.run(30_000);
+  expect(await contents(world.node(1))).toEqual({ "shop/a": "hunter2" });
+  expect(log.find((line) => line.includes("conflict: a change"))).toContain("shop/a");
+  expect(log.join()).not.toMatch(/hunter|muster apply/);
+});
+
+test.if(isLong)("a document survives when its machines are drained, lost and forgotten in turn", async () => {
+  await boot(5);
+  await put(world.node(1), "shop/a", `1${padding}`);
+  const { fleet } = agentOf(world.node(5));
+  for (const node of world.nodes.slice(0, 4)) {
+    expect(codeOf(await settled(fleet.availabilities.set(node.name, "draining")))).toBe("ok");
+    world.powerOff(node);
+    await world.run(10_000);
+    expect(codeOf(await settled(fleet.forget(node.name, { ...options(), force: true })))).toBe("ok");
+    await world.run(15_000);
+  }
+  expect(await contents(world.node(5))).toEqual({ "shop/a": "1" });
+  await put(world.node(5), "shop/a", "2");
+});
+
+test("a large deployment whose voters are all forgotten can be deleted and declared again", async () => {
+  await boot(7);
+  const key = keyOf("shop/web");
+  await declare(world.node(1), "shop/web", padding);
+  await settled(agentOf(world.node(1)).deployments.scale(key, 7, options()));
+  await world.run(3_000);
+  const voters = world.nodes.filter((node) => agentOf(node).cohorts().length > 0);
+  for (const node of voters) world.powerOff(node);
+  await world.run(20_000);
+  expect(world.running().length).toBeGreaterThan(0);
+  const survivor = defined(world.live[0], "a live node");
+  const { deployments, fleet } = agentOf(survivor);
+  expect(JSON.stringify(await settled(deployments.recover(key, false)))).toContain("muster node forget");
+  expect(codeOf(await settled(deployments.delete(key, options())))).toBe("no-quorum");
+  for (const { name } of voters)
+    expect(codeOf(await settled(fleet.forget(name, { ...options(), force: true })))).toBe("ok");
+  expect(codeOf(await settled(deployments.delete(key, { ...options(), isConfined: true })))).toBe(
+    "forbidden",
+  );
+  expect(codeOf(await settled(deployments.delete(key, options())))).toBe("ok");
+  expect(await world.until(() => world.running().length === 0, 120_000)).toBe(true);
+  await declare(survivor, "shop/web", "2");
+  expect(await world.until(() => world.running().length === 1, 30_000)).toBe(true);
 });

@@ -16,6 +16,7 @@ import { nodeNameOf, type FleetView, mayRespond } from "../cohorts/views/deploym
 import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import { formatCopyTime } from "../cohorts/copy-survey.ts";
 import type { NodeId } from "../../model/ids.ts";
+import { documentNameField } from "../../model/storage/document-cohort.ts";
 
 export interface NamingPorts {
   readonly view: FleetView;
@@ -38,6 +39,12 @@ export function refusalProblem(
         code: "unreachable",
         message: `${name} was not recovered: some running machines did not respond when asked for their copy of the Raft state`,
         next: "run the command again",
+      };
+    case "nothing-left":
+      return {
+        code: "unreachable",
+        message: `${name} was not recovered: no running machine has its spec`,
+        next: `start one of its voters (${deadVoters(ports, charter).join(", ")}); if they are lost permanently, run muster node forget for each, then delete the deployment and apply it again`,
       };
     case "exclusive":
       if (isStore(charter))
@@ -155,6 +162,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
         "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
         {
           deployment: deploymentName(event.spec),
+          ...documentNameField(event.spec),
           ...{ replicas: event.spec.replicas, images: formatImages(event.spec.template) },
           next: "apply the deployment again if you still need it",
         },

@@ -458,7 +458,7 @@ export class Group {
         this.#ports.publishCharter(effect.charter);
         return;
       case "event":
-        logConflict(this.#ports.logger, effect.event);
+        logConflict(this.#ports.logger, effect.event, this.#charter);
         return this.events.publish(effect.event);
       case "retire":
         this.#ports.retire(this);

@@ -224,7 +224,8 @@ export type RecoveryInput =
 
 /** The reason why a manual recovery was refused. */
 export type RecoveryRefusal =
-  { readonly kind: "led" | "unanswered" | "exclusive" } | { readonly kind: "failed"; readonly error: string };
+  | { readonly kind: "led" | "unanswered" | "nothing-left" | "exclusive" }
+  | { readonly kind: "failed"; readonly error: string };
 
 export type RecoveryEvent =
   | { readonly kind: "unlinked" }

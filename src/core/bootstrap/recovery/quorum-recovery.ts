@@ -37,7 +37,7 @@ interface Attempt extends Target {
   readonly end: () => void;
 }
 
-/** The state collected for a recovery. Undefined if a node has not responded, or if no node has any state. */
+/** The state collected for a recovery, or the reason why there is none. */
 type Gathered =
   | {
       readonly left: SurvivingState;
@@ -45,7 +45,8 @@ type Gathered =
       /** A10: all voters that could lead. Set if `left.voters` comes from this node's Raft configuration. */
       readonly candidates?: readonly NodeId[];
     }
-  | undefined;
+  | "unanswered"
+  | "nothing-left";
 
 export class QuorumRecovery {
   readonly #context: RecoveryContext;
@@ -111,7 +112,7 @@ export class QuorumRecovery {
       this.#context.emit({ kind: "refuse", request, charter, refusal });
     const send = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
-      if (gathered === undefined) refuse({ kind: "unanswered" });
+      if (typeof gathered === "string") refuse({ kind: gathered });
       // An exclusive deployment may still run on the unreachable nodes, so the user must accept that risk
       // (rule A8).
       else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
@@ -155,7 +156,7 @@ export class QuorumRecovery {
 
   #decide(attempt: Attempt, gathered: Gathered): void {
     const { send, group, isForgotten, end } = attempt;
-    if (gathered === undefined) return end();
+    if (typeof gathered === "string") return end();
     const { left, candidates } = gathered;
     // The voters may have come back in the meantime.
     if (!hasLostMajority(left)) return end();
@@ -170,7 +171,7 @@ export class QuorumRecovery {
     );
   }
 
-  #recover({ send, end }: Attempt, { left, isExclusive }: NonNullable<Gathered>): void {
+  #recover({ send, end }: Attempt, { left, isExclusive }: Exclude<Gathered, string>): void {
     const { charter } = left;
     // Only a user may recover an exclusive deployment (rule A8).
     if (isExclusive) {
@@ -191,7 +192,7 @@ export class QuorumRecovery {
     const { deployment, group, declaration } = charter;
     send({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
       // Every live node must respond, or the newest log could be missed (rule A6).
-      if (silent.length > 0) return next(undefined);
+      if (silent.length > 0) return next("unanswered");
       const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
       const [newest] = [...logs]
         .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
@@ -221,7 +222,7 @@ export class QuorumRecovery {
           isExclusive: declaration.spec.guarantee === "exclusive",
         });
       this.#logOnce("nothing-left", charter);
-      next(undefined);
+      next("nothing-left");
     });
   }
 

@@ -1,15 +1,24 @@
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { isDocument } from "../../../model/storage/document.ts";
+import { formatCohortName } from "../../../model/storage/store.ts";
 
 /**
  * Logs a `conflict` event, which records that an acknowledged change was discarded when two lineages merged.
  * Every cohort member logs the event, because it is the only trace of that change, and the cohort's event
  * history can itself be lost.
  */
-export function logConflict(logger: Logger, { kind, deployment, cause }: HistoryEvent): void {
+export function logConflict(
+  logger: Logger,
+  { kind, deployment, cause }: HistoryEvent,
+  charter: Charter,
+): void {
   if (kind === "conflict")
     logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
       deployment,
-      cause,
+      cause: isDocument(charter)
+        ? `${formatCohortName(charter)} was changed on both sides of a partition`
+        : cause,
     });
 }

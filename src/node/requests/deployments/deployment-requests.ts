@@ -66,6 +66,7 @@ import { withSource } from "./one-offs.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { CsiVolumesApi } from "../volumes/with-csi.ts";
+import { deleteLost, isLost } from "./lost-deployment.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -354,6 +355,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
+    if (charter && isLost(this.#ports, charter)) return deleteLost(this.#ports, charter, options);
     const exists =
       charter !== undefined &&
       (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
