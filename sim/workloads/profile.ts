@@ -54,6 +54,8 @@ export interface Profile {
   readonly exclusive?: readonly string[];
   /** Deployments that are mostly declared with a sleep policy. */
   readonly sleeping?: readonly string[];
+  /** Specs have the fields of `withExtraFields`. */
+  readonly hasExtraFields?: boolean;
   /** In a quorum loss, one of the failed nodes may return with an older disk. */
   readonly hasOldDisks?: boolean;
   /** The network is partitioned repeatedly (see `PartitionSchedule`). */

@@ -21,6 +21,7 @@ import { MovingTags } from "./moving-tags.ts";
 import { PartitionSchedule } from "./partitions.ts";
 import { partitionedProfile, profileOf, withSleep, type Profile, type Weights } from "./profile.ts";
 import { Users } from "./users.ts";
+import { staleFiles } from "./extra-fields.ts";
 
 export interface StormOptions {
   readonly seed: number;
@@ -107,7 +108,9 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   // About every fourth fleet has sleeping replicas.
   const sleeps =
     [3, 4, 11, 14, 17].includes(options.seed % 19) && (options.profile ?? options.doubles) === undefined;
-  const profile = sleeps ? withSleep(chosen) : chosen;
+  // Lower seeds have no extra fields, so that the regression seeds among them keep their storms.
+  const hasExtraFields = options.seed > 20_000 && options.seed % 3 === 0 && options.profile === undefined;
+  const profile = { ...(sleeps ? withSleep(chosen) : chosen), hasExtraFields };
   const sleep = sleeps ? new SleepChecker(options.seed) : undefined;
   const doubles = options.doubles ?? sleep?.doubles;
   const world = new World({
@@ -319,6 +322,7 @@ class Storm {
     if (gone === undefined && routeDifference !== undefined) problems.push(`N2: ${routeDifference}`);
     const mixed = imageDifference(world, this.#ledger, deployments);
     if (mixed !== undefined) problems.push(mixed);
+    problems.push(...staleFiles(world, this.#ledger, deployments));
     const after = activity(world);
     if (after !== before) problems.push(`state still changes after convergence:\n${changes(before, after)}`);
     problems.push(...quiet.violations());

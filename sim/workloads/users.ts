@@ -9,6 +9,8 @@ import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
 import { sleepModes } from "../../src/model/deployment/sleep.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { withExtraFields } from "./extra-fields.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
 const responseTimeoutMs = 20_000;
@@ -178,21 +180,20 @@ export class Users {
     // The mode alternates between requests, so that the policy also changes without a new version.
     const maySleep = !isBad && this.#profile.sleeping?.includes(name) === true;
     const mode = maySleep ? [...sleepModes, ...sleepModes, undefined][this.#requests % 5] : undefined;
-    return agent.deployments.declare(
-      {
-        ...key,
-        replicas,
-        template: isBad ? failingTemplate() : templateOf(name, version),
-        ...reach,
-        ...(mode === undefined
-          ? {}
-          : { replicas: Math.min(1, replicas), sleep: { mode, idleMs: 1_000, waitMs: 5_000 } }),
-        ...(after === undefined ? {} : { after }),
-        ...(place === undefined ? {} : { place }),
-        ...(this.#profile.exclusive?.includes(name) === true ? { guarantee: "exclusive" } : {}),
-      },
-      { requestId, createOnly, ...pins },
-    );
+    const spec: DeploymentSpec = {
+      ...key,
+      replicas,
+      template: isBad ? failingTemplate() : templateOf(name, version),
+      ...reach,
+      ...(mode === undefined
+        ? {}
+        : { replicas: Math.min(1, replicas), sleep: { mode, idleMs: 1_000, waitMs: 5_000 } }),
+      ...(after === undefined ? {} : { after }),
+      ...(place === undefined ? {} : { place }),
+      ...(this.#profile.exclusive?.includes(name) === true ? { guarantee: "exclusive" } : {}),
+    };
+    const declared = this.#profile.hasExtraFields === true ? withExtraFields(spec, this.#requests) : spec;
+    return agent.deployments.declare(declared, { requestId, createOnly, ...pins });
   }
 
   async #awaitResponse(
