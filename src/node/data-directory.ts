@@ -24,6 +24,7 @@ const knownNames: ReadonlySet<string> = new Set([
   "network",
   "processes",
   "runtimes",
+  "scratch",
   "sockets",
   "vm-guest",
   "volumes",
