@@ -9,15 +9,23 @@ import { documentBytesMax } from "../model/storage/document.ts";
 import type { WatchLine, WatchRequest } from "../model/watch/stream.ts";
 import { savedDocuments } from "../backup/saved-documents.ts";
 import { waitFor } from "../../test/wait-for.ts";
+import { userAt, type User } from "../../test/callers.ts";
+import { cohortSpecOf } from "../model/storage/document-cohort.ts";
+import { documentCohortName } from "../wire/encoding/digest.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
+let editor: User;
 
 beforeAll(async () => {
   node = await createMemoryNode();
   client = new MusterClient(node.socketPath);
+  editor = userAt(node, { name: "ed", role: "editor", namespaces: ["team"] });
 });
-afterAll(() => node.close());
+afterAll(async () => {
+  await editor.close();
+  await node.close();
+});
 
 function codeOf(request: Promise<unknown>): Promise<string> {
   return request.then(
@@ -200,4 +208,20 @@ test("a job's new document is not printed, and starts no run", async () => {
   }
   expect((await client.inspect(key)).spec.template.document).toBe("hunter2");
   expect((await client.runs(key)).runs).toEqual(runs.runs);
+});
+
+test("every write of an editor sets byEditor, and an operator's write clears it", async () => {
+  const document = { namespace: "team", name: "a", content: "same" };
+  await client.documents.put(document);
+  expect(await editor.client.documents.put(document)).toMatchObject({ changed: true });
+  await editor.client.documents.put({ ...document, name: "b", secret: true }, { createOnly: true });
+  expect(await client.documents.list("team")).toMatchObject([{ byEditor: true }, { byEditor: true }]);
+  await client.documents.put(document);
+  expect((await client.documents.get(document))?.byEditor).toBeUndefined();
+});
+
+test("the routes of deployments do not accept the cohort of a document", async () => {
+  const spec = cohortSpecOf({ namespace: "team", name: "c", content: "" }, documentCohortName("c"));
+  expect(await codeOf(editor.client.declare(spec, { createOnly: true }))).toStartWith("invalid");
+  expect(await codeOf(editor.client.inspect(spec))).toStartWith("invalid");
 });

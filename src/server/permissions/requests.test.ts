@@ -55,7 +55,8 @@ function specIn(namespace: string): DeploymentSpec {
     probes: { liveness },
     preStop: { kind: "exec", command: ["exit", "0", password] },
   });
-  return { namespace, name: "web", replicas: 1, template: { ...template, document: password } };
+  const ownConfigs = [{ name: "key", content: password }];
+  return { namespace, name: "web", replicas: 1, template: { ...template, ownConfigs, document: password } };
 }
 
 beforeAll(async () => {
@@ -122,7 +123,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "DELETE /v1/volumes/moves": { query: `from=${"0".repeat(32)}&id=${"0".repeat(16)}` },
     "GET /v1/deployments": { query: `namespace=${namespace}` },
     "GET /v1/usage/past": { query: `namespace=${namespace}` },
-    "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage` },
+    "GET /v1/watch": { query: `namespace=${namespace}&kinds=deployment,node,namespace,event,usage,document` },
     "POST /v1/watch": { body: { namespace, kinds: ["deployment", "event"] } },
     "GET /v1/documents": { query: `namespace=${namespace}` },
     "PUT /v1/documents/NAMESPACE/NAME": { body: password },
