@@ -5,7 +5,7 @@ import type {
   RecoveryEvent,
   RecoveryRefusal,
 } from "../../core/bootstrap/recovery/protocol.ts";
-import { advise } from "../../model/problems/advice-text.ts";
+import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -44,7 +44,7 @@ export function refusalProblem(
       return {
         code: "unreachable",
         message: `${name} was not recovered: no running machine has its spec`,
-        next: `start one of its voters (${deadVoters(ports, charter).join(", ")}); if they are lost permanently, run muster node forget for each, then delete the deployment and apply it again`,
+        ...advise`start one of its voters (${deadVoters(ports, charter).join(", ")}); if they are lost permanently, run ${brieflyForEach("forget-node", deadVoters(ports, charter))} for each, then delete the deployment and apply it again`,
       };
     case "exclusive":
       if (isStore(charter))

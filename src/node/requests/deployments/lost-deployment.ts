@@ -6,11 +6,13 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { unknownReachProblem } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Groups } from "../../cohorts/groups.ts";
+import type { FleetView } from "../../cohorts/views/deployment-views.ts";
 
 interface LostDeploymentPorts {
   readonly directory: Pick<Directory, "publish">;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly groups: Pick<Groups, "get">;
+  readonly view: Pick<FleetView, "member">;
   readonly isSearching: () => boolean;
 }
 
@@ -18,11 +20,10 @@ interface LostDeploymentPorts {
  * Returns whether the record has no spec, and no voter is a member of the fleet. A dead voter still counts as
  * a member, because it may run an exclusive replica behind a partition.
  */
-export function isLost({ membership, isSearching }: LostDeploymentPorts, charter: Charter): boolean {
+export function isLost({ groups, view, isSearching }: LostDeploymentPorts, charter: Charter): boolean {
   if (charter.deleted || charter.declaration !== undefined || isSearching()) return false;
-  return !membership
-    .allKnownMembers()
-    .some(({ id, status }) => status !== "left" && charter.voters.includes(id));
+  if (groups.get(charter.group)?.state !== undefined) return false;
+  return charter.voters.every((id) => (view.member(id)?.status ?? "left") === "left");
 }
 
 /** Publishes the tombstone that the cohort's leader would have published. */
