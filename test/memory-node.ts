@@ -5,7 +5,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { lanLink, World, type Doubles } from "../sim/world/world.ts";
+import { lanLink, World, type Doubles, type WorldOptions } from "../sim/world/world.ts";
 import { waitingProgram, type MemoryProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { createApi, type Api, type ApiOptions } from "../src/server/server.ts";
 import { runAgainst, type CliResult } from "../src/cli/testing/cli-harness.ts";
@@ -22,6 +22,7 @@ export interface MemoryNodeOptions {
   /** Images in the registry, in addition to `web`, `job` and `deaf`. */
   readonly images?: readonly string[];
   readonly doubles?: Doubles;
+  readonly capacity?: WorldOptions["capacity"];
   /** Additional listeners of the API, besides its socket. */
   readonly listen?: Omit<ApiOptions, "socketPath">;
 }
@@ -52,6 +53,7 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
     log: logDefaults,
     programOf,
     doubles,
+    capacity: options.capacity,
   });
   for (const name of ["deaf", ...images])
     world.registry.publish(name, {

@@ -102,6 +102,8 @@ export interface WorldOptions {
   /** How late each timer of an agent fires, as on a busy machine. */
   readonly timersLateMs?: number;
   readonly doubles?: Doubles;
+  /** The size of each machine. Default: 4 cores and 1 GiB. */
+  readonly capacity?: { readonly cpuMillis: number; readonly memoryBytes: number } | undefined;
   /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
   readonly failureTimeoutFactor?: number;
@@ -388,7 +390,7 @@ export class World {
         labels: {},
         addresses: [node.address],
         metricsListen: `[::]:${9440 + this.nodes.indexOf(node)}`,
-        capacity: { cpuMillis: 4_000, memoryBytes: 1_024 * mebibyte },
+        capacity: this.options.capacity ?? { cpuMillis: 4_000, memoryBytes: 1_024 * mebibyte },
         fleetPrefix: "fd000001",
         seeds: this.#seedsOf(node),
         joinAt: [],

@@ -18,9 +18,11 @@ export class Requests {
   readonly #process: Bun.Subprocess<"pipe", "pipe", "inherit">;
   #result: Promise<RequestResults> | undefined;
 
-  constructor(fleet: Fleet, urls: readonly string[]) {
+  /** `host` replaces the `Host` header. */
+  constructor(fleet: Fleet, urls: readonly string[], host?: string) {
     const inSwitch = ["nsenter", `--net=/run/netns/muster-${fleet.name}-sw`, "--"];
     const words = [process.execPath, join(import.meta.dir, "steady-requests.ts"), ...urls];
+    if (host !== undefined) words.push(`--host=${host}`);
     this.#process = Bun.spawn([...inSwitch, ...words], { stdio: ["pipe", "pipe", "inherit"] });
   }
 

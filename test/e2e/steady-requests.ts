@@ -3,9 +3,14 @@
  * each time. It stops once stdin is closed and 100 requests were sent, and prints the number of responses and
  * the failures. It is a separate process because it runs in a lab's network.
  */
+import { parseArgs } from "node:util";
 import { isLong } from "../rounds.ts";
 
-const [...urls] = process.argv.slice(2);
+const { positionals: urls, values } = parseArgs({
+  options: { host: { type: "string" } },
+  allowPositionals: true,
+});
+const headers = values.host === undefined ? {} : { host: values.host };
 const pauseMs = isLong ? 10 : 40;
 const requestsMin = 100;
 const answerWaitMs = 20_000;
@@ -18,7 +23,11 @@ const ended = Bun.stdin.text().then(() => over.abort());
 async function request(url: string): Promise<void> {
   const at = new Date().toISOString();
   try {
-    const response = await fetch(url, { keepalive: false, signal: AbortSignal.timeout(answerWaitMs) });
+    const response = await fetch(url, {
+      headers,
+      keepalive: false,
+      signal: AbortSignal.timeout(answerWaitMs),
+    });
     const text = await response.text();
     if (response.ok && text !== "") answered += 1;
     else failures.push(`${at} ${url}: ${response.status} ${text}`);
