@@ -267,6 +267,18 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
       expect(errors.match(/No such file/g)).toHaveLength(2);
     });
 
+    test.skipIf(!isLong)(
+      "port-forward outlasts many short connections, and reports a closed port",
+      async () => {
+        const forward = editor.start("kubectl port-forward site 18080:8080 18081:8081");
+        await forward.printed(/18081/);
+        const { out } = await lab.curl("--head", "http://127.0.0.1:18080/sent?[1-150]");
+        expect(out.match(/200 OK/g)).toHaveLength(150);
+        await lab.curl("http://127.0.0.1:18081/");
+        expect((await forward.result).errors).toContain("error occurred forwarding 18081");
+      },
+    );
+
     test.skipIf(!isLong)("muster kubectl works over HTTPS", async () => {
       const env = { ...editor.env, ...envOf(tokens.ci) };
       const ran = await run(command(["kubectl", "exec", "site", "--", "echo", "inside"]), env);

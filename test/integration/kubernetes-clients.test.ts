@@ -60,6 +60,24 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
     expect(await api.kubectl("auth can-i delete pods")).toBe("yes\n");
   });
 
+  test.skipIf(!isLong)(
+    "a reader that outlasts the command and kubectl's next ping gets all output",
+    async () => {
+      const ran = await api.run("sh", "kubectl exec web-0 -- flood 2000000 | { sleep 12; wc -c; }");
+      expect(ran).toEqual({ code: 0, out: "2000000\n", errors: "" });
+    },
+  );
+
+  test.skipIf(!isLong)("deleting a Pod that cannot start returns with a warning", async () => {
+    await api.kubectl("create deployment broken --image=absent");
+    await api.kubectl(`wait pod/broken-0 --for=create ${timeout}`);
+    expect(await api.run("kubectl delete pod broken-0")).toMatchObject({
+      code: 0,
+      errors: expect.stringContaining("is not running"),
+    });
+    await api.kubectl("delete deployment broken");
+  });
+
   test.skipIf(!isLong)("logs takes its options", async () => {
     expect(await api.kubectl("logs web-0 --since=100000h --limit-bytes=3")).toBe("hel");
     expect(await api.kubectl("logs deployment/web --tail=1 --timestamps")).toMatch(/^\S+Z oops \S+\n$/);

@@ -27,6 +27,9 @@ export const socketHandler: WebSocketHandler<UpgradedSocket> = {
   open: (socket) => void socket.data.open(socket),
   message: (socket, data) => socket.data.receive(Buffer.from(data)),
   drain: (socket) => socket.data.wake(),
+  pong(socket) {
+    if (socket.data.isClosing) socket.close(1000);
+  },
   close: (socket) => socket.data.finished.abort(),
 };
 
@@ -35,6 +38,7 @@ export class UpgradedSocket implements MessageSocket {
   /** Aborts when the socket has closed. Aborting it closes the socket. */
   readonly finished: AbortController;
   readonly closed: AbortSignal;
+  isClosing = false;
   readonly #upgrade: SocketUpgrade;
   readonly #unread: Uint8Array[] = [];
   #socket: ServerWebSocket<UpgradedSocket> | undefined;
@@ -50,21 +54,23 @@ export class UpgradedSocket implements MessageSocket {
     if (this.closed.aborted) return socket.terminate();
     this.#socket = socket;
     // A paused socket reads neither the client's pings nor its end. A pong satisfies the one and detects the other.
-    const timer = setInterval(() => socket.pong(), pongMs);
+    const timer = setInterval(() => (this.isClosing ? socket.ping() : socket.pong()), pongMs);
     this.closed.addEventListener("abort", () => {
       clearInterval(timer);
       if (socket.readyState === WebSocket.OPEN) socket.terminate();
       this.wake();
     });
-    const code = await this.#upgrade.run(this).then(
-      () => 1000,
-      () => 1011,
-    );
+    const [{ status }] = await Promise.allSettled([this.#upgrade.run(this)]);
+    if (status === "rejected") return socket.terminate();
+    // Bun closes the TCP connection without waiting for the client. A slow client's next ping would then cause a
+    // reset, which discards the output in transit. The answer to this ping shows that the client has read it all.
+    this.isClosing = true;
     socket.resume();
-    socket.close(code);
+    socket.ping();
   }
 
   receive(message: Uint8Array): void {
+    if (this.isClosing) return;
     if (this.#unread.push(message) > unreadMessagesMax) this.#socket?.pause();
     this.wake();
   }

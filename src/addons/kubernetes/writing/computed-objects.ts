@@ -1,6 +1,8 @@
 /** Writes to objects that are not stored: Nodes, replicas, and deployments that have no Kubernetes object. */
 import * as v from "valibot";
-import { keyOf, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
+import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
+import { hasCode } from "../../../kubernetes/objects/snapshot.ts";
+import { valueAt } from "../../../kubernetes/schema/json.ts";
 import { StatusError } from "../status-error.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
@@ -15,7 +17,7 @@ const refusals = new Map([
     "ReplicaSet",
     "the ReplicaSet is a version of a Deployment; change the Deployment, or use kubectl rollout undo",
   ],
-  ["Job", "the Job has no stored object; change its CronJob or its manifest, or see muster runs --help"],
+  ["Job", "the Job has no stored object; change its CronJob or its manifest"],
   [
     "Node",
     "only kubectl cordon and uncordon change a Node; use muster node to label, taint, drain or forget it",
@@ -87,23 +89,36 @@ function actionFor(
   throw refusalOf(keyOf(live));
 }
 
+export interface Removal {
+  /** The uid that will disappear, which kubectl waits for. Absent if the object stays. */
+  readonly uid?: string | undefined;
+  readonly diagnostics: readonly Diagnostic[];
+}
+
 /** Deletes a deployment, or restarts a Pod's replica in place. */
 export async function deleteComputed(
-  { session, dryRun }: WriteRequest,
+  { session: { client, reader }, dryRun }: WriteRequest,
   live: KubernetesObject,
-): Promise<void> {
-  const { namespace = "", name, deletionTimestamp } = live.metadata;
-  if (deletionTimestamp !== undefined) return;
-  const pod = live.kind === "Pod" ? await session.reader.locatePod(namespace, name) : undefined;
+): Promise<Removal> {
+  const { namespace = "", name, uid, deletionTimestamp } = live.metadata;
+  const removal = { uid, diagnostics: [] };
+  if (deletionTimestamp !== undefined) return removal;
+  const pod = live.kind === "Pod" ? await reader.locatePod(namespace, name) : undefined;
   if (pod === undefined && !isWholeDeployment(live)) throw refusalOf(keyOf(live));
-  if (dryRun) return;
-  await (pod
-    ? session.client.restartReplica(pod.deployment, pod.replica)
-    : session.client.delete({ namespace, name }));
-  if (pod === undefined) return;
+  if (dryRun) return removal;
+  if (pod === undefined) return client.delete({ namespace, name }).then(() => removal);
+  const isRunning = valueAt(live, "status", "phase") === "Running";
+  await client.restartReplica(pod.deployment, pod.replica).catch((error: unknown) => {
+    if (isRunning || !hasCode(error, "not-found")) throw error;
+  });
+  if (!isRunning) {
+    const message = "is not running, and stays until you change or delete its workload";
+    return { diagnostics: [{ severity: "warning", object: keyOf(live), path: [], message }] };
+  }
   // kubectl gets the Pod and then lists it. If the uid changes in between, kubectl waits for ever.
   for (const untilMs = performance.now() + restartWaitMs; performance.now() < untilMs; await Bun.sleep(200)) {
-    const current = await session.reader.refresh(keyOf(live)).catch(() => undefined);
-    if (current?.metadata.uid !== live.metadata.uid) return;
+    const current = await reader.refresh(keyOf(live)).catch(() => undefined);
+    if (current?.metadata.uid !== uid) break;
   }
+  return removal;
 }

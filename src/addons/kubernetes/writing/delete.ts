@@ -5,7 +5,7 @@ import type { StoredObject } from "../../../kubernetes/objects/stored-object.ts"
 import { isWorkload } from "../../../kubernetes/resources.ts";
 import { notFound, withWarnings } from "../responses.ts";
 import { StatusError } from "../status-error.ts";
-import { deleteComputed } from "./computed-objects.ts";
+import { deleteComputed, type Removal } from "./computed-objects.ts";
 import { parseAs, readBody } from "./request-body.ts";
 import {
   checkPreconditions,
@@ -33,7 +33,7 @@ export async function deleteObject(write: WriteRequest): Promise<Response> {
   const { resource, name = "" } = write.target;
   const removed = await remove(await readOptions(write));
   if (removed === undefined) throw notFound(resource, name);
-  const details = { name, kind: resource.plural, uid: removed.object.metadata.uid };
+  const details = { name, kind: resource.plural, uid: removed.uid };
   return withWarnings(Response.json({ ...success, details }), removed.diagnostics);
 }
 
@@ -73,20 +73,22 @@ async function readOptions(write: WriteRequest): Promise<Deletion> {
   };
 }
 
-async function remove(
-  deletion: Deletion,
-): Promise<{ readonly object: KubernetesObject; readonly diagnostics: readonly Diagnostic[] } | undefined> {
+async function remove(deletion: Deletion): Promise<Removal | undefined> {
   const { session, target, preconditions, dryRun } = deletion;
   const key = keyIn(target);
   const check = (current: StoredObject): void => checkPreconditions(target, preconditions, current);
   const deleted = await session.store.delete(key, { dryRun, check });
-  const object = deleted?.stored.object ?? (await session.reader.refresh(key));
-  if (object === undefined) return undefined;
-  if (deleted === undefined) {
-    check(withRevision(object));
-    await deleteComputed(deletion, object);
+  let removal: Removal | undefined = deleted && {
+    uid: deleted.stored.object.metadata.uid,
+    diagnostics: deleted.diagnostics,
+  };
+  if (removal === undefined) {
+    const live = await session.reader.refresh(key);
+    if (live === undefined) return undefined;
+    check(withRevision(live));
+    removal = await deleteComputed(deletion, live);
   }
   // The deletion has succeeded, even if this read fails.
   if (!dryRun) await session.reader.refresh(key).catch(() => undefined);
-  return { object, diagnostics: deleted?.diagnostics ?? [] };
+  return removal;
 }
