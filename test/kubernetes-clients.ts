@@ -102,7 +102,7 @@ export class KubernetesClients {
 export class KubernetesApi extends KubernetesClients {
   /** The server's log lines. */
   readonly log: readonly string[];
-  readonly #stop: () => Promise<void>;
+  readonly #stop: () => Promise<unknown>;
 
   constructor(socketPath: string, namespace = "default") {
     const log: string[] = [];

@@ -208,7 +208,7 @@ test("cores do not depend on the node's time zone database", () => {
   expect(importChains(/^src\/core\/(?!.*\/testing\/)/, /^src\/model\/jobs\/calendar\.ts$/)).toEqual([]);
 });
 
-test("an add-on imports nothing of the agent, and a small one has at most 1,000 lines without comments", () => {
+test("an add-on imports nothing of the agent, and a small one has at most 800 lines without comments", () => {
   const folderOf = (path: string): string | undefined => /^src\/addons\/([^/]+)\//.exec(path)?.[1];
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
@@ -224,7 +224,7 @@ test("an add-on imports nothing of the agent, and a small one has at most 1,000 
           .filter((target) => folderOf(target) !== folder && !allowed.test(target))
           .map((target) => `${path} imports ${target}`),
       ),
-      ...(lines > 1_000 && !["ingress", "kubernetes", "ui"].includes(folder)
+      ...(lines > 800 && !["ingress", "kubernetes", "ui"].includes(folder)
         ? [`src/addons/${folder} has ${lines} lines`]
         : []),
     ];

@@ -279,3 +279,29 @@ test("a large deployment whose voters are all forgotten can be deleted and decla
   await declare(survivor, "shop/web", "2");
   expect(await world.until(() => world.running().length === 1, 30_000)).toBe(true);
 });
+
+test("a list is complete or fails, even when no node with the index responds", async () => {
+  await boot(7);
+  const namespaces = ["a", "b", "c", "d", "e", "f"];
+  for (const namespace of namespaces) {
+    await put(world.node(1), `${namespace}/config`, "1");
+    await declare(world.node(1), `${namespace}/web`, "1");
+  }
+  for (const node of world.nodes.slice(0, -1)) world.powerOff(node);
+  const { documents, deployments } = agentOf(world.node(7));
+  const sizeOf = (list: Promise<readonly unknown[]>) =>
+    settled(
+      list.then(
+        ({ length }) => length,
+        () => "failed",
+      ),
+    );
+  const sizes = new Set<number | string>();
+  for (const namespace of namespaces) {
+    sizes.add(await sizeOf(documents.list(namespace)));
+    sizes.add(await sizeOf(deployments.list(namespace, { complete: true })));
+    expect(await sizeOf(deployments.list(namespace))).toBeNumber();
+  }
+  expect(sizes).toContain("failed");
+  expect(sizes).not.toContain(0);
+});

@@ -33,6 +33,11 @@ export interface DeclareOptions extends VersionOptions, DeclaredOrder {
   readonly basis?: SpecVersion;
 }
 
+export interface ListOptions {
+  /** Fail with `no-quorum` if unreachable directory nodes may know further deployments. */
+  readonly complete?: boolean;
+}
+
 export interface HistoryQuery {
   readonly follow: boolean;
   /** The log index to begin at. */
@@ -54,6 +59,8 @@ export interface DeploymentsApi {
    * and a file that the spec lists without content gets the content that is currently stored.
    */
   sealed(spec: DeploymentSpec, confinement?: Confinement): Promise<Outcome<DeploymentSpec, Problem>>;
+  /** Checks permissions, agent versions, published ports and placement, without changing anything. */
+  dryRun(spec: DeploymentSpec, confinement?: Confinement): Promise<Outcome<Record<string, never>, Problem>>;
   scale(
     key: DeploymentKey,
     replicas: number,
@@ -105,7 +112,7 @@ export interface DeploymentsApi {
     options: WriteOptions,
   ): Promise<Outcome<WriteResponse, Problem>>;
   /** Lists the deployments of one namespace, or of all namespaces. */
-  list(namespace: string | undefined): Promise<readonly ListedDeployment[]>;
+  list(namespace: string | undefined, options?: ListOptions): Promise<readonly ListedDeployment[]>;
   /**
    * Like `inspect`, but if no member of the cohort responds, returns an `UnknownDeployment` instead of an
    * error.

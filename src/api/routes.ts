@@ -214,10 +214,14 @@ interface ConfigRoutes {
 }
 
 interface DeploymentRoutes {
-  "GET /v1/deployments": WithQuery<{ namespace?: string }, readonly DiagnosedDeployment[]>;
+  "GET /v1/deployments": WithQuery<
+    { namespace?: string; complete?: boolean },
+    readonly DiagnosedDeployment[]
+  >;
   "GET /v1/deployments/:namespace/:name": Bare<DiagnosedDeployment>;
   "PUT /v1/deployments/:namespace/:name": WithBody<DeploymentSpec, WriteResponse>;
   "DELETE /v1/deployments/:namespace/:name": Bare<WriteResponse>;
+  "POST /v1/deployments/:namespace/:name/dry-run": WithBody<DeploymentSpec, Empty>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
   "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, AbandonedView>;
   "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteResponse | Empty>;

@@ -90,10 +90,12 @@ export function namespaceOfObject({ kind, metadata }: KubernetesObject): string 
   return kind === "Namespace" ? metadata.name : metadata.namespace;
 }
 
-function objectKeys({ kubernetes }: Declared): readonly Key[] {
-  return (kubernetes?.objects ?? []).flatMap(({ object }) => {
+export function objectKeys({
+  kubernetes,
+}: Pick<Declared, "kubernetes">): readonly (Key & { readonly isWorkload: boolean })[] {
+  return (kubernetes?.objects ?? []).flatMap(({ object, isWorkload }) => {
     const namespace = namespaceOfObject(object);
-    return namespace === undefined ? [] : { namespace, name: object.metadata.name };
+    return namespace === undefined ? [] : { namespace, name: object.metadata.name, isWorkload };
   });
 }
 

@@ -18,7 +18,7 @@ export async function plan(
   options: PlanOptions = {},
 ): Promise<Plan> {
   if (options.prune === true) refuseBlindPrune(declared);
-  const resolved = await resolveObjects(client, declared, options);
+  const resolved = await resolveObjects(client, declared, { ...options, isPlan: true });
   const plans = await Promise.all(kinds.map((kind) => kind.plan(client, resolved, options)));
   const changes = plans.flatMap((one) => one.changes);
   refuseUnreadPrune(

@@ -130,8 +130,15 @@ function firstDeclared(
 ): Key | undefined {
   if (!formats.some(({ declaringKey }) => declaringKey.test(text))) return undefined;
   const { documents, faults } = readSource(text, path);
+  const byNamespace = new Map(
+    [...new Set(keys.map(({ namespace }) => namespace))].map((namespace) => [
+      namespace,
+      new Set(documents.flatMap(({ value }) => namesIn(value, namespace))),
+    ]),
+  );
+  // A star stands for the five characters that `generateName` adds.
   const declared = keys.find(({ namespace, name }) =>
-    documents.some(({ value }) => namesIn(value, namespace).includes(name)),
+    [name, `${name.slice(0, -5)}*`].some((one) => byNamespace.get(namespace)?.has(one)),
   );
   if (declared !== undefined || faults.length === 0 || !manifestLikeName.test(basename(path)))
     return declared;

@@ -10,6 +10,7 @@ import { formatPlace } from "../manifest/manifest.ts";
 import type { Document } from "../model/storage/document.ts";
 import type { Declared } from "./declared.ts";
 import type { ApplyOptions } from "./kind.ts";
+import { ProblemError, type FilePlace } from "../model/problems/problem.ts";
 
 export interface ResolvedDocument {
   readonly before: Document | undefined;
@@ -17,8 +18,8 @@ export interface ResolvedDocument {
 }
 
 export interface ResolvedWorkload extends DeploymentChange {
-  /** False for a stored workload that changes only because other objects in the files affect it. */
-  readonly isInFiles: boolean;
+  /** Undefined for a workload that is not in the files. */
+  readonly place: FilePlace | undefined;
 }
 
 /** The state from which the declarations were computed, by `NAMESPACE/NAME`. Writes require that state. */
@@ -32,16 +33,20 @@ export interface Resolved {
   readonly messages: readonly FileMessage[];
 }
 
+export interface ResolveOptions extends ApplyOptions {
+  readonly isPlan?: boolean;
+}
+
 /** Changes nothing. Without a client, resolves against an empty fleet. Throws if an object is refused. */
 export async function resolveObjects(
   client: MusterClient | undefined,
   { kubernetes, ...declared }: Declared,
-  { prune = false, onMessages }: ApplyOptions,
+  options: ResolveOptions,
 ): Promise<Declared> {
   if (kubernetes === undefined) return declared;
   const { withObjects } = await import("./kubernetes/resolve.ts");
-  const result = await withObjects(client, declared, kubernetes, prune);
-  await onMessages?.(result.resolved.messages);
+  const result = await withObjects(client, declared, kubernetes, options);
+  await options.onMessages?.(result.resolved.messages);
   return result;
 }
 
@@ -52,6 +57,22 @@ export async function reconcileNamespaces(
 ): Promise<readonly unknown[]> {
   if (namespaces.length === 0) return [];
   return (await import("./kubernetes/writes.ts")).reconcileEach(client, namespaces);
+}
+
+/** Adds to each breach in a quota error the position of the first workload that it names. */
+export function withWorkloadPlaces(
+  error: ProblemError,
+  namespace: string,
+  resolved: Resolved | undefined,
+): ProblemError {
+  if (resolved === undefined || error.problem.places === undefined) return error;
+  const places = error.problem.places.map((breach) => {
+    const [place] = breach.message
+      .split(/[ ,]/)
+      .flatMap((word) => resolved.workloads.get(`${namespace}/${word}`)?.place ?? []);
+    return { ...place, ...breach };
+  });
+  return new ProblemError({ ...error.problem, places });
 }
 
 /** Formats a message without its severity. */

@@ -3,7 +3,7 @@
  * ProblemError, and a missing agent as AgentUnreachable.
  */
 import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/containers.ts";
-import type { DeploymentKey, HistoryQuery, RolloutChange } from "../api/deployments.ts";
+import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "../api/deployments.ts";
 import type { TraceRequest } from "../api/network.ts";
 import type { Route } from "../api/routes.ts";
 import type { VolumeKey } from "../api/volumes.ts";
@@ -131,8 +131,8 @@ export class MusterClient {
     return this.#json("GET /v1/promises", { query: { scope } });
   }
 
-  async deployments(namespace: string | undefined) {
-    const query = namespace === undefined ? {} : { namespace };
+  async deployments(namespace: string | undefined, { complete }: ListOptions = {}) {
+    const query = omitUndefined({ namespace, complete });
     return (await this.#json("GET /v1/deployments", { query })).map(withoutPlaceholders);
   }
 
@@ -147,6 +147,10 @@ export class MusterClient {
    */
   sealed(spec: DeploymentSpec) {
     return this.#json("POST /v1/deployments/:namespace/:name/sealed", { key: spec, body: spec });
+  }
+
+  dryRun(spec: DeploymentSpec) {
+    return this.#json("POST /v1/deployments/:namespace/:name/dry-run", { key: spec, body: spec });
   }
 
   scale(key: DeploymentKey, replicas: number) {

@@ -191,6 +191,18 @@ describe.skipIf(missing.length > 0).each(isLong ? [true, false] : [true])(
   },
 );
 
+test.skipIf(missing.length > 0 || !isLong)(
+  "Helm's server-side apply removes the fields of its client-side writes",
+  async () => {
+    const upgrade = `upgrade --install shop ${join(import.meta.dir, "testdata/chart")} -n mixed --no-hooks`;
+    for (const isServerSide of [false, true, false, true]) {
+      await api.helm(`${upgrade} --server-side=${isServerSide} --set extra=${!isServerSide}`);
+      const { env = {} } = (await inspect("web", "mixed")).spec.template.containers[0] ?? {};
+      expect("EXTRA" in env).toBe(!isServerSide);
+    }
+  },
+);
+
 describe.skipIf(missing.length > 0)("muster kubectl", () => {
   const muster = `${process.execPath} ${join(import.meta.dir, "../../src/main.ts")} --socket ${node.socketPath} kubectl`;
 
@@ -222,6 +234,24 @@ describe.skipIf(missing.length > 0)("muster kubectl", () => {
       expect([(await server.stop()).code, existsSync(path)]).toEqual([0, false]);
     },
   );
+
+  test.skipIf(!isLong)("a failed final reconciliation fails the command", async () => {
+    const object = {
+      apiVersion: "v1",
+      kind: "Service",
+      metadata: { name: "out" },
+      spec: { type: "ExternalName", externalName: "db" },
+    };
+    await client.documents.put({
+      namespace: "broken",
+      name: "Service.out",
+      content: JSON.stringify({ object }),
+    });
+    expect(await api.run(`${muster} create configmap c -n broken`)).toMatchObject({
+      code: 1,
+      errors: expect.stringContaining("not all deployments could be updated"),
+    });
+  });
 
   test("a user's own kubeconfig is never replaced", async () => {
     const [path, text] = [join(api.home, "own"), "clusters: [{name: production}]\n"];

@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
-import { decide, type DesiredDeployment } from "./decide.ts";
+import type { DesiredDeployment } from "../../applying/compare.ts";
+import { decide } from "./decide.ts";
 
 const one = (
   name: string,

@@ -2,17 +2,7 @@
  * The logic that decides which of a git commit's deployments the GitOps add-on applies in one reconcile
  * round, and which it skips.
  */
-import type { SyncStatus } from "../../applying/deployments/sync-status.ts";
-
-export interface DesiredDeployment extends SyncStatus {
-  readonly name: string;
-  /** The names in the deployment's `after` field. */
-  readonly after: readonly string[];
-  /** The deployments to which the commit moves some of this deployment's ingress host names. */
-  readonly newHostOwners: readonly string[];
-  /** Whether the deployment exists and should have replicas, but none is running. */
-  readonly isDown: boolean;
-}
+import type { DesiredDeployment } from "../../applying/compare.ts";
 
 export interface Failed {
   readonly name: string;

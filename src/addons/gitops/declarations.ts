@@ -2,11 +2,11 @@
  * Reads the deployments that a git commit declares, and finds the deployments that the commit has removed.
  */
 import { normalize } from "node:path";
-import { withImagePort } from "../../applying/deployments/image-ports.ts";
+import type { Comparison, Drift } from "../../applying/compare.ts";
+import { objectKeys } from "../../applying/declared.ts";
 import { usageError } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
 import { refuseUnreadPrune } from "../../applying/prune-guard.ts";
-import type { MusterClient } from "../../client/muster-client.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RunContext, Values } from "../addon.ts";
@@ -36,31 +36,25 @@ export async function readCommit(
   const projects = await readProjects(pathsOf(values), { ...where, farArchitecture, onAccess, signal });
   if (projects.specs.length + (projects.kubernetes?.objects.length ?? 0) === 0)
     throw usageError("the repository's files declare no deployment");
-  const specs = projects.specs.map((spec) => {
-    if (spec.namespace !== self.namespace)
-      throw usageError(
-        `${deploymentName(spec)} is not in the namespace ${self.namespace}`,
-        "install a separate gitops add-on in each namespace",
-      );
-    refuseOwnName(self, spec);
-    return { ...spec, application: self.name };
-  });
-  return { ...projects, specs };
-}
-
-export function refuseOwnName(self: Key, key: Key): void {
-  if (key.name === self.name)
+  const objects = objectKeys(projects);
+  const foreign = [...projects.specs, ...objects].find(({ namespace }) => namespace !== self.namespace);
+  if (foreign !== undefined)
     throw usageError(
-      `${deploymentName(key)} has the same name as the GitOps add-on`,
+      `${deploymentName(foreign)} is not in the namespace ${self.namespace}`,
+      "install a separate gitops add-on in each namespace",
+    );
+  if ([...projects.specs, ...objects.filter((one) => one.isWorkload)].some(({ name }) => name === self.name))
+    throw usageError(
+      `${deploymentName(self)} has the same name as the GitOps add-on`,
       "rename the deployment",
     );
+  return { ...projects, specs: projects.specs.map((spec) => ({ ...spec, application: self.name })) };
 }
 
-/** Throws if `application`, which the deployment or document `name` has now, is another GitOps add-on. */
+/** Throws if a deployment or document belongs to another GitOps add-on. */
 export function refuseOtherManager(
   self: Key,
-  name: string,
-  application: string | undefined,
+  { name, application }: Drift,
   views: readonly DeploymentView[],
 ): void {
   const owner = managerOf({ name, spec: { application } }, views);
@@ -72,35 +66,12 @@ export function refuseOtherManager(
 }
 
 /**
- * For each ingress host without a container port, fills in the port that `apply` would infer. Otherwise the
- * inferred port in the running deployment would look like a difference from the commit.
- */
-export async function withHostPorts(
-  client: MusterClient,
-  projects: Projects,
-  isNew: boolean,
-): Promise<Projects> {
-  const all = await Promise.all(
-    projects.specs.map((spec) =>
-      withImagePort(client, spec, {
-        isFromTraefik: projects.routed.includes(deploymentName(spec)),
-        keepsPort: !isNew,
-      }),
-    ),
-  );
-  const notes = all
-    .flatMap((one) => one.notes)
-    .flatMap((note) => (note.kind === "host-port" ? note.reason : []));
-  return { ...projects, specs: all.map(({ spec }) => spec), notes: [...projects.notes, ...notes] };
-}
-
-/**
  * Returns the managed deployments and documents that the commit no longer declares, for pruning. Throws if
  * one may be missing for another reason, such as a changed `path` parameter or a file that was not read.
  * `sourceBefore` is `sourceOf()` for the last accepted commit.
  */
 export function removedFrom(
-  { specs, off, coverage, orphans }: Projects & { readonly orphans: readonly Key[] },
+  { specs, off, coverage, orphans }: Comparison,
   owned: readonly DeploymentView[],
   values: Values,
   sourceBefore: string | undefined,

@@ -9,21 +9,20 @@
  * A crash at any point is safe, because the next round derives the remaining work from the fleet's state.
  */
 import { apply } from "../../applying/apply.ts";
-import { hostMovesOf, type HostMove } from "../../applying/deployments/host-moves.ts";
-import { isRunning, syncStatusOf } from "../../applying/deployments/sync-status.ts";
+import { compare, type Comparison, type Drift } from "../../applying/compare.ts";
+import { isRunning } from "../../applying/deployments/sync-status.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import type { RunContext } from "../addon.ts";
 import type { Checkout } from "./checkout.ts";
-import { decide, type DesiredDeployment } from "./decide.ts";
-import { readCommit, refuseOtherManager, removedFrom, sourceOf, withHostPorts } from "./declarations.ts";
+import { decide } from "./decide.ts";
+import { readCommit, refuseOtherManager, removedFrom, sourceOf } from "./declarations.ts";
 import { readPause } from "./pause.ts";
 import { readStatus, statusKey, statusLines, type Status } from "./status.ts";
-import { resolveCommit, type ResolvedCommit } from "./objects.ts";
 
 /** Limits that keep the status within one store value. */
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
@@ -88,18 +87,17 @@ async function applyCommit(
     before.outcome === "applying" ||
     before.outcome === "refused";
   try {
-    const files = await withHostPorts(client, await readCommit(running, checkout.folder), isNew);
+    const files = await readCommit(running, checkout.folder);
     const views = (await client.deployments(self.namespace))
       .filter(isKnown)
       .filter(({ status }) => status === "active");
-    const projects = await resolveCommit(running, files, views);
-    const { specs, off, documents, pending } = projects;
+    const options = { application: self.name, views, prune: values["prune"] !== "false", keepsPort: !isNew };
+    const projects = await compare(client, files, options);
+    const { specs, off, deployments: wanted, documents, pending } = projects;
+    for (const one of [...wanted, ...documents]) refuseOtherManager(self, one, views);
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
     const removed = removedFrom(projects, owned, values, before.source);
     const notes = notesOf(projects, owned);
-    const wanted: DesiredDeployment[] = [];
-    const moves = hostMovesOf({ specs, live: views, pruned: [], isOperator: false });
-    for (const spec of specs) wanted.push(await desiredDeploymentOf(running, spec, views, moves));
     const { differing, declared, failed: all, waiting } = decide(wanted, before.failed, isNew);
     const failed = all.map((one) => ({ ...one, cause: one.cause.slice(0, 200) }));
     const faults = [...waiting, ...projects.waiting.map((line) => line.slice(0, lineLengthMax))];
@@ -135,7 +133,7 @@ async function applyCommit(
       const isUntouched = isNew && !writes.some(({ response }) => response.changed);
       if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
-      const changes = [...differing, ...documents.map(driftOf)];
+      const changes = [...differing, ...documents];
       for (const { key, response, end } of writes) {
         const one = changes.find(({ name }) => name === key.name);
         const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
@@ -150,11 +148,8 @@ async function applyCommit(
     const pruneCondition = isOnlyWaiting
       ? `these are running: ${starting.join(", ")}`
       : "the rest is applied";
-    faults.push(
-      ...[...notYetPruned].map((name) =>
-        `${name} will be deleted once ${pruneCondition}`.slice(0, lineLengthMax),
-      ),
-    );
+    for (const name of notYetPruned)
+      faults.push(`${name} will be deleted once ${pruneCondition}`.slice(0, lineLengthMax));
     const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
     await save({
       commit,
@@ -172,35 +167,11 @@ async function applyCommit(
   }
 }
 
-async function desiredDeploymentOf(
-  { client, self }: RunContext,
-  spec: DeploymentSpec,
-  views: readonly DeploymentView[],
-  moves: readonly HostMove[],
-): Promise<DesiredDeployment> {
-  const view = views.find(({ name }) => name === spec.name);
-  refuseOtherManager(self, spec.name, view?.spec.application, views);
-  const after = Object.keys(spec.after ?? {}).map((name) => name.replace(`${self.namespace}/`, ""));
-  const newHostOwners = moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [];
-  const isDown = spec.replicas > 0 && view?.running === 0;
-  return { name: spec.name, after, newHostOwners, isDown, ...(await syncStatusOf(client, spec, view)) };
-}
-
-function notesOf({ notes, off }: ResolvedCommit, owned: readonly DeploymentView[]): string[] {
+function notesOf({ notes, off }: Comparison, owned: readonly DeploymentView[]): string[] {
   const disabled = owned
     .filter(({ name }) => off.some((key) => key.name === name))
     .map(({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`);
   return [...notes, ...disabled].slice(0, linesMax).map((note) => note.slice(0, lineLengthMax));
-}
-
-type Drift = Pick<DesiredDeployment, "name" | "has" | "fields">;
-
-function driftOf({ name, action, fields }: ResolvedCommit["documents"][number]): Drift {
-  return {
-    name,
-    has: action === "create" ? "nothing" : "other-fields",
-    fields: fields.map(({ path }) => path),
-  };
 }
 
 function formatDrift({ name, has, fields }: Drift): string {

@@ -18,7 +18,7 @@ export interface ApiServerOptions {
 export interface ApiServer {
   readonly port: number;
   /** Completes the running writes and the pending reconciliations, and closes all streams. */
-  stop(): Promise<void>;
+  stop(): Promise<{ readonly isReconciled: boolean }>;
 }
 
 export function serveApi({ listen, authenticate, log }: ApiServerOptions): ApiServer {
@@ -69,9 +69,10 @@ export function serveApi({ listen, authenticate, log }: ApiServerOptions): ApiSe
     async stop() {
       isStopping = true;
       await Promise.all(writes);
-      await sessions.close();
+      const isReconciled = await sessions.close();
       // Bun's promise keeps waiting for a WebSocket that the server has closed.
       void server.stop(true);
+      return { isReconciled };
     },
   };
 }

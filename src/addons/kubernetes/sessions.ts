@@ -45,6 +45,7 @@ export class Sessions {
   readonly #timer = setInterval(() => this.#check(), sessionLimits.confirmMs).unref();
   readonly #log: (line: string) => void;
   #isClosed = false;
+  #isReconciled = true;
 
   constructor(log: (line: string) => void) {
     this.#log = log;
@@ -65,12 +66,13 @@ export class Sessions {
     return session;
   }
 
-  /** Ends all streams, and completes the pending reconciliations. */
-  async close(): Promise<void> {
+  /** Ends all streams, and completes the pending reconciliations. Returns whether all writes took effect. */
+  async close(): Promise<boolean> {
     this.#isClosed = true;
     clearInterval(this.#timer);
     for (const credential of this.#open.keys()) this.#end(credential);
     await Promise.all(this.#closing);
+    return this.#isReconciled;
   }
 
   /** Returns the caller's grant, and ends a session that began with another. */
@@ -133,7 +135,10 @@ export class Sessions {
     session.reader.close();
     const closing = session.store
       .close()
-      .catch((error: unknown) => this.#log(errorMessage(error)))
+      .catch((error: unknown) => {
+        this.#isReconciled = false;
+        this.#log(errorMessage(error));
+      })
       .finally(() => this.#closing.delete(closing));
     this.#closing.add(closing);
   }

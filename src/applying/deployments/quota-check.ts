@@ -4,6 +4,7 @@ import { demandOf } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Key } from "../kind.ts";
+import { withWorkloadPlaces, type Resolved } from "../resolved.ts";
 
 export interface WithinQuota {
   /** The specs in their given order, except that those freeing quota come first. */
@@ -20,6 +21,7 @@ export async function withinQuota(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
   toPrune: readonly Key[],
+  resolved?: Resolved,
 ): Promise<WithinQuota> {
   const first: DeploymentSpec[] = [];
   const afterDeletions: DeploymentSpec[] = [];
@@ -30,7 +32,7 @@ export async function withinQuota(
       .planQuota(namespace, { declared: own.map(demandOf), deleted })
       .catch(refusalOf);
     if (order instanceof ProblemError) {
-      refusals.push(order);
+      refusals.push(withWorkloadPlaces(order, namespace, resolved));
       continue;
     }
     const named = (name: string): readonly DeploymentSpec[] => own.filter((spec) => spec.name === name);

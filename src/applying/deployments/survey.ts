@@ -57,7 +57,11 @@ export async function survey(
   const specs = withPorts.map(({ spec }) => spec);
   const network = await networkFor(client, specs);
   const left = await findOrphans(client, declared, options.prune === true);
-  await refuseForbidden(client, [...specs, ...(options.prune === true ? left.map(({ spec }) => spec) : [])]);
+  const unchecked = specs.filter((spec) => declared.resolved?.workloads.has(deploymentName(spec)) !== true);
+  await refuseForbidden(client, [
+    ...unchecked,
+    ...(options.prune === true ? left.map(({ spec }) => spec) : []),
+  ]);
   const there = await readExistingSpecs(client, specs);
   const services = declared.services ?? declared.composed?.specs.map(deploymentName) ?? [];
   await refuseChangedOwners(
@@ -70,7 +74,12 @@ export async function survey(
   const before = (spec: DeploymentSpec): DeploymentSpec | undefined => views.get(deploymentName(spec))?.spec;
   const tagsOf = await tagsOfSpecs(client, specs, views, options);
   const toPrune = options.prune === true ? left : [];
-  const quota = await withinQuota(client, await portsFreedFirst(client, dataFirst(specs, there)), toPrune);
+  const quota = await withinQuota(
+    client,
+    await portsFreedFirst(client, dataFirst(specs, there)),
+    toPrune,
+    declared.resolved,
+  );
   const csiDrivers = await csiDriversFor(client, specs);
   const colocation = colocationNotes(specs, there, toPrune);
   const hosts = await surveyHosts(client, specs, toPrune);

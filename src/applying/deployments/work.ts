@@ -40,7 +40,7 @@ export async function workOfDeployments(
   const send =
     declared.resolved === undefined
       ? client.declare.bind(client)
-      : await (await import("../kubernetes/writes.ts")).conditionalDeclare(client, declared.resolved, specs);
+      : (await import("../kubernetes/writes.ts")).conditionalDeclare(client, declared.resolved);
   const declare = async (spec: DeploymentSpec, order: DeclaredOrder): Promise<DeploymentWrite> => {
     const tags = tagsOf(spec);
     const missing = pathsToCreate(declared.composed?.missing ?? [], spec, there);

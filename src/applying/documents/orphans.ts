@@ -16,7 +16,9 @@ export async function findOrphanDocuments(
   for (const namespace of declaredNamespaces(declared)) {
     const isOwn = ({ application }: { readonly application?: string }): boolean =>
       application !== undefined && fullyDeclared?.has(`${namespace}/${application}`) === true;
-    const all = await client.documents.list(namespace).catch(noneIfUnavailable);
+    const all = await client.documents
+      .list(namespace)
+      .catch((error: unknown) => noneIfUnavailable(error, declared));
     const holdsOnlyOwn = async (): Promise<boolean> =>
       all.every(isOwn) &&
       (await client.deployments(namespace)).every((one) => isKnown(one) && isOwn(one.spec));
@@ -26,9 +28,9 @@ export async function findOrphanDocuments(
   return orphans;
 }
 
-/** A viewer may not list documents, and an older agent has none. */
-function noneIfUnavailable(error: unknown): readonly DocumentView[] {
-  if (error instanceof ProblemError && ["forbidden", "not-found", "unsupported"].includes(error.problem.code))
-    return [];
+/** A viewer may not list documents, and an older agent has none. Files of other formats do not need the list. */
+function noneIfUnavailable(error: unknown, { resolved }: Declared): readonly DocumentView[] {
+  const codes = ["forbidden", "not-found", "unsupported", ...(resolved === undefined ? ["no-quorum"] : [])];
+  if (error instanceof ProblemError && codes.includes(error.problem.code)) return [];
   throw error;
 }

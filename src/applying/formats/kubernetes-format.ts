@@ -62,7 +62,8 @@ function namesIn(
   if (Array.isArray(items))
     return items.flatMap((item) => namesIn(fieldsOf(item), namespace, kind.replace(/List$/, "")));
   const metadata = fieldsOf(fields.get("metadata"));
-  const name = metadata.get("name");
+  const prefix = metadata.get("generateName");
+  const name = metadata.get("name") ?? (typeof prefix === "string" ? `${prefix.slice(0, 58)}*` : undefined);
   if (typeof name !== "string" || (metadata.get("namespace") ?? namespace) !== namespace) return [];
   const spec = fieldsOf(fields.get("spec"));
   const hasPods = ["containers", "template", "jobTemplate"].some((key) => spec.has(key));

@@ -16,6 +16,8 @@ import { clientSideApply } from "../../kubernetes/patch/apply.ts";
 import { PatchError } from "../../kubernetes/patch/patch-error.ts";
 import { isWorkload } from "../../kubernetes/resources.ts";
 import { validateUpdate } from "../../kubernetes/schema/validate.ts";
+import { lastAppliedManifest } from "../../kubernetes/patch/last-applied.ts";
+import { mapAt, valueAt } from "../../kubernetes/schema/json.ts";
 
 export interface NamespaceInput {
   readonly objects: readonly FileObject[];
@@ -30,13 +32,19 @@ export function planNamespace(
   context: ChangeContext,
 ): PlannedChanges {
   const put: Put[] = [];
-  const errors: Diagnostic[] = [];
+  const diagnostics: Diagnostic[] = [];
   for (const sent of objects) {
     const key = keyOf(sent.object);
     const current = snapshot.get(key);
     const { object, faults } = merged(current?.object, sent);
     put.push({ object, application: applicationOf(key, current, application) });
-    for (const fault of faults) errors.push({ ...fault, severity: "error", object: key });
+    for (const fault of faults) diagnostics.push({ ...fault, severity: "error", object: key });
+    if (current !== undefined)
+      for (const warning of [
+        ...takeoverWarnings(current, applicationOf(key, current, application)),
+        ...keptKeyWarnings(current.object, sent.object),
+      ])
+        diagnostics.push({ ...warning, severity: "warning", object: key });
   }
   // A workload runs until it is pruned, so network policies should allow its connections until then. That is
   // impossible if its successor needs something exclusive, such as its node port.
@@ -49,8 +57,25 @@ export function planNamespace(
   return {
     documents: planned.documents,
     deployments: planned.deployments.filter(({ key }) => !gone.has(idOf(key))),
-    diagnostics: [...errors, ...planned.diagnostics.filter(({ object }) => !gone.has(idOf(object)))],
+    diagnostics: [...diagnostics, ...planned.diagnostics.filter(({ object }) => !gone.has(idOf(object)))],
   };
+}
+
+function takeoverWarnings(
+  { application: before }: StoredObject,
+  application = before,
+): readonly FieldMessage[] {
+  if (before === undefined || before === application) return [];
+  const message = `this object moves from the application ${before} to ${application}, which can then prune it`;
+  return [{ path: ["metadata", "name"], message }];
+}
+
+function keptKeyWarnings(live: KubernetesObject, sent: KubernetesObject): readonly FieldMessage[] {
+  const kept = Object.keys(mapAt(lastAppliedManifest(live), "stringData")).filter(
+    (key) => valueAt(sent, "data", key) === undefined,
+  );
+  const message = `as in Kubernetes, the Secret keeps ${kept.join(", ")}; to remove a key of stringData, delete the Secret and apply it again`;
+  return kept.length === 0 ? [] : [{ path: ["stringData"], message }];
 }
 
 function merged(

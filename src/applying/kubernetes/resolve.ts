@@ -9,11 +9,9 @@ import {
   type ObjectKey,
 } from "../../kubernetes/object.ts";
 import type { DocumentChange } from "../../kubernetes/objects/changes.ts";
-import type { DeploymentChange } from "../../kubernetes/objects/deployment-change.ts";
-import { checkDeployment } from "../../kubernetes/objects/reconcile.ts";
+import { dryRunChanges } from "../../kubernetes/objects/dry-run.ts";
 import { documentKeyOf, objectInDocument } from "../../kubernetes/objects/records.ts";
 import {
-  hasCode,
   NamespaceSnapshot,
   readChangeContext,
   readNamespace,
@@ -22,14 +20,16 @@ import {
 } from "../../kubernetes/objects/snapshot.ts";
 import { byPlace } from "../../manifest/manifest.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { namespaceOfObject, type Declared, type DeclaredObjects } from "../declared.ts";
 import { publishedBy } from "../deployments/port-conflicts.ts";
 import { problemIn } from "../formats/kubernetes-format.ts";
-import type { Resolved, ResolvedDocument, ResolvedWorkload } from "../resolved.ts";
+import type { Resolved, ResolveOptions, ResolvedDocument, ResolvedWorkload } from "../resolved.ts";
 import { planNamespace } from "./merge.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
 import { objectDifferences } from "./object-differences.ts";
+import { refusalDiagnostics } from "./refusals.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 type Report = (severity: Diagnostic["severity"], object: ObjectKey, message: string) => void;
 
@@ -37,7 +37,7 @@ export async function withObjects(
   client: MusterClient | undefined,
   declared: Declared,
   files: DeclaredObjects,
-  isPruning: boolean,
+  { prune: isPruning = false, isPlan = false }: ResolveOptions,
 ): Promise<Declared & { readonly resolved: Resolved }> {
   const diagnostics: Diagnostic[] = [];
   const report: Report = (severity, object, message) =>
@@ -59,6 +59,7 @@ export async function withObjects(
       `${formatKey(key)} is skipped: only an operator can store it, and it has no effect in Muster`,
     );
 
+  let refusal: Problem | undefined;
   const declarations = [...declared.declarations];
   const [documents, workloads] = [new Map<string, ResolvedDocument>(), new Map<string, ResolvedWorkload>()];
   const stored = files.objects.filter(({ object }) => !skipped.has(object));
@@ -78,8 +79,8 @@ export async function withObjects(
       return !inFiles.has(idOf(key)) && (isPruned(application) || isInOtherFormat(key)) ? [key] : [];
     });
     // A Service may take over the ports of an ordinary deployment that these files replace.
-    const names = new Set(
-      objects.flatMap(({ object, isWorkload }) => (isWorkload ? object.metadata.name : [])),
+    const names = new Map(
+      objects.flatMap((one) => (one.isWorkload ? [[one.object.metadata.name, one] as const] : [])),
     );
     for (const { spec } of snapshot.deployments.values()) {
       const isReplaced =
@@ -93,16 +94,33 @@ export async function withObjects(
       declarations.push({ kind: "document", spec: change.spec });
       documents.set(deploymentName(change.spec), resolvedDocument(change, snapshot));
     }
+    const released = [...snapshot.deployments.values()]
+      .map(({ spec }) => spec)
+      .filter(
+        (spec) => !names.has(spec.name) && (isPruned(spec.application) || others.has(deploymentName(spec))),
+      );
+    const checked =
+      client === undefined || diagnostics.some(({ severity }) => severity === "error")
+        ? []
+        : await dryRunChanges(client, planned.deployments, { snapshot, context, leaving: released });
+    for (const change of checked) {
+      diagnostics.push(...refusalDiagnostics(change, objects, isPlan));
+      refusal ??= change.refusal?.problem;
+    }
+    const differing = new Set(checked.map(({ key }) => key.name));
     for (const change of planned.deployments) {
-      const isInFiles = inFiles.has(idOf(change.key));
-      if (!isInFiles && client !== undefined && !(await needsUpdate(client, change, report))) continue;
+      if (!change.isWritten && !differing.has(change.key.name)) continue;
       declarations.push({ kind: "deployment", spec: change.spec });
-      workloads.set(deploymentName(change.spec), { ...change, isInFiles });
+      workloads.set(deploymentName(change.spec), {
+        ...change,
+        place: names.get(change.key.name)?.place(["metadata", "name"]),
+      });
     }
   }
   const messages = [...files.messages, ...messagesOf(diagnostics, files.objects)].toSorted(byPlace);
   const problem = problemIn(messages);
-  if (problem !== undefined) throw new ProblemError(problem);
+  if (problem !== undefined)
+    throw new ProblemError({ ...problem, ...omitUndefined({ code: refusal?.code, next: refusal?.next }) });
   const namespaces = [...new Set(all.flatMap(({ metadata }) => metadata.namespace ?? []))];
   return { ...declared, declarations, resolved: { documents, workloads, namespaces, isPruning, messages } };
 }
@@ -128,19 +146,4 @@ function resolvedDocument(
     before,
     fields: current === undefined || next === undefined ? [] : objectDifferences(current, next),
   };
-}
-
-/** Returns whether a workload outside the files changes, and whether the caller may change it. */
-async function needsUpdate(client: MusterClient, change: DeploymentChange, report: Report): Promise<boolean> {
-  try {
-    return (await checkDeployment(client, change)) !== undefined;
-  } catch (error) {
-    if (!hasCode(error, "forbidden")) throw error;
-    report(
-      "warning",
-      change.key,
-      "these files take effect here only after an operator applies this workload again",
-    );
-    return false;
-  }
 }

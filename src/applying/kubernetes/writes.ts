@@ -1,37 +1,25 @@
 /** The checks and conditions that the writes of Kubernetes workloads add to those of other deployments. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { checkDeployment, reconcile, steerBeforeWrite } from "../../kubernetes/objects/reconcile.ts";
-import { hasCode } from "../../kubernetes/objects/snapshot.ts";
 import { InvalidObject } from "../../kubernetes/objects/stored-object.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Resolved } from "../resolved.ts";
 import { messagesOf } from "./messages.ts";
 
 /**
- * Has the agent check the workloads before any document is stored. Returns a replacement for `client.declare`
- * that pauses or resumes updates, and fails if the deployment has changed since it was read.
+ * Returns a replacement for `client.declare` that pauses or resumes updates, and fails if the deployment has
+ * changed since it was read.
  */
-export async function conditionalDeclare(
-  client: MusterClient,
-  { workloads }: Resolved,
-  specs: readonly DeploymentSpec[],
-): Promise<MusterClient["declare"]> {
-  const sealed = new Map<string, DeploymentSpec | undefined>();
-  for (const change of specs.flatMap((spec) => workloads.get(deploymentName(spec)) ?? [])) {
-    const checked = await checkDeployment(client, change).catch((error: unknown) => {
-      // An earlier write of this apply may resolve these, and the real write reports them otherwise.
-      if (hasCode(error, "conflict", "over-quota", "no-quorum")) return change.spec;
-      throw error;
-    });
-    sealed.set(deploymentName(change.spec), checked);
-  }
+export function conditionalDeclare(client: MusterClient, { workloads }: Resolved): MusterClient["declare"] {
+  const unwritten = new Map(workloads);
   return async (spec, options) => {
-    const name = deploymentName(spec);
-    const [change, checked] = [workloads.get(name), sealed.get(name)];
+    const change = unwritten.get(deploymentName(spec));
     // A handover or a host move writes a deployment several times. The condition holds only for the first.
-    if (change === undefined || !sealed.delete(name)) return client.declare(spec, options);
-    if (checked !== undefined) await steerBeforeWrite(client, change, checked);
+    if (change === undefined) return client.declare(spec, options);
+    unwritten.delete(deploymentName(spec));
+    const sealed = change.isPaused || change.resumes ? await checkDeployment(client, change) : undefined;
+    if (sealed !== undefined) await steerBeforeWrite(client, change, sealed);
     const condition = change.before === undefined ? { createOnly: true } : { basis: change.before };
     return client.declare(spec, { ...options, ...condition });
   };

@@ -90,10 +90,18 @@ async function withServer<T>(
     port,
     (line) => void console.writeError(`warning: ${sanitize(line)}\n`),
   );
+  let result: T;
+  let isReconciled: boolean;
   try {
     const remove = await writeKubeconfig(kubeconfig, server, namespace);
-    return await use(server.url).finally(remove);
+    result = await use(server.url).finally(remove);
   } finally {
-    await server.stop();
+    ({ isReconciled } = await server.stop());
   }
+  if (isReconciled) return result;
+  throw new CommandFailure({
+    code: "conflict",
+    message: "the objects are stored, but not all deployments could be updated",
+    next: "fix the cause in the warning above, and apply again",
+  });
 }

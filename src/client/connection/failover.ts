@@ -17,6 +17,7 @@ export type Idempotency = "read" | "keyed" | "once";
 /** Read-only routes that use POST because they have a body. */
 const readOnlyPosts: ReadonlySet<Route> = new Set([
   "POST /v1/deployments/:namespace/:name/sealed",
+  "POST /v1/deployments/:namespace/:name/dry-run",
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",

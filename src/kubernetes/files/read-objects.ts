@@ -12,6 +12,7 @@ import type { FileMessage, FileObject, FileObjects } from "./file-object.ts";
 import { headerOf, treatmentOf } from "./skipped.ts";
 import { explainTemplate, kustomizationMessage, toolFileError } from "./unrendered.ts";
 import { readYaml, valueOf, type TypedTree } from "./yaml.ts";
+import { withGeneratedName } from "./generated-name.ts";
 
 const objectsMax = 5_000;
 
@@ -106,7 +107,7 @@ function placeOfField(tree: TypedTree, path: readonly PathKey[]): FilePlace {
 }
 
 function validated(
-  { tree, value }: Item,
+  { tree, value: written }: Item,
   namespace: string,
   messages: FileMessage[],
 ): FileObject | undefined {
@@ -121,6 +122,12 @@ function validated(
     messages.push(asError({ ...place([]), message }));
     return undefined;
   }
+  const named = withGeneratedName(written);
+  if (named !== undefined) {
+    const message = `this object is named ${named.metadata.name}; any change to it creates another object`;
+    messages.push({ ...place(["metadata", "generateName"]), severity: "note", message });
+  }
+  const value = named ?? written;
   const { object, errors, unknownFields, notes } = validateObject(value, { namespace });
   for (const { path, message } of [...errors, ...unknownFields])
     messages.push(asError({ ...place(path), message }));

@@ -1,5 +1,10 @@
 /** Computes the document and deployment writes that follow from a change to a namespace's objects. */
-import { documentBytesMax, type Document, type DocumentSpec } from "../../model/storage/document.ts";
+import {
+  documentBytesMax,
+  documentsMax,
+  type Document,
+  type DocumentSpec,
+} from "../../model/storage/document.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatKey, idOf, keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
@@ -66,7 +71,7 @@ export function planChanges(
     const record = records.get(idOf(workload.key));
     if (record === undefined) return [];
     const change = deploymentChangeOf(workload, record, snapshot, written.has(idOf(workload.key)));
-    const errors = escalationErrors(change, workload, { snapshot, objects, context });
+    const errors = escalationErrors(change, workload, { record, snapshot, objects, context });
     diagnostics.push(...errors, ...takeoverNotes(change), ...missingNotes(change));
     return errors.length === 0 ? [change] : [];
   });
@@ -76,7 +81,12 @@ export function planChanges(
   return {
     documents,
     deployments,
-    diagnostics: [...diagnostics, ...translation.diagnostics, ...documents.flatMap(sizeErrors)],
+    diagnostics: [
+      ...diagnostics,
+      ...translation.diagnostics,
+      ...documents.flatMap(sizeErrors),
+      ...countErrors(documents, snapshot),
+    ],
   };
 }
 
@@ -139,6 +149,17 @@ function sizeErrors({ key, spec }: DocumentChange): readonly Diagnostic[] {
   if (Buffer.byteLength(spec.content) <= documentBytesMax) return [];
   const message = `${formatKey(key)} is larger than ${documentBytesMax / 1024} KiB when stored; split it`;
   return [{ severity: "error", object: key, path: [], message }];
+}
+
+function countErrors(
+  changes: readonly DocumentChange[],
+  { namespace, documents }: NamespaceSnapshot,
+): readonly Diagnostic[] {
+  const excess = changes.filter(({ before }) => before === undefined)[
+    Math.max(0, documentsMax - documents.size)
+  ];
+  const message = `the namespace ${namespace} would have more than ${documentsMax} objects besides its workloads; use several namespaces`;
+  return excess === undefined ? [] : [{ severity: "error", object: excess.key, path: [], message }];
 }
 
 function missingNotes({ key, missing }: DeploymentChange): readonly Diagnostic[] {

@@ -1,10 +1,10 @@
 /** Combines a translated workload with its current deployment. */
-import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
+import { isAutoscaled, withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import type { ObjectKey } from "../object.ts";
+import type { KubernetesObject, ObjectKey } from "../object.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
 import { canonicalJson, formatRecord, lacksReplicaCount, specOf } from "./records.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
@@ -16,6 +16,8 @@ export interface DeploymentChange {
   readonly key: ObjectKey;
   readonly spec: DeploymentSpec;
   readonly before?: DeploymentView | undefined;
+  /** False if the workload itself is unchanged, and only other objects of its namespace changed. */
+  readonly isWritten: boolean;
   /** Whether to pause the deployment's updates before the write. */
   readonly isPaused: boolean;
   /** Whether to resume them, because the workload no longer asks for a pause. */
@@ -23,7 +25,6 @@ export interface DeploymentChange {
   readonly missing: readonly string[];
 }
 
-/** `isWritten` is false if the workload itself is unchanged, and only its namespace's other objects changed. */
 export function deploymentChangeOf(
   workload: TranslatedWorkload,
   { object, managers, application }: Omit<StoredObject, "revision">,
@@ -46,7 +47,10 @@ export function deploymentChangeOf(
     ...(isPaused ? { isPaused } : {}),
   });
   // `current` has the deployment's replica count, which is no reason to rewrite the document.
-  const isSameRecord = current !== undefined && text === formatRecord(current);
+  const isScaled = started !== undefined && isAutoscaled(started) && isAutoscaled(spec);
+  const isSameRecord =
+    current !== undefined &&
+    text === formatRecord(isScaled ? { ...current, object: withCountOf(object, current.object) } : current);
   const document = (isSameRecord ? before?.spec.template.document : undefined) ?? text;
   const keepsCount = started !== undefined && !isWritten && lacksReplicaCount(key);
   const replicas = isHeld ? 0 : keepsCount ? started.replicas : spec.replicas;
@@ -59,10 +63,17 @@ export function deploymentChangeOf(
       ...omitUndefined({ application }),
     }),
     before,
+    isWritten,
     isPaused: isPaused && started !== undefined,
     resumes: !isPaused && current?.isPaused === true,
     missing,
   };
+}
+
+/** Returns `current` with the count of `sent`. An autoscaler overrides that count, so it is no change. */
+function withCountOf(sent: KubernetesObject, current: KubernetesObject): KubernetesObject {
+  const metadata = { ...current.metadata, ...omitUndefined({ generation: sent.metadata.generation }) };
+  return { ...current, metadata, spec: { ...specOf(current), replicas: specOf(sent)["replicas"] } };
 }
 
 /** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */

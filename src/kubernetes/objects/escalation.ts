@@ -9,10 +9,18 @@ import { formatKey, keyOf, type Diagnostic, type KubernetesObject } from "../obj
 import { translate } from "../translate/translate.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
-import { documentKeyOf } from "./records.ts";
+import { documentKeyOf, podSpecPath } from "./records.ts";
 import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
+import { isSealed } from "../../model/container/secret-file.ts";
+import { readLastApplied } from "../patch/last-applied.ts";
+import { withDefaults } from "../schema/defaults.ts";
+import { valueAt } from "../schema/json.ts";
+import { validateObject } from "../schema/validate.ts";
+import type { ObjectRecord } from "./stored-object.ts";
 
 interface Surroundings {
+  /** The workload after the change. */
+  readonly record: ObjectRecord;
   readonly snapshot: NamespaceSnapshot;
   /** All objects after the change. */
   readonly objects: readonly KubernetesObject[];
@@ -25,10 +33,43 @@ export function escalationErrors(
   surroundings: Surroundings,
 ): readonly Diagnostic[] {
   // The agent checks the permissions of other writers.
-  if (!surroundings.context.isOperator) return [];
   const message =
-    workloadError(change, workload, surroundings.snapshot) ?? documentError(change, workload, surroundings);
+    sealedError(workload) ??
+    (surroundings.context.isOperator
+      ? (workloadError(change, workload, surroundings.snapshot) ??
+        mergeError(change, workload, surroundings.record) ??
+        documentError(change, workload, surroundings))
+      : undefined);
   return message === undefined ? [] : [{ severity: "error", object: change.key, path: [], message }];
+}
+
+/** For an operator, the agent would decrypt a value that was sealed for any other deployment. */
+function sealedError({ spec }: TranslatedWorkload): string | undefined {
+  return spec.template.ownConfigs?.some(({ secret, content }) => secret && isSealed(content))
+    ? "one of its Secrets has a value that Muster has sealed; put the plain value into the Secret"
+    : undefined;
+}
+
+/** Checks that an apply that adds host access keeps no field of an earlier writer, who may be an editor. */
+function mergeError(
+  { key, before }: DeploymentChange,
+  { spec }: TranslatedWorkload,
+  { object, managers = {} }: ObjectRecord,
+): string | undefined {
+  if (before === undefined || specProblem(before.spec) !== undefined || specProblem(spec) === undefined)
+    return undefined;
+  const hasOtherFields = [readLastApplied(object), ...Object.values(managers)].some((value) => {
+    const manifest = validateObject(value, { namespace: spec.namespace }).object;
+    if (manifest === undefined || Bun.deepEquals(podOf(manifest), podOf(object))) return false;
+    return translate({ objects: [manifest] }).workloads.some((own) => specProblem(own.spec) !== undefined);
+  });
+  return hasOtherFields
+    ? `${formatKey(key)} gains host access, but keeps fields that are not in its manifest, which an editor may have set; delete it and apply it again`
+    : undefined;
+}
+
+function podOf(workload: KubernetesObject): unknown {
+  return valueAt(withDefaults(workload), ...podSpecPath(workload));
 }
 
 function needsOperator(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {

@@ -17,14 +17,18 @@ export class NamespaceQueue {
   snapshot: NamespaceSnapshot | undefined;
   /** Whether Helm is in the middle of an installation or upgrade. */
   isReleasePending = false;
+  readonly #namespace: string;
   readonly #reconcile: () => Promise<void>;
   readonly #log: (line: string) => void;
   #last: Promise<unknown> = Promise.resolve();
   #timer: Timer | undefined;
   #dirtySinceMs: number | undefined;
+  /** Whether a write has happened since the last successful reconciliation. */
+  #hasWrites = false;
   #isClosed = false;
 
   constructor(client: MusterClient, namespace: string, log: (line: string) => void) {
+    this.#namespace = namespace;
     this.#reconcile = () => reconcile(client, namespace);
     this.#log = (reason) => log(`cannot update the deployments in ${namespace}: ${reason}`);
   }
@@ -41,6 +45,12 @@ export class NamespaceQueue {
 
   /** Asks for a reconciliation. Call this from a task, before a write whose outcome may stay unknown. */
   markDirty(): void {
+    this.#hasWrites = true;
+    this.requestRepair();
+  }
+
+  /** Asks for a reconciliation whose failure is only logged. */
+  requestRepair(): void {
     this.#dirtySinceMs ??= performance.now();
   }
 
@@ -51,6 +61,14 @@ export class NamespaceQueue {
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.flush();
+    if (this.#hasWrites) throw new Error(`the deployments in ${this.#namespace} may lack the latest changes`);
+  }
+
+  /** Reconciles from within a task, and returns whether a reconciliation was pending. */
+  async reconcilePending(): Promise<boolean> {
+    const isPending = this.#dirtySinceMs !== undefined;
+    await this.#flush();
+    return isPending;
   }
 
   #schedule(delayMs: number): void {
@@ -65,11 +83,13 @@ export class NamespaceQueue {
     this.#dirtySinceMs = undefined;
     try {
       await this.#reconcile();
+      this.#hasWrites = false;
     } catch (error) {
-      if (hasCode(error, "unauthorized", "forbidden")) return;
+      const isDenied = hasCode(error, "unauthorized", "forbidden");
+      if (isDenied && !this.#hasWrites) return;
       this.#log(errorMessage(error));
-      if (error instanceof InvalidObject || hasCode(error, "invalid-spec", "unsupported")) return;
-      this.markDirty();
+      if (isDenied || error instanceof InvalidObject || hasCode(error, "invalid-spec", "unsupported")) return;
+      this.requestRepair();
       this.#schedule(retryMs);
     }
   }

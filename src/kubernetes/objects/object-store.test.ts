@@ -4,6 +4,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { keyOf, type KubernetesObject } from "../object.ts";
+import { clientSideApply } from "../patch/apply.ts";
 import { validateObject } from "../schema/validate.ts";
 import { openObjectStore } from "./object-store.ts";
 import { reconcile } from "./reconcile.ts";
@@ -174,4 +175,63 @@ test("a workload with host access takes nothing from an editor's Secret, even af
   await remove("Secret", "mixed", "db");
   await put("mixed", secret("three"));
   expect((await web("mixed")).spec).not.toEqual(spec);
+});
+
+test("an object is refused if the agent would refuse the spec that follows from it", async () => {
+  expect(await node.muster("namespace quota tight --replicas 1")).toMatchObject({ code: 0 });
+  await put("tight", deployment(usesSecret));
+  await expect(put("tight", secret("one"))).rejects.toThrow("quota");
+  expect(await client.documents.list("tight")).toEqual([]);
+  const store = open();
+  const object = objectOf("unmet", deployment({}, { template: pod({}, { nodeSelector: { disk: "ssd" } }) }));
+  await expect(store.write(keyOf(object), () => ({ object }), { dryRun: true })).rejects.toThrow("disk=ssd");
+  await store.close();
+});
+
+test("a deleted Service's node port is free before the reconciliation", async () => {
+  const published = { type: "NodePort", ports: [{ port: 80, nodePort: 30080 }] };
+  const other = {
+    ...pod(),
+    apiVersion: "v1",
+    kind: "Pod",
+    metadata: { name: "other", labels: { app: "other" } },
+  };
+  await put("ports", service("old", published), deployment(), other);
+  const [store, object] = [
+    open(),
+    objectOf("ports", service("new", { ...published, selector: { app: "other" } })),
+  ];
+  await store.delete({ kind: "Service", namespace: "ports", name: "old" });
+  await store.write(keyOf(object), () => ({ object })).finally(() => store.close());
+});
+
+test("closing fails if a write could not be reconciled, but not after a mere visit", async () => {
+  await put("failing", deployment(usesSecret));
+  await node.muster("namespace quota failing --replicas 1");
+  const stored = objectOf("failing", secret("one"));
+  await client.documents.put({ ...documentKeyOf(keyOf(stored)), content: formatRecord({ object: stored }) });
+  const [reader, writer] = [openObjectStore(client, () => {}), openObjectStore(client, () => {})];
+  reader.visit("failing");
+  await reader.close();
+  const object = objectOf("failing", service("front", { selector: { app: "none" } }));
+  await writer.write(keyOf(object), () => ({ object }));
+  await expect(writer.close()).rejects.toThrow("the deployments in failing");
+});
+
+test("a workload gains no host access together with fields that its manifest lacks", async () => {
+  const applied = (live: object) =>
+    clientSideApply(
+      objectOf("merged", live),
+      objectOf("merged", deployment({ securityContext: { privileged: true } })),
+    );
+  const edited = deployment({ command: ["/other"] });
+  await put("merged", edited);
+  await expect(put("merged", applied(edited))).rejects.toThrow("fields that are not in its manifest");
+  await put("merged", applied(deployment()));
+});
+
+test("a Secret cannot have another deployment's sealed value decrypted", async () => {
+  await put("source", secret("one"), deployment(usesSecret));
+  const { content } = defined((await web("source")).spec.template.ownConfigs?.[0], "a sealed config");
+  await expect(put("copy", deployment(usesSecret), secret(content))).rejects.toThrow("sealed");
 });

@@ -7,7 +7,7 @@ import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
 import { NamespaceQueue } from "./namespace-queue.ts";
-import { checkDeployment, isConcurrentWrite, writeDeployment } from "./reconcile.ts";
+import { isConcurrentWrite, writeDeployment } from "./reconcile.ts";
 import { documentKeyOf, objectInDeployment, objectInDocument, revisionOf } from "./records.ts";
 import {
   findDeployment,
@@ -16,6 +16,7 @@ import {
   NamespaceSnapshot,
   readChangeContext,
   readNamespace,
+  type ChangeContext,
 } from "./snapshot.ts";
 import {
   InvalidObject,
@@ -25,6 +26,8 @@ import {
   type StoredObject,
   type WriteOptions,
 } from "./stored-object.ts";
+import { demandOf } from "../../model/quota/quota.ts";
+import { dryRunChanges } from "./dry-run.ts";
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryMsMax = 20_000;
@@ -62,7 +65,7 @@ class FleetObjectStore implements ObjectStore {
       const record = update(current);
       const context = await readChangeContext(this.#client, [record.object]);
       const planned = planChanges(snapshot, { put: [record], remove: [] }, context);
-      await this.#check(planned);
+      await this.#check(planned, snapshot, context);
       const [document] = planned.documents;
       const workload = planned.deployments.find((one) => isWorkload(key) && one.key.name === key.name);
       if (!dryRun) {
@@ -89,11 +92,12 @@ class FleetObjectStore implements ObjectStore {
       if (stored === undefined) return undefined;
       options.check?.(stored);
       const remove = isNamespace ? contentsOf(snapshot) : [key];
-      const planned = planChanges(snapshot, { put: [], remove }, await readChangeContext(this.#client, []));
+      const context = await readChangeContext(this.#client, []);
+      const planned = planChanges(snapshot, { put: [], remove }, context);
       // An object can always be deleted, unless that would change a workload that the caller may not change.
       const owned = remove.filter(isWorkload).flatMap(({ name }) => snapshot.deployments.get(name) ?? []);
-      for (const change of planned.deployments)
-        await checkDeployment(this.#client, change).catch(throwIfForbidden);
+      for (const { refusal } of await dryRunChanges(this.#client, planned.deployments, { snapshot, context }))
+        throwIfForbidden(refusal);
       for (const { spec } of owned) await this.#client.sealed(spec).catch(throwIfForbidden);
       if (options.dryRun !== true) {
         if (!isHelmRelease(key)) queue.markDirty();
@@ -112,7 +116,7 @@ class FleetObjectStore implements ObjectStore {
   visit(namespace: string): void {
     if (this.#queues.has(namespace)) return;
     const queue = this.#queueOf(namespace);
-    void queue.run(async () => queue.markDirty());
+    void queue.run(async () => queue.requestRepair());
   }
 
   async flush(namespace: string): Promise<void> {
@@ -120,7 +124,8 @@ class FleetObjectStore implements ObjectStore {
   }
 
   async close(): Promise<void> {
-    await Promise.all(this.#queues.values().map((queue) => queue.close()));
+    const results = await Promise.allSettled(this.#queues.values().map((queue) => queue.close()));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
   #queueOf(namespace: string): NamespaceQueue {
@@ -142,6 +147,9 @@ class FleetObjectStore implements ObjectStore {
           return await change(await this.#readFor(key, queue), queue);
         } catch (error) {
           queue.snapshot = undefined;
+          // The pending reconciliation may release the port or the quota that this write needs.
+          const mayBeReleased = error instanceof InvalidObject || hasCode(error, "unplaceable", "over-quota");
+          if (attempt === 1 && mayBeReleased && (await queue.reconcilePending())) continue;
           const isTransient = isConcurrentWrite(error) || hasCode(error, "no-steward", "no-quorum");
           if (!isTransient || performance.now() > untilMs) throw error;
           await Bun.sleep(50 * attempt);
@@ -175,10 +183,17 @@ class FleetObjectStore implements ObjectStore {
     return snapshot;
   }
 
-  async #check({ diagnostics, deployments }: PlannedChanges): Promise<void> {
+  async #check(
+    { diagnostics, deployments }: PlannedChanges,
+    snapshot: NamespaceSnapshot,
+    context: ChangeContext,
+  ): Promise<void> {
     const errors = diagnostics.filter(({ severity }) => severity === "error");
     if (errors.length > 0) throw new InvalidObject(errors);
-    for (const change of deployments) await checkDeployment(this.#client, change);
+    const checked = await dryRunChanges(this.#client, deployments, { snapshot, context });
+    for (const { refusal } of checked) if (refusal !== undefined) throw refusal;
+    const declared = checked.map(({ spec }) => demandOf(spec));
+    if (declared.length > 0) await this.#client.planQuota(snapshot.namespace, { declared, deleted: [] });
   }
 
   async #put({ spec, before }: DocumentChange, snapshot: NamespaceSnapshot): Promise<void> {

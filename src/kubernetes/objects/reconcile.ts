@@ -33,8 +33,7 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
         if (await writeDeployment(client, change)) isSettled = false;
       } catch (error) {
         if (isConcurrentWrite(error)) isSettled = false;
-        // An editor leaves an operator's workloads to the operator.
-        else if (!hasCode(error, "forbidden")) failures.push(error);
+        else if (!hasCode(error, "forbidden") || differsVisibly(change)) failures.push(error);
       }
     }
     if (isSettled && failures.length > 0) throw failures[0];
@@ -42,6 +41,23 @@ export async function reconcile(client: MusterClient, namespace: string): Promis
   }
   const message = `other writers keep changing the namespace ${namespace}`;
   throw new ProblemError({ code: "changed", message, next: "apply again when they have finished" });
+}
+
+/** Compares without secret contents, which an editor cannot have sealed for an operator's workload. */
+function differsVisibly({ spec, before }: DeploymentChange): boolean {
+  const masked = ({ template, ...rest }: DeploymentSpec): DeploymentSpec => {
+    const ownConfigs = (template.ownConfigs ?? []).map((one) =>
+      one.secret ? { name: one.name, content: "" } : one,
+    );
+    return { ...rest, template: { ...template, ownConfigs } };
+  };
+  return !isSameSpec(masked(spec), before && masked(before.spec));
+}
+
+function isSameSpec(spec: DeploymentSpec, before: DeploymentSpec | undefined): boolean {
+  if (before === undefined) return false;
+  const followsNodes = isEverywhere(spec.place) && spec.replicas > 0 && before.replicas > 0;
+  return Bun.deepEquals(followsNodes ? { ...spec, replicas: before.replicas } : spec, before);
 }
 
 export function isConcurrentWrite(error: unknown): boolean {
@@ -53,14 +69,9 @@ export async function checkDeployment(
   client: MusterClient,
   { spec, before }: DeploymentChange,
 ): Promise<DeploymentSpec | undefined> {
-  const isCurrent = (one: DeploymentSpec): boolean => {
-    if (before === undefined) return false;
-    const followsNodes = isEverywhere(one.place) && one.replicas > 0 && before.spec.replicas > 0;
-    return Bun.deepEquals(followsNodes ? { ...one, replicas: before.spec.replicas } : one, before.spec);
-  };
-  if (isCurrent(spec)) return undefined;
+  if (isSameSpec(spec, before?.spec)) return undefined;
   const sealed = await client.sealed(spec);
-  return isCurrent(sealed) ? undefined : sealed;
+  return isSameSpec(sealed, before?.spec) ? undefined : sealed;
 }
 
 /** Declares a spec unless the deployment has changed since it was read. Returns whether the spec was new. */

@@ -37,6 +37,11 @@ export function specOf({ spec }: KubernetesObject): Readonly<Record<string, unkn
   return isMap(spec) ? spec : {};
 }
 
+export function podSpecPath({ kind }: Pick<ObjectKey, "kind">): readonly string[] {
+  if (kind === "Pod") return ["spec"];
+  return ["spec", ...(kind === "CronJob" ? ["jobTemplate", "spec"] : []), "template", "spec"];
+}
+
 export function revisionOf(object: KubernetesObject): number {
   return Number(Bun.hash.xxHash64(canonicalJson(object)) % 1_000_000n);
 }

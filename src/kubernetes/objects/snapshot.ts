@@ -83,7 +83,7 @@ export async function readNamespace(
   const snapshot = new NamespaceSnapshot(namespace);
   // The deployments come first. A spec that a concurrent writer computed from newer documents then fails
   // this reader's If-Match, and is not overwritten with a spec from older documents.
-  for (const listed of await readAll(() => client.deployments(namespace)))
+  for (const listed of await readAll(() => allDeployments(client, namespace)))
     snapshot.setDeployment(listed.name, listed);
   const pending = (await client.documents.list(namespace)).values();
   const read = async (): Promise<void> => {
@@ -103,6 +103,15 @@ export async function readNamespace(
   return snapshot;
 }
 
+function allDeployments(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
+  return client.deployments(namespace, { complete: true }).catch((error: unknown) => {
+    if (!(error instanceof ProblemError) || !error.problem.places?.some(({ path }) => path === "complete"))
+      throw error;
+    const message = "this agent is too old for Kubernetes objects; nothing was changed";
+    throw new ProblemError({ code: "unsupported", message, next: "upgrade all agents of the fleet" });
+  });
+}
+
 /** Returns an active deployment. Returns undefined only if there is none. */
 export async function findDeployment(
   client: MusterClient,
@@ -116,7 +125,7 @@ export async function findDeployment(
     if (hasCode(error, "not-found")) return undefined;
     if (!hasCode(error, "no-quorum")) throw error;
     // Most directory nodes of the name are away. The namespace's index still says whether the name exists.
-    if ((await client.deployments(key.namespace)).some(({ name }) => name === key.name)) throw error;
+    if ((await allDeployments(client, key.namespace)).some(({ name }) => name === key.name)) throw error;
     return undefined;
   }
 }

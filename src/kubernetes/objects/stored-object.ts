@@ -61,6 +61,6 @@ export interface ObjectStore {
   visit(namespace: string): void;
   /** Runs a namespace's pending reconciliation now. */
   flush(namespace: string): Promise<void>;
-  /** Completes the pending reconciliations. */
+  /** Completes the pending reconciliations. Throws if the deployments do not reflect a write. */
   close(): Promise<void>;
 }

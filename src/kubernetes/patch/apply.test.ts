@@ -70,3 +70,23 @@ test("an object has a limited number of managers", () => {
     record = serverSideApply(record, plain, `manager-${index}`);
   expect(() => serverSideApply(record, plain, "another")).toThrow("at most 16 field managers");
 });
+
+test("as in Kubernetes, every apply keeps a key that is removed from stringData", () => {
+  const [first, second] = [{ a: "a", b: "b" }, { a: "a" }].map((stringData) =>
+    manifest("v1", "Secret", { stringData }),
+  );
+  const results = [
+    clientSideApply(clientSideApply(undefined, valid(first), first), valid(second), second),
+    valid(strategicPatch(valid(first), { stringData: { b: null } })),
+    ...["kubectl", "helm"].map(
+      (manager) =>
+        serverSideApply(
+          serverSideApply(undefined, valid(first), manager, first),
+          valid(second),
+          manager,
+          second,
+        ).object,
+    ),
+  ];
+  for (const result of results) expect(result["data"]).toEqual(valid(first)["data"]);
+});

@@ -6,15 +6,24 @@ import { normalizeObject } from "../schema/normalize.ts";
 import { annotationBytesMax, lastAppliedKey } from "../schema/rules/metadata-rules.ts";
 
 /** Returns the recorded manifest. An unreadable record counts as absent, so that the next apply replaces it. */
-export function readLastApplied(object: unknown): KubernetesObject | undefined {
+export function lastAppliedManifest(object: unknown): unknown {
   const text = valueAt(object, "metadata", "annotations", lastAppliedKey);
-  if (typeof text !== "string") return undefined;
   try {
-    const namespace = String(valueAt(object, "metadata", "namespace"));
-    return normalizeObject(JSON.parse(text), { namespace }).object;
+    return typeof text === "string" ? JSON.parse(text) : undefined;
   } catch {
     return undefined;
   }
+}
+
+export function readLastApplied(object: unknown): KubernetesObject | undefined {
+  return ownedFields(lastAppliedManifest(object), String(valueAt(object, "metadata", "namespace")));
+}
+
+/** Returns the fields that a later apply may remove. As in Kubernetes, a key from `stringData` stays. */
+export function ownedFields(manifest: unknown, namespace = "default"): KubernetesObject | undefined {
+  if (!isMap(manifest)) return undefined;
+  const { stringData: _stringData, ...owned } = manifest;
+  return normalizeObject(owned, { namespace }).object;
 }
 
 export function isDataField(name: string): boolean {

@@ -1,7 +1,7 @@
 /** Server-side apply without `managedFields`. Managers never conflict: the last writer of a field wins. */
 import type { KubernetesObject } from "../object.ts";
 import type { ObjectRecord } from "../objects/stored-object.ts";
-import { readLastApplied, withLastApplied, withoutDataValues } from "./last-applied.ts";
+import { ownedFields, readLastApplied, withLastApplied, withoutDataValues } from "./last-applied.ts";
 import { PatchError } from "./patch-error.ts";
 import { threeWayMerge } from "./three-way-merge.ts";
 
@@ -30,7 +30,8 @@ export function serverSideApply(
   const applied = new Map(managers).set(kubectl, readLastApplied(record?.object));
   const previous = applied.get(manager);
   applied.delete(manager);
-  if (manager !== kubectl) managers.set(manager, withoutDataValues(object));
+  if (manager !== kubectl)
+    managers.set(manager, withoutDataValues(ownedFields(manifest, object.metadata.namespace) ?? object));
   if (managers.size > managersMax)
     throw new PatchError(
       `an object can have at most ${managersMax} field managers; reuse the name of an earlier one`,
@@ -42,4 +43,20 @@ export function serverSideApply(
       : sent,
     ...(managers.size > 0 && { managers: Object.fromEntries(managers) }),
   };
+}
+
+/**
+ * Returns the managers after a write that is not a server-side apply. `edit` repeats that write on the manager's
+ * record. Only Helm gets a record, because it converts its earlier writes at its first server-side apply.
+ */
+export function managersAfterUpdate(
+  { object, managers }: ObjectRecord,
+  manager: string | undefined,
+  edit: (previous: KubernetesObject) => unknown,
+): Pick<ObjectRecord, "managers"> {
+  const unchanged = managers === undefined ? {} : { managers };
+  if (manager !== "helm") return unchanged;
+  const { namespace } = object.metadata;
+  const owned = ownedFields(edit(ownedFields(managers?.[manager], namespace) ?? object), namespace);
+  return owned === undefined ? unchanged : { managers: { ...managers, [manager]: withoutDataValues(owned) } };
 }

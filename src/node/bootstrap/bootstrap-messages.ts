@@ -31,6 +31,7 @@ export function unplaceableProblem(
   policy: Policy,
   requested: RequestedDeployment,
   { refusals }: OfferResults,
+  outcome = "this deployment was not created",
 ): Problem {
   const { lines } = policy.explain(refusals, [], placementRequestFor(requested.deployment, requested.spec));
   const isMisplaced = refusals.some(({ reason }) => reason === "place");
@@ -41,7 +42,7 @@ export function unplaceableProblem(
   return {
     code: "unplaceable",
     message: `no node can run ${deploymentName(requested.spec)}: ${lines.map(formatShortage).join("; ")}`,
-    ...advise`${next}; this deployment was not created`,
+    ...advise`${next}; ${outcome}`,
   };
 }
 

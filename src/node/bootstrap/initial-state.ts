@@ -88,7 +88,7 @@ const noHomes: Homes = new Map();
 
 export async function initialPlacement(
   { policy, dataPlaces, volumeHomes }: InitialPlacementPorts,
-  { deployment, spec, mayWait, hasBegun }: InitialSpec,
+  { deployment, spec, mayWait, hasBegun }: Omit<InitialSpec, "templateHash" | "requestId">,
   { offers, refusals, awaited }: OfferResults,
 ): Promise<InitialPlacement> {
   const { template, replicas } = spec;

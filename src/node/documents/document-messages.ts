@@ -57,11 +57,3 @@ export function tooManyDocuments(key: DocumentKey): Problem {
     next: "delete unused documents, or use another namespace",
   };
 }
-
-export function incompleteList(silent: readonly string[]): Problem {
-  return {
-    code: "no-quorum",
-    message: `cannot list all documents: the directory nodes of a document cannot be reached (${silent.join(", ")})`,
-    next: "retry from another node, or when the listed nodes respond",
-  };
-}

@@ -15,12 +15,13 @@ import {
   type DocumentView,
 } from "../../model/storage/document.ts";
 import { noSteward } from "../cohorts/routing/no-steward.ts";
-import { missingDirectoryNodes, livingCharter, lookUp } from "../requests/deployments/look-up.ts";
+import { livingCharter } from "../requests/deployments/look-up.ts";
 import { lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort, serveDocumentReads, type MemberRead, type Part } from "./document-members.ts";
-import { incompleteList, damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
+import { damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
 import { DocumentWrites } from "./document-writes.ts";
-import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
+import { indexCheck, listedCharter } from "../requests/deployments/complete-list.ts";
 
 /** Each lookup can return a record of 128 KiB, and the transport drops messages when its queue is full. */
 const listConcurrency = 16;
@@ -37,7 +38,7 @@ export class Documents implements DocumentsApi {
 
   async list(namespace: string | undefined): Promise<readonly DocumentView[]> {
     const { directory, groups } = this.#ports;
-    const ids = new Set(await directory.documentsOf(namespace));
+    const ids = new Set(await directory.documentsOf(namespace, indexCheck(this.#ports)));
     for (const { charter } of await groups.allCreated())
       if (isDocument(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
@@ -106,10 +107,7 @@ export class Documents implements DocumentsApi {
   }
 
   async #viewOf(id: DeploymentId): Promise<DocumentView | undefined> {
-    const { charter, respondents } = await lookUp(this.#ports, id);
-    const silent =
-      charter === undefined ? missingDirectoryNodes(this.#ports.membership, id, respondents) : [];
-    if (silent.length > 0) throw new ProblemError(incompleteList(silent));
+    const charter = await listedCharter(this.#ports, id);
     if (charter?.deleted !== false) return undefined;
     const read = await this.#read(charter, "metadata");
     if (read?.isDeleted === true) return undefined;

@@ -55,7 +55,7 @@ export const deploymentEndpoints = [
     takes: query(listQuery),
     response: json("deployments"),
     async handle({ api, given }) {
-      const others = (await api.deployments.list(given.namespace)).map(withPlaceholders);
+      const others = (await api.deployments.list(given.namespace, given)).map(withPlaceholders);
       return others.map((view) => withProblems(view, { nowMs: Date.now(), others }));
     },
   }),
@@ -102,6 +102,19 @@ export const deploymentEndpoints = [
       assertSameDeployment(spec, key);
       assertNotRedacted(spec);
       return valueOf(await api.deployments.sealed(spec));
+    },
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/deployments/:namespace/:name/dry-run",
+    needs: "change",
+    summary: "Check a spec's permissions, agent versions, published ports and placement. Changes nothing",
+    takes: specBody,
+    response: json("empty"),
+    async handle({ api, key, given: spec }) {
+      assertSameDeployment(spec, key);
+      assertNotRedacted(spec);
+      return valueOf(await api.deployments.dryRun(spec));
     },
   }),
   endpoint({

@@ -149,6 +149,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     ),
     "GET /v1/configs/NAMESPACE/content": { query: "name=absent" },
     "PUT …": { body: spec },
+    "POST …/dry-run": { body: spec },
     "POST …/sealed": { body: spec },
     "DELETE …": { name: "absent" },
     "DELETE …/data": { query: "node=absent" },

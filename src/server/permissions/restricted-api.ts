@@ -145,6 +145,11 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
       await refuseNewWildcards({ deployments: api, quotas }, spec);
       return written(api.declare(spec, { ...options, ...confined }));
     },
+    async dryRun(spec) {
+      await checkForeignReferences(spec);
+      await refuseNewWildcards({ deployments: api, quotas }, spec);
+      return withCallerErrors(caller, api.dryRun(spec, confined));
+    },
     async sealed(spec) {
       await checkForeignReferences(spec);
       await refuseNewWildcards({ deployments: api, quotas }, spec);
@@ -171,10 +176,10 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     forgetData: (key, node, options) =>
       withCallerErrors(caller, api.forgetData(key, node, { ...options, ...confined })),
     tags: (references) => api.tags(references),
-    async list(namespace) {
+    async list(namespace, options) {
       requirePermission(caller, "look", namespace);
       const pending = namespace === undefined ? (caller.namespaces?.toSorted() ?? [undefined]) : [namespace];
-      const views = await Promise.all(pending.map((one) => api.list(one)));
+      const views = await Promise.all(pending.map((one) => api.list(one, options)));
       return views.flat().filter((view) => !isSelfOnly(caller) || isOwn(caller, view));
     },
     find: (key) => withCallerErrors(caller, api.find(key)),

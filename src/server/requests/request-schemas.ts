@@ -194,7 +194,10 @@ export const queryFlag = v.pipe(
 );
 
 export const noQuery = closedObject({});
-export const listQuery = closedObject({ namespace: v.exactOptional(nameSchema) });
+export const listQuery = closedObject({
+  namespace: v.exactOptional(nameSchema),
+  complete: v.exactOptional(queryFlag),
+});
 /** A node name or a prefix of a node id. */
 export const nodeText = v.pipe(text, v.minLength(1), v.maxLength(253));
 export const nodeQuery = closedObject({ node: nodeText });

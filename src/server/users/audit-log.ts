@@ -26,7 +26,12 @@ const namingFields = [
   ...["kind", "replicas", "replica", "container", "port", "path", "reference", "volume"],
 ];
 /** Routes that require the editor role but change nothing. `muster plan` calls them. */
-const readOnlyRoutes = ["/v1/deployments/:namespace/:name/sealed", "/v1/images/tags", "/v1/images/ports"];
+const readOnlyRoutes = [
+  "/v1/deployments/:namespace/:name/sealed",
+  "/v1/deployments/:namespace/:name/dry-run",
+  "/v1/images/tags",
+  "/v1/images/ports",
+];
 /**
  * The request by which a lock holder keeps its lock alive. The request is not logged, because it repeats
  * every two seconds.

@@ -18,7 +18,7 @@ import {
   type StoredObject,
 } from "../../../kubernetes/objects/stored-object.ts";
 import { mergePatch } from "../../../kubernetes/patch/merge-patch.ts";
-import { serverSideApply } from "../../../kubernetes/patch/server-side-apply.ts";
+import { managersAfterUpdate, serverSideApply } from "../../../kubernetes/patch/server-side-apply.ts";
 import { withDefaults } from "../../../kubernetes/schema/defaults.ts";
 import { normalizeObject } from "../../../kubernetes/schema/normalize.ts";
 import { validateObject, validateUpdate } from "../../../kubernetes/schema/validate.ts";
@@ -62,7 +62,7 @@ export async function create(collection: WriteRequest): Promise<Response> {
   }
   return save(write, (current) => {
     if (current !== undefined) throw exists;
-    return validated;
+    return { ...validated, ...managersAfterUpdate(validated, write.fieldManager, () => body) };
   });
 }
 
@@ -89,7 +89,10 @@ export async function update(write: WriteRequest, edit: Edit): Promise<Response>
     if (current === undefined) throw notFound(target.resource, key.name);
     const edited = editStored(current, live, edit);
     checkPreconditions(target, preconditionsIn(edited), current);
-    return { ...validate(write, edited), ...(current.managers && { managers: current.managers }) };
+    return {
+      ...validate(write, edited),
+      ...managersAfterUpdate(current, write.fieldManager, (previous) => applyEdit(previous, edit)),
+    };
   });
 }
 

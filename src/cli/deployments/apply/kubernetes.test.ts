@@ -224,6 +224,103 @@ test("an editor's apply skips cluster-scoped objects", async () => {
   expect(await stored()).toEqual(["Secret.db"]);
 });
 
+const onSsd = "\n      nodeSelector: {disk: ssd}";
+const privileged = "securityContext: {privileged: true}";
+
+test("an unmet node selector is a note in a plan, and refuses an apply before its first write", async () => {
+  const files = [deployment("web", onSsd), secret("x")];
+  expect(await attempt("plan", ...files)).toMatchObject({
+    out: expect.stringContaining("2 to create"),
+    errors: expect.stringMatching(/^note: -:13:.*disk=ssd/m),
+  });
+  expect((await attempt("apply", ...files)).errors).toMatch(/-:13:.*disk=ssd/);
+  expect(await stored()).toEqual([]);
+  await run("apply", deployment("web"));
+  expect((await attempt("apply", ...files)).errors).toMatch(/-:13:.*disk=ssd/);
+  expect(await stored()).toEqual(["web"]);
+});
+
+test.each([
+  ["no node can run", deployment("web", "resources: {requests: {memory: 900Gi}}")],
+  ["taken by", deployment("web", "ports: [{containerPort: 80, hostPort: 8080}]")],
+  ["operator", deployment("web", privileged)],
+  ["replicas", deployment("web", "", 3)],
+])("the agent's refusal with %j has a line, and nothing is stored", async (message, text) => {
+  for (const command of ["run web --name other -p 8080:80 --wait", "namespace quota shop --replicas 2"])
+    expect(await node.muster(command)).toMatchObject({ code: 0 });
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  const { errors } = await editor
+    .muster("apply -n shop -f -", fileOf(text, secret("x")))
+    .finally(() => editor.close());
+  expect(errors).toMatch(new RegExp(`-:\\d+:.*${message}`, "i"));
+  expect(await stored()).toEqual(["other"]);
+});
+
+test("an editor is refused only the objects that would change an operator's workload", async () => {
+  await run("apply", deployment("agent", `${privileged}\n          ${usesSecret}`), secret("one"));
+  const editor = userAt(node, { name: "ann", role: "editor", namespaces: ["shop"] });
+  const edit = (text: string, command = "apply") => editor.muster(`${command} -n shop -f -`, text);
+  try {
+    expect(await edit(fileOf(deployment("web"), secret("one")))).toMatchObject({ code: 0 });
+    for (const text of [secret("two"), service("front", "agent")])
+      expect((await edit(text)).errors).toMatch(/nothing was changed[^]*-:3:.*operator/);
+    await run("apply", service("front", "agent"));
+    expect((await edit(service("front", "agent"), "delete")).errors).toContain("operator");
+  } finally {
+    await editor.close();
+  }
+});
+
+test("a node port moves to the workload that its Service now selects", async () => {
+  await run("apply --wait", deployment("blue"), deployment("green"), service("front", "blue", 30080));
+  await run("apply --wait", service("front", "green", 30080));
+});
+
+test("generateName gives each distinct object a stable name", async () => {
+  const files = ["a", "b"].map((key) =>
+    object("ConfigMap", "c-", `data: {${key}: x}`).replace("name:", "generateName:"),
+  );
+  expect((await run(prune, ...files)).errors).toMatch(/^note: -:3:.* c-\w{5}\b/m);
+  expect((await run("plan", ...files)).out).toContain("2 unchanged");
+  const folder = join(node.directory, "k8s");
+  await Bun.write(join(folder, "db.yaml"), secret("x"));
+  await Bun.write(join(folder, "c.yaml.off"), fileOf(...files));
+  expect((await node.muster(`${prune} -n shop -f ${folder}`)).errors).toContain("c.yaml.off declares it");
+  await run("delete", ...files);
+  expect(await stored()).toEqual([]);
+});
+
+test("a key that is removed from stringData gets a warning, because it stays", async () => {
+  await run("apply", secret("x, OLD: z"));
+  expect((await run("apply", secret("x"))).errors).toMatch(/^warning: -:4:.*OLD/m);
+});
+
+test("an autoscaler's replica count is no change, and muster stop outlasts a reconciliation", async () => {
+  const files = [
+    deployment("web", "resources: {requests: {cpu: 10m}}"),
+    object(
+      "HorizontalPodAutoscaler",
+      "web",
+      "spec: {scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}, minReplicas: 2, maxReplicas: 4}",
+      "autoscaling/v2",
+    ),
+  ];
+  await run("apply", ...files);
+  await run("plan", ...files);
+  await node.muster("stop shop/web");
+  await run("apply", service("front", "web"));
+  expect((await view("web")).desired).toBe(0);
+  await run("apply", ...files);
+  expect((await view("web")).desired).toBe(2);
+});
+
+test("taking an object from another application gets a warning", async () => {
+  await run(prune, secret("x"));
+  expect((await run("apply --application other", secret("x"))).errors).toMatch(
+    /^warning: -:3:.*application app/m,
+  );
+});
+
 test("only a Kubernetes file makes apply load src/kubernetes", async () => {
   const preload = join(node.directory, "preload.ts");
   await Bun.write(

@@ -45,6 +45,9 @@ import { readableRecords } from "../../turn/stored-records.ts";
 import type { Turn, Work } from "../../turn/turn.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 
+/** Throws if too few nodes have responded to the read of an index. */
+export type IndexCheck = (key: string, respondents: readonly NodeId[]) => void;
+
 export const directoryChannel = "directory";
 
 export interface DirectoryPorts {
@@ -280,8 +283,8 @@ export class Directory {
   }
 
   /** Returns the IDs of all deployments in a namespace, or in all namespaces. */
-  async deploymentsOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
-    return idsIn(await this.#indexed(namespace, indexRefOf));
+  async deploymentsOf(namespace: string | undefined, check?: IndexCheck): Promise<readonly DeploymentId[]> {
+    return idsIn(await this.#indexed(namespace, indexRefOf, check));
   }
 
   /** Like `deploymentsOf`, for stores. */
@@ -293,15 +296,22 @@ export class Directory {
   }
 
   /** Like `deploymentsOf`, for documents. */
-  async documentsOf(namespace: string | undefined): Promise<readonly DeploymentId[]> {
-    return idsIn(await this.#indexed(namespace, documentIndexRefOf));
+  async documentsOf(namespace: string | undefined, check: IndexCheck): Promise<readonly DeploymentId[]> {
+    return idsIn(await this.#indexed(namespace, documentIndexRefOf, check));
   }
 
-  async #indexed(namespace: string | undefined, refOf: typeof indexRefOf): Promise<readonly IndexEntry[]> {
-    const namespaces =
-      namespace === undefined ? (await this.get(namespacesRef)).entries : [{ name: namespace }];
-    const indexes = await Promise.all(namespaces.map(({ name }) => this.get(refOf(name))));
-    return indexes.flatMap(({ entries }) => entries);
+  async #indexed(
+    namespace: string | undefined,
+    refOf: typeof indexRefOf,
+    check?: IndexCheck,
+  ): Promise<readonly IndexEntry[]> {
+    const read = async <K extends RecordKind>(ref: RecordRef<K>): Promise<readonly Entries[K][]> => {
+      const { entries, respondents } = await this.get(ref);
+      check?.(ref.key, respondents);
+      return entries;
+    };
+    const namespaces = namespace === undefined ? await read(namespacesRef) : [{ name: namespace }];
+    return (await Promise.all(namespaces.map(({ name }) => read(refOf(name))))).flat();
   }
 
   /** Calls `listener` when the local record under `key` changes. Each key has at most one listener. */

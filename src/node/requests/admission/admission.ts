@@ -86,6 +86,11 @@ export class Admission {
     return isConfined && this.#problemOf(spec, change, { isConfined, isPlan: true });
   }
 
+  /** Returns the error that `pass` would give for a declaration, apart from the quota. */
+  check(spec: DeploymentSpec, confinement: Confinement): Promise<Problem | undefined> {
+    return this.#problemOf(spec, { kind: "declare", spec, createOnly: false }, confinement);
+  }
+
   async #problemOf(
     key: DeploymentKey,
     change: AdmittedChange,

@@ -7,6 +7,7 @@ import type {
   DeploymentKey,
   DeploymentsApi,
   HistoryQuery,
+  ListOptions,
   RolloutChange,
   VersionOptions,
   AbandonedView,
@@ -67,6 +68,7 @@ import type { Keyring } from "../../identity/keyring.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { CsiVolumesApi } from "../volumes/with-csi.ts";
 import { deleteLost, isLost } from "./lost-deployment.ts";
+import { placementProblem } from "./placement-check.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -128,13 +130,17 @@ export class DeploymentRequests implements DeploymentsApi {
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
     const spec = spreadOver(declared, this.#ports.fleet().alive);
-    const unfit = specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
+    const unfit = this.#acceptanceProblem(spec);
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
     const withCopies = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
     if (!withCopies.ok) return withCopies;
     const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
     return this.#admission.pass(spec, change, options, () => this.#declare(withCopies.value, options));
+  }
+
+  #acceptanceProblem(spec: DeploymentSpec): Problem | undefined {
+    return specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
   }
 
   async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
@@ -245,6 +251,20 @@ export class DeploymentRequests implements DeploymentsApi {
     if (denial !== undefined) return refused(denial);
     const copied = await this.#ports.withFirstCopies(this, spec);
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
+  }
+
+  async dryRun(
+    declared: DeploymentSpec,
+    confinement: Confinement = {},
+  ): ReturnType<DeploymentsApi["dryRun"]> {
+    const sealed = await this.sealed(declared, confinement);
+    if (!sealed.ok) return sealed;
+    const spec = spreadOver(declared, this.#ports.fleet().alive);
+    const problem =
+      this.#acceptanceProblem(spec) ??
+      (await this.#admission.check(spec, confinement)) ??
+      (await placementProblem(this.#ports, spec, await this.inspect(spec)));
+    return problem === undefined ? ok({}) : refused(problem);
   }
 
   /**
@@ -382,8 +402,8 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.givingUp.giveUpNode(node, options);
   }
 
-  list(namespace: string | undefined): Promise<readonly ListedDeployment[]> {
-    return this.#list(namespace, (charter) => this.#reads.read(charter));
+  list(namespace: string | undefined, options?: ListOptions): Promise<readonly ListedDeployment[]> {
+    return this.#list(namespace, (charter) => this.#reads.read(charter), options);
   }
 
   /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
@@ -394,8 +414,9 @@ export class DeploymentRequests implements DeploymentsApi {
   async #list(
     namespace: string | undefined,
     read: (charter: Charter) => Promise<ListedDeployment>,
+    options?: ListOptions,
   ): Promise<readonly ListedDeployment[]> {
-    const views = await Promise.all((await livingCharters(this.#ports, namespace)).map(read));
+    const views = await Promise.all((await livingCharters(this.#ports, namespace, options)).map(read));
     return views.filter(({ status }) => status !== "deleted").map(asDeclared);
   }
 

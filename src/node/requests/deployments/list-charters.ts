@@ -4,6 +4,8 @@ import type { Groups } from "../../cohorts/groups.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import { lookUp } from "./look-up.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
+import type { ListOptions } from "../../../api/deployments.ts";
+import { indexCheck, listedCharter } from "./complete-list.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;
@@ -14,11 +16,16 @@ type Ports = Parameters<typeof lookUp>[0] & {
 export async function livingCharters(
   ports: Ports,
   namespace: string | undefined,
+  { complete = false }: ListOptions = {},
 ): Promise<readonly Charter[]> {
-  const ids = new Set(await ports.directory.deploymentsOf(namespace));
+  const ids = new Set(
+    await ports.directory.deploymentsOf(namespace, complete ? indexCheck(ports) : undefined),
+  );
   for (const { charter } of await ports.groups.allCreated())
     if (namespace === undefined || charter.namespace === namespace) ids.add(charter.deployment);
-  const charters = await Promise.all([...ids].map(async (id) => (await lookUp(ports, id)).charter));
+  const charters = await Promise.all(
+    [...ids].map(async (id) => (complete ? listedCharter(ports, id) : (await lookUp(ports, id)).charter)),
+  );
   return charters
     .filter(
       (charter): charter is Charter => charter !== undefined && !charter.deleted && isDeployment(charter),

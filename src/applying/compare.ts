@@ -1,0 +1,135 @@
+/** Compares a checkout's declarations with the fleet, for a caller that polls and applies only the differences. */
+import type { MusterClient } from "../client/muster-client.ts";
+import { deploymentsIn, documentsIn, type Declaration } from "../model/deployment/declaration.ts";
+import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
+import type { DeploymentView } from "../model/views.ts";
+import { asApplication, type Declared } from "./declared.ts";
+import { hostMovesOf } from "./deployments/host-moves.ts";
+import { withImagePort } from "./deployments/image-ports.ts";
+import { syncStatusOf, type SyncStatus } from "./deployments/sync-status.ts";
+import { documentChangeOf } from "./documents/document-kind.ts";
+import { findOrphanDocuments } from "./documents/orphans.ts";
+import type { Key } from "./kind.ts";
+import type { Projects } from "./projects.ts";
+import { formatMessage, resolveObjects, type Resolved } from "./resolved.ts";
+
+/** How a deployment or document differs from its declaration. */
+export interface Drift extends Pick<SyncStatus, "has" | "fields"> {
+  readonly name: string;
+  /** The application that it belongs to now. */
+  readonly application?: string | undefined;
+}
+
+export interface DesiredDeployment extends Drift, SyncStatus {
+  /** The names in the deployment's `after` field. */
+  readonly after: readonly string[];
+  /** The deployments to which the files move some of this deployment's ingress host names. */
+  readonly newHostOwners: readonly string[];
+  /** Whether the deployment exists and should have replicas, but none is running. */
+  readonly isDown: boolean;
+}
+
+/** `specs` and `notes` include those of the Kubernetes workloads. */
+export interface Comparison extends Omit<Projects, "kubernetes"> {
+  readonly resolved: Resolved | undefined;
+  readonly deployments: readonly DesiredDeployment[];
+  readonly documents: readonly (Key & Drift)[];
+  /** The application's documents that the files no longer declare. */
+  readonly orphans: readonly Key[];
+  /** The documents that differ, and the workloads outside the files that must follow them. */
+  readonly pending: readonly Declaration[];
+  /** One message for each workload that waits for a missing object. */
+  readonly waiting: readonly string[];
+}
+
+interface CompareOptions {
+  readonly application: string;
+  /** The active deployments of the files' one namespace. */
+  readonly views: readonly DeploymentView[];
+  readonly prune: boolean;
+  /** Keeps the port that an earlier apply inferred for a host, so that no registry is asked. */
+  readonly keepsPort: boolean;
+}
+
+export async function compare(
+  client: MusterClient,
+  { kubernetes, ...projects }: Projects,
+  { application, views, prune, keepsPort }: CompareOptions,
+): Promise<Comparison> {
+  const withPorts = await Promise.all(
+    projects.specs.map((spec) =>
+      withImagePort(client, spec, {
+        isFromTraefik: projects.routed.includes(deploymentName(spec)),
+        keepsPort,
+      }),
+    ),
+  );
+  const declarations = withPorts.map(({ spec }) => ({ kind: "deployment", spec }) as const);
+  const declared = await resolveObjects(client, asApplication({ declarations, kubernetes }, application), {
+    prune,
+  });
+  const { resolved } = declared;
+  const isOutside = (key: Key): boolean => resolved?.workloads.get(deploymentName(key))?.isWritten === false;
+  const specs = deploymentsIn(declared.declarations).filter((spec) => !isOutside(spec));
+  const documents = compareDocuments(declared);
+  const differing = new Set(documents.flatMap(({ name, has }) => (has === "same" ? [] : name)));
+  const { warning = [], note = [] } = Object.groupBy(resolved?.messages ?? [], ({ severity }) => severity);
+  return {
+    ...projects,
+    specs,
+    // Warnings come first, because a caller may keep only the first lines.
+    notes: [
+      ...warning.map((one) => `warning: ${formatMessage(one)}`),
+      ...projects.notes,
+      ...withPorts
+        .flatMap(({ notes }) => notes)
+        .flatMap((one) => (one.kind === "host-port" ? one.reason : [])),
+      ...note.map(formatMessage),
+    ],
+    resolved,
+    deployments: await compareDeployments(client, specs, views),
+    documents,
+    orphans: await findOrphanDocuments(client, declared),
+    pending: declared.declarations.filter(({ spec }) => differing.has(spec.name) || isOutside(spec)),
+    waiting: [...(resolved?.workloads.values() ?? [])].flatMap(({ key, missing, isWritten }) =>
+      isWritten && missing.length > 0 ? `${key.name} waits for ${missing.join(", ")}` : [],
+    ),
+  };
+}
+
+function compareDocuments(declared: Declared): Comparison["documents"] {
+  return documentsIn(declared.declarations).map((spec) => {
+    const { namespace, name, action, fields } = documentChangeOf(spec, declared);
+    const has = action === "none" ? "same" : action === "create" ? "nothing" : "other-fields";
+    const { application } = declared.resolved?.documents.get(deploymentName(spec))?.before ?? {};
+    // Applications may share a Namespace, which stays with the first.
+    return {
+      namespace,
+      name,
+      has,
+      fields: fields.map(({ path }) => path),
+      ...(has !== "same" && { application }),
+    };
+  });
+}
+
+async function compareDeployments(
+  client: MusterClient,
+  specs: readonly DeploymentSpec[],
+  views: readonly DeploymentView[],
+): Promise<readonly DesiredDeployment[]> {
+  const moves = hostMovesOf({ specs, live: views, pruned: [], isOperator: false });
+  const deployments: DesiredDeployment[] = [];
+  for (const spec of specs) {
+    const view = views.find(({ name }) => name === spec.name);
+    deployments.push({
+      name: spec.name,
+      application: view?.spec.application,
+      after: Object.keys(spec.after ?? {}).map((name) => name.replace(`${spec.namespace}/`, "")),
+      newHostOwners: moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [],
+      isDown: spec.replicas > 0 && view?.running === 0,
+      ...(await syncStatusOf(client, spec, view)),
+    });
+  }
+  return deployments;
+}

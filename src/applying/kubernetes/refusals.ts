@@ -1,0 +1,46 @@
+/** Finds the line of the files that has caused a refusal by the agent. */
+import type { FileObject } from "../../kubernetes/files/file-object.ts";
+import { keyOf, type Diagnostic, type KubernetesObject } from "../../kubernetes/object.ts";
+import type { CheckedChange } from "../../kubernetes/objects/dry-run.ts";
+import { podSpecPath } from "../../kubernetes/objects/records.ts";
+import { hasCode } from "../../kubernetes/objects/snapshot.ts";
+import { valueAt } from "../../kubernetes/schema/json.ts";
+
+/** Words in the agent's message, and the pod field that they refer to. */
+const causes: readonly (readonly [RegExp, string])[] = [
+  [/gvisor/i, "runtimeClassName"],
+  [/ with(out)? /, "nodeSelector"],
+  [/ with(out)? /, "nodeName"],
+  [/ with(out)? /, "affinity"],
+];
+
+/** In a plan, a refusal that depends on the fleet's machines is only a note. */
+export function refusalDiagnostics(
+  { key, refusal, isWritten }: CheckedChange,
+  objects: readonly FileObject[],
+  isPlan: boolean,
+): readonly Diagnostic[] {
+  if (refusal === undefined) return [];
+  const isNote = isPlan && !hasCode(refusal, "forbidden", "invalid-spec", "invalid-request");
+  const { message, places = [] } = refusal.problem;
+  const text = [message, ...places.map(({ path, message: cause }) => `${path}: ${cause}`)].join("; ");
+  // A workload outside the files has no line. It changes because of their other objects.
+  const source = objects.find(({ object, isWorkload }) =>
+    isWritten ? isWorkload && object.metadata.name === key.name : !isWorkload,
+  );
+  return [
+    {
+      severity: isNote ? "note" : "error",
+      object: source === undefined ? key : keyOf(source.object),
+      path: pathOf(source?.object, message),
+      message: `${isNote ? "apply would be refused: " : ""}${isWritten ? "" : `these files change ${key.name}, but `}${text}`,
+    },
+  ];
+}
+
+function pathOf(object: KubernetesObject | undefined, message: string): readonly string[] {
+  const paths = causes.flatMap(([words, field]) =>
+    object && words.test(message) ? [[...podSpecPath(object), field]] : [],
+  );
+  return paths.find((path) => valueAt(object, ...path) !== undefined) ?? ["metadata", "name"];
+}

@@ -1,0 +1,71 @@
+/** Finds the deployment writes that the agent would refuse, before any object is stored. */
+import type { MusterClient } from "../../client/muster-client.ts";
+import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
+import { portsOf } from "../../model/deployment/template.ts";
+import type { HostPort } from "../../model/network/host-port.ts";
+import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { planChanges } from "./changes.ts";
+import type { DeploymentChange } from "./deployment-change.ts";
+import { checkDeployment } from "./reconcile.ts";
+import { hasCode, type ChangeContext, type NamespaceSnapshot } from "./snapshot.ts";
+
+export interface CheckedChange extends DeploymentChange {
+  readonly refusal?: ProblemError;
+}
+
+interface Surroundings {
+  readonly snapshot: NamespaceSnapshot;
+  readonly context: ChangeContext;
+  /** The deployments that the same command deletes or replaces. */
+  readonly leaving?: readonly DeploymentSpec[];
+}
+
+/**
+ * Returns the changes that need a write. Omits a refused workload whose spec does not depend on the changed
+ * objects, such as an operator's workload beside an editor's.
+ */
+export async function dryRunChanges(
+  client: MusterClient,
+  changes: readonly DeploymentChange[],
+  { snapshot, context, leaving = [] }: Surroundings,
+): Promise<readonly CheckedChange[]> {
+  const released = claimedPlaces([
+    ...leaving.flatMap(({ template }) => portsOf(template)),
+    ...changes.flatMap(releasedPorts),
+  ]);
+  const checked: CheckedChange[] = [];
+  for (const change of changes) {
+    try {
+      if (change.before !== undefined && (await checkDeployment(client, change)) === undefined) continue;
+      await client.dryRun(withoutPorts(change.spec, released));
+      checked.push(change);
+    } catch (error) {
+      if (!(error instanceof ProblemError)) throw error;
+      // The write itself waits for a failover, and reports these errors if they last.
+      checked.push(hasCode(error, "no-quorum", "no-steward") ? change : { ...change, refusal: error });
+    }
+  }
+  const isDoubtful = ({ refusal, isWritten }: CheckedChange): boolean => refusal !== undefined && !isWritten;
+  if (!checked.some(isDoubtful)) return checked;
+  const { deployments } = planChanges(snapshot, { put: [], remove: [] }, context);
+  const current = new Map(deployments.map(({ spec }) => [spec.name, spec]));
+  return checked.filter((one) => !isDoubtful(one) || !Bun.deepEquals(one.spec, current.get(one.spec.name)));
+}
+
+function isOutside(port: PortSpec, places: readonly HostPort[]): boolean {
+  return !claimedPlaces([port]).some((place) => isCovered(places, place));
+}
+
+function releasedPorts({ spec, before }: DeploymentChange): readonly PortSpec[] {
+  const kept = claimedPlaces(portsOf(spec.template));
+  return before === undefined ? [] : portsOf(before.spec.template).filter((port) => isOutside(port, kept));
+}
+
+function withoutPorts(spec: DeploymentSpec, places: readonly HostPort[]): DeploymentSpec {
+  const containers = spec.template.containers.map((container) => ({
+    ...container,
+    ports: container.ports.filter((port) => isOutside(port, places)),
+  }));
+  return { ...spec, template: { ...spec.template, containers } };
+}

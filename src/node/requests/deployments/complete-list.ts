@@ -1,0 +1,32 @@
+/** Directory reads for a list that must fail rather than omit an entry. */
+import type { IndexCheck } from "../../fleet/directory/directory.ts";
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./look-up.ts";
+import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+
+/** Returns a check that throws unless a node that normally stores an index has responded. */
+export function indexCheck({ membership }: LookUpPorts): IndexCheck {
+  return (key, respondents) => {
+    const witnesses = witnessesOf(membership, key);
+    if (!witnesses.some(({ id }) => respondents.includes(id)))
+      throw incompleteList(witnesses.map(({ name }) => name).toSorted());
+  };
+}
+
+/** Returns the record of an index entry. Throws if it may exist on nodes that do not respond. */
+export async function listedCharter(ports: LookUpPorts, id: DeploymentId): Promise<Charter | undefined> {
+  const { charter, respondents } = await lookUp(ports, id);
+  const silent = charter === undefined ? missingDirectoryNodes(ports.membership, id, respondents) : [];
+  if (silent.length > 0) throw incompleteList(silent);
+  return charter;
+}
+
+function incompleteList(silent: readonly string[]): ProblemError {
+  return new ProblemError({
+    code: "no-quorum",
+    message: `cannot get a complete list of documents and deployments: the directory nodes ${silent.join(", ")} cannot be reached`,
+    ...advise`retry when the listed nodes respond; if a node is gone permanently: ${brieflyForEach("forget-node", silent)}`,
+  });
+}
