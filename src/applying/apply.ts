@@ -15,7 +15,8 @@ import { reconcileNamespaces, resolveObjects } from "./resolved.ts";
 
 const pruneWaitMs = 60_000;
 /** How often Kubernetes objects are resolved again after another writer has changed one of them. */
-const retriesMax = 3;
+const retriesMax = 8;
+const retryPauseMs = 100;
 
 export interface Applied extends SeveralWrites {
   /** Deployments and documents that the files do not declare any more and that were not pruned. */
@@ -35,6 +36,8 @@ export async function apply(
   let applied = await applyResolved(client, await resolveObjects(client, declared, options), options);
   for (let retry = 0; retry < retriesMax; retry += 1) {
     if (declared.kubernetes === undefined || !applied.refusals.some(isConcurrentWrite)) break;
+    // A random pause keeps the same writers from colliding again.
+    await Bun.sleep(Math.random() * retry * retryPauseMs);
     const resolved = await resolveObjects(client, declared, { ...options, onMessages: undefined });
     const again = await applyResolved(client, resolved, options);
     const writes = new Map(applied.writes.map((write) => [deploymentName(write.key), write]));

@@ -2,6 +2,7 @@
 import type { FileObject } from "../../kubernetes/files/file-object.ts";
 import { hookAnnotation } from "../../kubernetes/files/skipped.ts";
 import {
+  formatKey,
   idOf,
   keyOf,
   type Diagnostic,
@@ -54,9 +55,16 @@ export function planNamespace(
     planned = planChanges(snapshot, { put, remove: leaving }, context);
   else for (const port of trial.takenPorts) context.takenPorts.add(port);
   const gone = new Set(leaving.filter(isWorkload).map(idOf));
+  const deployments = planned.deployments.filter(({ key }) => !gone.has(idOf(key)));
+  const pruned = new Set(leaving.map(formatKey));
+  for (const { key, missing } of deployments.filter(({ isWritten }) => !isWritten))
+    for (const name of missing.filter((one) => pruned.has(one))) {
+      const message = `needs ${name}, which would be pruned; keep it in the files, or delete it yourself`;
+      diagnostics.push({ severity: "error", object: key, path: [], message });
+    }
   return {
     documents: planned.documents,
-    deployments: planned.deployments.filter(({ key }) => !gone.has(idOf(key))),
+    deployments,
     diagnostics: [...diagnostics, ...planned.diagnostics.filter(({ object }) => !gone.has(idOf(object)))],
   };
 }

@@ -52,6 +52,11 @@ export function planChanges(
     // A renamed Service takes over the ports of the one that it replaces.
     for (const port of portsOf(snapshot.get(key)?.object)) context.takenPorts.delete(port);
   }
+  // Only Services reserve these ports. A deployment has a deleted Service's ports until the reconciliation.
+  for (const { spec } of snapshot.deployments.values())
+    for (const { published, protocol, direct } of spec.template.containers.flatMap(({ ports }) => ports))
+      if (spec.template.document !== undefined && direct === undefined)
+        context.takenPorts.delete(`${published}/${protocol}`);
   for (const { object } of records.values()) reservePorts(object, context);
   const written = new Map<string, Put>();
   for (const sent of put) {

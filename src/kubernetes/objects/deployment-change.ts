@@ -6,7 +6,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { KubernetesObject, ObjectKey } from "../object.ts";
 import type { TranslatedWorkload } from "../translate/translation.ts";
-import { canonicalJson, formatRecord, lacksReplicaCount, specOf } from "./records.ts";
+import { canonicalJson, formatRecord, lacksReplicaCount, objectInDeployment, specOf } from "./records.ts";
 import type { NamespaceSnapshot } from "./snapshot.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
 import { hookAnnotation } from "../files/skipped.ts";
@@ -65,7 +65,8 @@ export function deploymentChangeOf(
     before,
     isWritten,
     isPaused: isPaused && started !== undefined,
-    resumes: !isPaused && current?.isPaused === true,
+    // The stored workload may be of another kind.
+    resumes: !isPaused && (current ?? (before && objectInDeployment(before.spec)))?.isPaused === true,
     missing,
   };
 }

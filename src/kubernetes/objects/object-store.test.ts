@@ -235,3 +235,12 @@ test("a Secret cannot have another deployment's sealed value decrypted", async (
   const { content } = defined((await web("source")).spec.template.ownConfigs?.[0], "a sealed config");
   await expect(put("copy", deployment(usesSecret), secret(content))).rejects.toThrow("sealed");
 });
+
+test("a LoadBalancer that is deleted and created again keeps its port", async () => {
+  const object = objectOf("balanced", service("front", { type: "LoadBalancer" }));
+  await put("balanced", object, deployment());
+  const [{ templateHash }, store] = [await web("balanced"), open()];
+  await store.delete(keyOf(object));
+  await store.write(keyOf(object), () => ({ object })).finally(() => store.close());
+  expect(await web("balanced")).toMatchObject({ templateHash });
+});

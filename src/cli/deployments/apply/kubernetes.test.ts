@@ -321,6 +321,20 @@ test("taking an object from another application gets a warning", async () => {
   );
 });
 
+test("a paused Deployment that becomes a StatefulSet is resumed", async () => {
+  await run(prune, deployment("web"));
+  await run(prune, `${deployment("web", "args: [x]")}\n  paused: true`);
+  await run(prune, deployment("web", "args: [z]").replace("Deployment", "StatefulSet"));
+  expect((await view("web")).rollout?.status).not.toBe("paused");
+});
+
+test("a Secret that a workload outside the files needs is not pruned", async () => {
+  await run(prune, secret("x"));
+  await run("apply", deployment("web", usesSecret));
+  expect((await attempt(prune, object("ConfigMap", "c"))).errors).toContain("needs secret/db");
+  expect(await stored()).toEqual(["Secret.db", "web"]);
+});
+
 test("only a Kubernetes file makes apply load src/kubernetes", async () => {
   const preload = join(node.directory, "preload.ts");
   await Bun.write(

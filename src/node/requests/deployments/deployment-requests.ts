@@ -253,16 +253,13 @@ export class DeploymentRequests implements DeploymentsApi {
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
   }
 
-  async dryRun(
-    declared: DeploymentSpec,
-    confinement: Confinement = {},
-  ): ReturnType<DeploymentsApi["dryRun"]> {
-    const sealed = await this.sealed(declared, confinement);
+  async dryRun(declared: DeploymentSpec, caller: Confinement = {}): ReturnType<DeploymentsApi["dryRun"]> {
+    const sealed = await this.sealed(declared, caller);
     if (!sealed.ok) return sealed;
     const spec = spreadOver(declared, this.#ports.fleet().alive);
     const problem =
       this.#acceptanceProblem(spec) ??
-      (await this.#admission.check(spec, confinement)) ??
+      (await this.#admission.check(spec, caller)) ??
       (await placementProblem(this.#ports, spec, await this.inspect(spec)));
     return problem === undefined ? ok({}) : refused(problem);
   }
@@ -447,12 +444,8 @@ export class DeploymentRequests implements DeploymentsApi {
   ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
     const ports = { ...this.#ports, charter: () => this.#livingCharterOf(key) };
     const history = await openHistory(ports, query);
-    return (
-      history ??
-      refused(
-        absenceProblem(this.#ports, key, await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name))),
-      )
-    );
+    if (history !== undefined) return history;
+    return refused(absenceProblem(ports, key, await lookUp(ports, deploymentIdOf(key.namespace, key.name))));
   }
 
   async #livingCharterOf(key: DeploymentKey): Promise<Charter | undefined> {
