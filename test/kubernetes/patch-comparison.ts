@@ -130,7 +130,7 @@ function write(
     );
     if (object === undefined) return undefined;
     let record: ObjectRecord = { object };
-    if (way === "server-side apply") record = serverSideApply(before, object, "helm");
+    if (way === "server-side apply") record = serverSideApply(before, object, "helm", body);
     if (way === "muster apply") record = { object: clientSideApply(before?.object, object, body) };
     const errors = [
       ...validateObject(record.object, {}).errors,
