@@ -20,7 +20,7 @@ declare module "bun" {
     aot?: boolean;
     disallowCodeGenerationFromStrings?: "strict";
     /** Omits the parts of Bun that the program never calls, and the parts listed in `remove`. */
-    trim?: { remove: readonly string[] };
+    trim?: { remove: readonly string[]; locales?: readonly string[] };
   }
 }
 
@@ -48,6 +48,9 @@ const unused = [
   "webview",
 ];
 
+/** The locales that Muster passes to `Intl`. The executable omits the data of all others. */
+const locales = ["en-GB", "en-US"];
+
 const { target } = values;
 if (target !== "x64" && target !== "arm64") throw new Error(`--target is x64 or arm64, not ${target}`);
 const isNative = target === process.arch;
@@ -73,7 +76,7 @@ try {
     },
     compile: {
       aot: isNative,
-      trim: { remove: isNative ? [...unused, "interpreter"] : unused },
+      trim: { remove: isNative ? [...unused, "interpreter"] : unused, locales },
       target: `bun-linux-${target}`,
       outfile: built,
       // A daemon that runs as root must not take settings or code from the directory it was started in.
