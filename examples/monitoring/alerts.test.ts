@@ -302,6 +302,7 @@ const addOns: Readonly<Record<string, string>> = {
   notify: " json=https://hooks.example.org/fleet",
   nats: " server=nats://nats.example.org:4222",
   ui: " host=fleet.example.org",
+  kubernetes: " host=k8s.example.org",
 };
 
 /** A simulated image can only run absolute paths, so this makes an add-on's command absolute. */

@@ -197,7 +197,6 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["compose --output", "muster compose config > FILE"],
   ["cp -a", "omit the flag: owners, modes and times are always preserved"],
   ["cp --archive", "omit the flag: owners, modes and times are always preserved"],
-  ["delete -f", "muster delete NAME"],
   ["events --all", "omit the flag: without a name, the command shows all deployments"],
   ["events --filter", jsonHint("events")],
   ["events --format", jsonHint("events")],
