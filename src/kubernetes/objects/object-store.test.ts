@@ -9,6 +9,7 @@ import { validateObject } from "../schema/validate.ts";
 import { openObjectStore } from "./object-store.ts";
 import { reconcile } from "./reconcile.ts";
 import { documentKeyOf, formatRecord } from "./records.ts";
+import { readNamespace } from "./snapshot.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -59,6 +60,17 @@ async function remove(kind: string, namespace: string | undefined, name: string)
   const store = open();
   return store.delete({ kind, namespace, name }).finally(() => store.close());
 }
+
+test("a later snapshot parses only the objects that have changed", async () => {
+  await put("reuse", secret("one"), deployment());
+  const previous = await readNamespace(client, "reuse");
+  const reused = async (): Promise<readonly boolean[]> =>
+    (await readNamespace(client, "reuse", { previous })).objects.map((one) => previous.objects.includes(one));
+  expect(await reused()).toEqual([true, true]);
+  await client.scale({ namespace: "reuse", name: "web" }, 0);
+  await put("reuse", secret("two"));
+  expect(await reused()).toEqual([false, false]);
+});
 
 test("a workload waits for its Secret, and keeps running when the Secret is deleted", async () => {
   const key = { kind: "Deployment", namespace: "late", name: "web" };

@@ -43,19 +43,31 @@ export class NamespaceSnapshot {
     return stored?.object.kind === key.kind ? stored : undefined;
   }
 
-  setDocument(name: string, document: Document | undefined): void {
+  /** Both setters take an unchanged object from `previous`, because parsing is most of a snapshot's cost. */
+  setDocument(name: string, document: Document | undefined, previous: NamespaceSnapshot = this): void {
     const key = objectKeyOf({ namespace: this.namespace, name });
-    if (key !== undefined) assign(this.#inDocuments, idOf(key), document && objectInDocument(document));
+    const known = key && previous.documents.get(name) === document ? previous.get(key) : undefined;
+    if (key !== undefined)
+      assign(this.#inDocuments, idOf(key), document && (known ?? objectInDocument(document)));
     assign(this.documents, name, document);
   }
 
-  setDeployment(name: string, listed: ListedDeployment | undefined): void {
+  setDeployment(
+    name: string,
+    listed: ListedDeployment | undefined,
+    previous: NamespaceSnapshot = this,
+  ): void {
     const isActive = listed?.status === "active";
     const view = isActive && isKnown(listed) ? listed : undefined;
     if (isActive && view === undefined) this.unknown.add(name);
     else this.unknown.delete(name);
+    const isSame = Bun.deepEquals(previous.deployments.get(name)?.spec, view?.spec);
     assign(this.deployments, name, view);
-    assign(this.#workloads, name, view && objectInDeployment(view.spec));
+    assign(
+      this.#workloads,
+      name,
+      isSame ? previous.#workloads.get(name) : view && objectInDeployment(view.spec),
+    );
   }
 }
 
@@ -84,7 +96,7 @@ export async function readNamespace(
   // The deployments come first. A spec that a concurrent writer computed from newer documents then fails
   // this reader's If-Match, and is not overwritten with a spec from older documents.
   for (const listed of await readAll(() => allDeployments(client, namespace)))
-    snapshot.setDeployment(listed.name, listed);
+    snapshot.setDeployment(listed.name, listed, previous);
   const pending = (await client.documents.list(namespace)).values();
   const read = async (): Promise<void> => {
     for (const listed of pending) {
@@ -92,7 +104,7 @@ export async function readNamespace(
       if (key === undefined || (skipsHelmReleases && isHelmRelease(key))) continue;
       const known = previous?.documents.get(listed.name);
       const isCurrent = known !== undefined && known.etag === listed.etag;
-      snapshot.setDocument(listed.name, isCurrent ? known : await client.documents.get(listed));
+      snapshot.setDocument(listed.name, isCurrent ? known : await client.documents.get(listed), previous);
     }
   };
   await Promise.all(Array.from({ length: parallelReads }, read));

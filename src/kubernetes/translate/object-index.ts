@@ -1,5 +1,6 @@
 /** The objects of a namespace, indexed so that a lookup does not scan all workloads. */
 import { order } from "../../manifest/canonical.ts";
+import { memoized } from "../memoized.ts";
 import { idOf, keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { withDefaults } from "../schema/defaults.ts";
@@ -21,9 +22,12 @@ export class MultiMap<Key, Value> {
   }
 }
 
+/** The API server indexes the same objects again for each write. */
+const defaultedFormOf = memoized(withDefaults);
+
 export function rootOf(object: KubernetesObject, diagnostics: Diagnostic[]): Field {
   // An object without a spec has no defaults that matter here, and may be large.
-  return new Field("spec" in object ? withDefaults(object) : object, keyOf(object), diagnostics);
+  return new Field("spec" in object ? defaultedFormOf(object) : object, keyOf(object), diagnostics);
 }
 
 export class ObjectIndex {

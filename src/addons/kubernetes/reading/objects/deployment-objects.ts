@@ -1,10 +1,10 @@
 /** All objects that follow from one deployment. */
+import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { HistoryEvent } from "../../../../model/cohort/event.ts";
 import type { VersionDocument } from "../../../../model/deployment/template-document.ts";
 import type { DeploymentView } from "../../../../model/views.ts";
 import { controllerOf, versionObjectsOf } from "./controllers.ts";
 import { cronJobObjectsOf, jobObjectsOf, type WorkloadObjects } from "./jobs.ts";
-import { memoized } from "./metadata.ts";
 import { claimsOf, podsOf, singlePodOf } from "./pods.ts";
 import { workloadOf, type Workload } from "./workload.ts";
 

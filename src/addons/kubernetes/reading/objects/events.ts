@@ -1,10 +1,11 @@
 /** A deployment's history as Events. */
 import { formatCause, formatKind } from "../../../../format/event-cause.ts";
+import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import type { HistoryEvent } from "../../../../model/cohort/event.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
-import { memoized, referenceTo, timestampOf, uidOf, type Cause } from "./metadata.ts";
+import { referenceTo, timestampOf, uidOf, type Cause } from "./metadata.ts";
 
 /** The reasons that Kubernetes has for the same occurrences. */
 const reasons = new Map([

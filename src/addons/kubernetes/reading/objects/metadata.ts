@@ -36,15 +36,3 @@ export function condition(
   const lastTransitionTime = sinceMs === undefined ? undefined : timestampOf(sinceMs);
   return { type, status: isTrue ? "True" : "False", lastTransitionTime, ...cause };
 }
-
-/** Returns a function that computes its result once for each immutable argument. */
-export function memoized<Key extends object, Value extends object>(
-  compute: (key: Key) => Value,
-): (key: Key) => Value {
-  const results = new WeakMap<Key, Value>();
-  return (key) => {
-    const result = results.get(key) ?? compute(key);
-    results.set(key, result);
-    return result;
-  };
-}

@@ -1,5 +1,6 @@
 /** A deployment as a Kubernetes workload: its object, and the pod template of each version. */
 import type { PodTemplateSpec } from "kubernetes-types/core/v1";
+import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { objectInDeployment } from "../../../../kubernetes/objects/records.ts";
 import type { StoredObject } from "../../../../kubernetes/objects/stored-object.ts";
@@ -11,7 +12,7 @@ import type { VersionDocument } from "../../../../model/deployment/template-docu
 import { readyWithinMsDefault } from "../../../../model/deployment/update-policy.ts";
 import type { DeploymentView, ReplicaView } from "../../../../model/views.ts";
 import { workloadFromSpec } from "./from-spec.ts";
-import { memoized, timestampOf, uidOf, type Cause } from "./metadata.ts";
+import { timestampOf, uidOf, type Cause } from "./metadata.ts";
 
 export interface Version {
   readonly number: number;
