@@ -245,6 +245,11 @@ test("a viewer reads no Secret and no variable, and an editor nothing of another
   }
 });
 
+test("an editor is told to leave out a cluster-scoped object", async () => {
+  const { code, text } = await get("/apis/rbac.authorization.k8s.io/v1/clusterroles/reader");
+  expect([code, text]).toEqual([403, expect.stringContaining("leave it out")]);
+});
+
 test("a missing or unknown token, and plain HTTP, get no access", async () => {
   for (const token of ["", `muster_${"0".repeat(64)}`]) expect((await get("/api", token)).code).toBe(401);
   expect(await codeOf("GET", "/api", undefined, { scheme: "http" })).toBe(403);

@@ -253,6 +253,33 @@ describe.skipIf(missing.length > 0)("muster kubectl", () => {
     });
   });
 
+  test.skipIf(!isLong)("kubectl's own flags may come before its verb", async () => {
+    expect(await api.run(`${muster} -o name get nodes`)).toEqual({ code: 0, out: "node/n1\n", errors: "" });
+  });
+
+  test.skipIf(!isLong).each(["", " --run cat"])(
+    "a terminal's hangup ends muster kubectl%s cleanly",
+    async (command) => {
+      const path = join(api.home, `hangup${command.length}`);
+      await using terminal = new Bun.Terminal({});
+      await using server = Bun.spawn(`${muster} --kubeconfig ${path}${command}`.split(" "), {
+        env: api.env,
+        terminal,
+      });
+      await waitFor("the kubeconfig exists", () => existsSync(path));
+      await api.kubectl(`--kubeconfig ${path} get --raw /readyz`);
+      server.kill("SIGHUP");
+      await server.exited;
+      expect(existsSync(path)).toBe(false);
+    },
+  );
+
+  test.skipIf(!isLong)("kubectl shows why discovery fails", async () => {
+    const orphan = new KubernetesApi(join(api.home, "absent.sock"));
+    const { errors } = await orphan.run("kubectl get pods").finally(() => orphan.close());
+    expect(errors).toContain("no agent is listening");
+  });
+
   test("a user's own kubeconfig is never replaced", async () => {
     const [path, text] = [join(api.home, "own"), "clusters: [{name: production}]\n"];
     await Bun.write(path, text);

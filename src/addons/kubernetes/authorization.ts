@@ -17,7 +17,11 @@ export function denialOf(caller: Caller, isRead: boolean, target: Target): strin
   if (hasRoleIn(caller, role, namespace)) return undefined;
   const granted = caller.namespaces === undefined ? "" : ` in ${caller.namespaces.join(", ")}`;
   const needed = namespace === undefined ? "" : ` in the namespace ${namespace}`;
-  return `${caller.name} has the ${caller.role} role${granted}, and this request needs the ${role} role${needed}; an operator can grant it with muster access add`;
+  const next =
+    namespace === systemNamespace && !target.resource.namespaced
+      ? "the object is cluster-scoped, so leave it out or have an operator apply it"
+      : "an operator can grant it with muster access add";
+  return `${caller.name} has the ${caller.role} role${granted}, and this request needs the ${role} role${needed}; ${next}`;
 }
 
 function requirementOf(

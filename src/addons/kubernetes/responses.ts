@@ -47,12 +47,16 @@ export function statusOf(error: unknown): StatusError["status"] {
   return statusOf(new StatusError(reason, errorMessage(error)));
 }
 
-export function errorResponse(error: unknown, { method }: Request): Response {
+export function errorResponse(error: unknown, { method, url }: Request): Response {
   const status = statusOf(error);
   // With Retry-After, client-go repeats a request up to ten times. A failed write may have taken effect.
   const isTransient =
     status.code === 429 || (status.code === 503 && method === "GET" && error instanceof ProblemError);
-  return Response.json(status, { status: status.code, headers: isTransient ? { "retry-after": "1" } : {} });
+  const headers = new Headers(isTransient ? { "retry-after": "1" } : {});
+  // kubectl discards the body of a failed discovery request, but prints its warnings.
+  if (["/api", "/version", "/openapi/v3"].includes(URL.parse(url)?.pathname ?? ""))
+    headers.set("warning", warningHeader(status.message ?? ""));
+  return Response.json(status, { status: status.code, headers });
 }
 
 /** Returns an error in the words that scripts expect, such as `deployments.apps "web" not found`. */

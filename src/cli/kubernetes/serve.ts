@@ -36,7 +36,7 @@ export async function serveUntilInterrupted(
   await withServer(client, { ...flags, kubeconfig }, context, async (url) => {
     const stopped = Promise.withResolvers<unknown>();
     addAbortListener(context.console.interrupted, stopped.resolve);
-    const restore = context.console.divertSignals?.(stopped.resolve);
+    const restore = divertSignals(context, stopped.resolve);
     const lines = [
       `serving the Kubernetes API at ${url} until you press Ctrl-C`,
       "to use kubectl, Helm or k9s, run this in another terminal:",
@@ -44,7 +44,7 @@ export async function serveUntilInterrupted(
     ];
     await show(context, flags, { url, kubeconfig }, () => `${lines.join("\n")}\n`);
     await stopped.promise;
-    restore?.();
+    restore();
   });
 }
 
@@ -71,12 +71,19 @@ export async function runWithServer(
   context.remote?.keepOffTerminal();
   return withServer(client, { ...flags, kubeconfig }, context, () => {
     const child = Bun.spawn([program, ...args], { env, stdio: ["inherit", "inherit", "inherit"] });
-    const restore = context.console.divertSignals?.((signal) => {
+    const restore = divertSignals(context, (signal) => {
       // A terminal sends Ctrl-C to the child too, and a second SIGINT would cut its cleanup short.
-      if (signal === "SIGTERM" || context.console.terminal === undefined) child.kill(signal);
+      if (signal !== "SIGINT" || context.console.terminal === undefined) child.kill(signal);
     });
     return child.exited.finally(restore);
   }).finally(() => rmSync(directory, { recursive: true, force: true }));
+}
+
+/** Also diverts a terminal's hangup. Without a terminal, a handler would defeat `nohup`. */
+function divertSignals({ console }: CliContext, listener: (signal: NodeJS.Signals) => void): () => void {
+  // This handler stays, because both the shell and the kernel may send the signal.
+  if (console.terminal !== undefined) process.on("SIGHUP", listener);
+  return console.divertSignals?.(listener) ?? (() => {});
 }
 
 async function withServer<T>(

@@ -17,7 +17,10 @@ export function insertCommandSeparator(argv: readonly string[], program: Program
     if (word === "--") return argv;
     if (word.startsWith("-") && word !== "-") {
       isFrom ||= command.name() === "run" && /^--from(=|$)/.test(word);
-      if (takesNext(word, [...command.options, ...program.options])) index += 1;
+      const options = [...command.options, ...program.options];
+      // kubectl's own flags may precede its verb.
+      if (command.name() === "kubectl" && !isKnown(word, options)) return argv.toSpliced(index, 0, "--");
+      if (takesNext(word, options)) index += 1;
       continue;
     }
     // A subcommand, as in `lab exec`, comes before any operand.
@@ -30,9 +33,14 @@ export function insertCommandSeparator(argv: readonly string[], program: Program
     if (last?.name() !== "command") return argv;
     // As with flock, a later `--` belongs to the user's command: `muster lock files rm -- -old`.
     if (argv.includes("--") && !["lock", "kubectl"].includes(command.name())) return argv;
-    if (isFrom || operands++ === before.length) return [...argv.slice(0, index), "--", ...argv.slice(index)];
+    if (isFrom || operands++ === before.length) return argv.toSpliced(index, 0, "--");
   }
   return argv;
+}
+
+function isKnown(word: string, options: readonly Option[]): boolean {
+  const name = word.startsWith("--") ? word.split("=")[0] : word.slice(0, 2);
+  return ["-h", "--help", ...options.flatMap(({ short, long }) => [short, long])].includes(name);
 }
 
 /**

@@ -73,7 +73,10 @@ const container: Rules = {
   volumeDevices: refused("mount the volume as a file system"),
   resizePolicy: ignored("a change of resources replaces the replicas"),
   restartPolicyRules: refused("use the pod's restartPolicy"),
-  stdinOnce: ignored("standard input stays open after a client detaches", false),
+  stdinOnce: ignored(
+    "standard input never ends, so a program such as cat keeps waiting; pipe data with kubectl exec -i or muster run --rm -i",
+    false,
+  ),
   terminationMessagePath: ignored(
     "muster logs --previous shows a failed container's output",
     "/dev/termination-log",
