@@ -136,6 +136,7 @@ function isAboutVersions(problem: DeploymentProblem): boolean {
   return (
     problem.kind === "paused" ||
     problem.kind === "held" ||
+    (problem.kind === "missing" && !problem.isStopped) ||
     (problem.kind === "version-failed" && problem.isTakenBack)
   );
 }
@@ -195,6 +196,8 @@ export function formatSymptom(symptom: Symptom): string {
       return `dependency cycle: ${formatCycle(symptom.circle)}`;
     case "awaits":
       return formatSchedulingReasons(symptom.reasons);
+    case "missing":
+      return `${symptom.isStopped ? "" : "updates are "}waiting for ${symptom.missing}`;
     case "held":
       return `the update to ${symptom.images} ${formatSchedulingReasons(symptom.reasons)}`;
     case "no-place":
@@ -306,6 +309,8 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return "apply a version that works";
     case "apply-again":
       return "fix the dependency, then apply both deployments again";
+    case "apply-missing":
+      return "apply what is missing, or remove the reference to it";
     case "fix-dependency":
       return `fix ${help.name}, then apply both deployments again`;
     case "raise-memory":

@@ -82,6 +82,7 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   add(fields, [], { ...replica, replicas: `${spec.replicas}` });
   const digest = documentDigestOf(spec.template);
   add(fields, ["document"], digest && `(checksum ${digest})`);
+  add(fields, ["missing"], spec.template.missing);
   for (const { name, content, binary, secret } of spec.template.ownConfigs ?? []) {
     fields.set(formatPath(["configs", name, "content"]), {
       text: content,

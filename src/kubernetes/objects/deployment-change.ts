@@ -1,6 +1,7 @@
 /** Combines a translated workload with its current deployment. */
 import { isAutoscaled, withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { missingLengthMax, withoutDocument } from "../../model/deployment/template-document.ts";
 import { reachOf } from "../../model/network/reach.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -59,7 +60,7 @@ export function deploymentChangeOf(
     spec: withCurrentReplicaCount(started, {
       ...spec,
       replicas,
-      template: { ...spec.template, document },
+      template: { ...withoutDocument(spec.template), document, ...missingField(missing) },
       ...omitUndefined({ application }),
     }),
     before,
@@ -75,6 +76,12 @@ export function deploymentChangeOf(
 function withCountOf(sent: KubernetesObject, current: KubernetesObject): KubernetesObject {
   const metadata = { ...current.metadata, ...omitUndefined({ generation: sent.metadata.generation }) };
   return { ...current, metadata, spec: { ...specOf(current), replicas: specOf(sent)["replicas"] } };
+}
+
+function missingField(missing: readonly string[]): { readonly missing?: string } {
+  // A reference may have any name, even one that no object can have.
+  const text = missing.join(", ").replaceAll(/[^ -~]/g, "?");
+  return text === "" ? {} : { missing: text.slice(0, missingLengthMax) };
 }
 
 /** Returns whether the workload runs to completion with an unchanged pod. A new template would run it again. */

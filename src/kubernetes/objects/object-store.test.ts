@@ -2,6 +2,8 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { formatStatus } from "../../format/deployment-status.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import { defined } from "../../model/assert.ts";
 import { keyOf, type KubernetesObject } from "../object.ts";
 import { clientSideApply } from "../patch/apply.ts";
@@ -88,6 +90,22 @@ test("a workload waits for its Secret, and keeps running when the Secret is dele
     spec: { aliasMaps: [{ name: "front" }] },
   });
   expect((await open().get(key))?.missing).toEqual(["secret/db"]);
+});
+
+test("a workload that lacks its Secret has a problem, and muster scale does not start it", async () => {
+  const status = async () => {
+    const view = await web("lacking");
+    return formatStatus(view, problemsOf(view, { nowMs: Date.now() }));
+  };
+  await put("lacking", deployment(usesSecret));
+  expect(await status()).toBe("waiting for secret/db");
+  await expect(client.scale({ namespace: "lacking", name: "web" }, 1)).rejects.toThrow("secret/db");
+  await put("lacking", secret("one"));
+  await waitFor("it is healthy", async () => (await status()) === "ok");
+  await remove("Secret", "lacking", "db");
+  expect(await status()).toBe("ok; updates are waiting for secret/db");
+  await put("lacking", secret("one"));
+  expect(await status()).toBe("ok");
 });
 
 test("the count of muster scale appears in the object, and survives a reconciliation", async () => {

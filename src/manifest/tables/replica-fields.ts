@@ -30,7 +30,7 @@ import { vmFlags, vmForm } from "../schemas/vm-schema.ts";
 import { copiesForm, parseCopies } from "../schemas/copies-schema.ts";
 import { csiDriverForm } from "../schemas/csi-schema.ts";
 import { parseSubdomain } from "../values/alias-and-allow.ts";
-import { documentSchema } from "../schemas/document-schema.ts";
+import { documentSchema, missingSchema } from "../schemas/document-schema.ts";
 import { ownConfigsForm } from "../schemas/config-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
@@ -321,6 +321,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: { key: "x-api", as: "text" },
     otherNames: ["serviceAccountName", "automountServiceAccountToken"],
+  },
+  missing: {
+    form: { schema: v.optional(missingSchema), write: () => undefined },
+    type: "text",
+    meaning:
+      "What the tool that generated the manifest is still waiting for. The status shows it as a problem, and `muster scale` does not start the deployment if it is stopped. Changing it replaces no replica, and exported manifests omit it.",
+    example: "secret/db",
+    flags: [],
+    compose: undefined,
   },
   document: {
     // A document may contain passwords, so exported manifests, plans and one-off runs omit it.

@@ -19,7 +19,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
   const { application, after = {}, update = {}, place, guarantee, storageBytes } = spec;
-  const changes: Readonly<Record<Beside | "configs" | "document", string | false>> = {
+  const changes: Readonly<Record<Beside | "configs" | "document" | "missing", string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
@@ -34,6 +34,8 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
     configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",
+    missing:
+      spec.template.missing !== before.template.missing && `missing ${spec.template.missing ?? "nothing"}`,
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];
 }

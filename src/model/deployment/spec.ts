@@ -357,6 +357,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly oneOff?: OneOff;
   /** An opaque text that is stored with the version. It is not in the template hash, and no replica gets it. */
   readonly document?: string;
+  /** What the tool that generated the spec still lacks, such as `secret/db`. It is stored like `document`. */
+  readonly missing?: string;
   /** The scope of the replica's own API socket. If undefined, the replica has no socket. */
   readonly api?: ApiScope;
   /**
@@ -460,6 +462,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   ipc: 2,
   oneOff: 3,
   document: 4,
+  missing: 4,
   api: 3,
   configs: 3,
   ownConfigs: 4,

@@ -3,6 +3,7 @@ import type { ReplicaTemplate } from "./spec.ts";
 import { reloadedOwnConfigs } from "../storage/own-config.ts";
 
 export const templateDocumentBytesMax = 512 * 1024;
+export const missingLengthMax = 1024;
 
 export interface VersionDocument {
   readonly version: number;
@@ -10,9 +11,10 @@ export interface VersionDocument {
   readonly document: string;
 }
 
+/** Also removes `missing`, which no replica needs either. */
 export function withoutDocument(template: ReplicaTemplate): ReplicaTemplate {
-  const { document, ...rest } = template;
-  return document === undefined ? template : rest;
+  const { document, missing, ...rest } = template;
+  return (document ?? missing) === undefined ? template : rest;
 }
 
 /** Templates are immutable, and every list and status update needs their digests. */
@@ -27,13 +29,13 @@ export function documentDigestOf(template: ReplicaTemplate): string | undefined 
 
 const unhashedDigests = new WeakMap<ReplicaTemplate, string>();
 
-/** Returns a digest of the declared parts that the template hash omits: the document and reloaded own configs. */
+/** Returns a digest of the declared parts that the template hash omits: `document`, `missing` and reloaded own configs. */
 export function unhashedDigestOf(template: ReplicaTemplate): string | undefined {
   const known = unhashedDigests.get(template);
   if (known !== undefined) return known;
   const contents = reloadedOwnConfigs(template).map(({ content, binary }) => [checksum(content), binary]);
-  if (contents.length === 0) return documentDigestOf(template);
-  const digest = checksum(JSON.stringify([documentDigestOf(template), contents]));
+  if (contents.length === 0 && template.missing === undefined) return documentDigestOf(template);
+  const digest = checksum(JSON.stringify([documentDigestOf(template), contents, template.missing]));
   unhashedDigests.set(template, digest);
   return digest;
 }

@@ -158,6 +158,7 @@ export function sharedOf({
   oneOff: _oneOff,
   ownConfigs: _ownConfigs,
   document: _document,
+  missing: _missing,
   ...shared
 }: ReplicaTemplate): SharedSettings {
   return shared;

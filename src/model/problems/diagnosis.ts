@@ -37,7 +37,7 @@ export type Need = (typeof needs)[number];
 /** A suggested fix that is not a single command. */
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
-  | { readonly kind: "apply-again" | "add-copy-node" }
+  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" }
   /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
@@ -84,6 +84,7 @@ export type Symptom =
   | { readonly kind: "overloaded"; readonly max: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
   | { readonly kind: "awaits"; readonly reasons: readonly string[] }
+  | { readonly kind: "missing"; readonly missing: string; readonly isStopped: boolean }
   | { readonly kind: "held"; readonly images: string; readonly reasons: readonly string[] }
   | (Obstacle & { readonly volumes?: readonly string[]; readonly outdatedOn?: readonly string[] })
   | { readonly kind: "updating"; readonly updated: number; readonly desired: number }
@@ -195,6 +196,7 @@ export function problemsOfWatched(
     job !== undefined ||
     own.some(({ kind }) => !["restarted", "misplaced", "version-failed", "paused", "held"].includes(kind));
   const all = [
+    ...missingProblems(view),
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
     ...copiesProblems(view, around.nowMs),
@@ -231,6 +233,12 @@ function mayReport(replica: ReplicaView): boolean {
 /** Returns whether the deployment has exactly the desired number of replicas. */
 function isComplete({ replicas, desired }: Diagnosed): boolean {
   return replicas.length === desired && !replicas.some(isBeingRemoved);
+}
+
+function missingProblems({ outline: { missing }, job, desired }: Diagnosed): readonly DeploymentProblem[] {
+  if (missing === undefined) return [];
+  const isStopped = job === undefined ? desired === 0 : job.isStopped === true;
+  return [problem({ kind: "missing", missing, isStopped }, "attention", { kind: "apply-missing" })];
 }
 
 function startProblems(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {

@@ -18,10 +18,11 @@ export interface Outline {
   readonly canOverlap: boolean;
   readonly networkMode?: string;
   readonly isOneOff?: true;
+  readonly missing?: string;
 }
 
 export function outlineOf(template: ReplicaTemplate): Outline {
-  const { initContainers, containers, networkMode } = template;
+  const { initContainers, containers, networkMode, missing } = template;
   const all = needsImages(template) ? [...initContainers, ...containers] : [];
   return {
     images: all.map(({ name, image, pull }) => ({
@@ -31,7 +32,7 @@ export function outlineOf(template: ReplicaTemplate): Outline {
     })),
     dataVolumes: dataVolumesOf(template),
     canOverlap: canOverlap(template),
-    ...omitUndefined({ networkMode }),
+    ...omitUndefined({ networkMode, missing }),
     ...(template.oneOff === undefined ? {} : { isOneOff: true }),
   };
 }

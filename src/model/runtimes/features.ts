@@ -25,6 +25,7 @@ type Universal =
       | "stopTimeoutMs"
       | "networkMode"
       | "document"
+      | "missing"
       | "oneOff"
       | "configs"
       | "ownConfigs"

@@ -29,7 +29,7 @@ import { flag, text, texts, integerInRange } from "./body-values.ts";
 import { configNameSchema } from "../../wire/schemas/template.ts";
 import { csiParameterPattern } from "../../model/storage/csi.ts";
 import { parseSubdomain } from "../../manifest/values/alias-and-allow.ts";
-import { documentSchema } from "../../manifest/schemas/document-schema.ts";
+import { documentSchema, missingSchema } from "../../manifest/schemas/document-schema.ts";
 import { configContent } from "../../manifest/schemas/config-schema.ts";
 
 /** Returns a schema for text that is already canonical, meaning that `parse` returns it unchanged. */
@@ -90,6 +90,7 @@ const rules: TemplateRules = {
   text,
   args: texts,
   document: documentSchema,
+  missing: missingSchema,
   program: v.pipe(texts, v.minLength(1, "expected a command")),
   name: matching("a DNS label", fields.namePattern),
   image: v.pipe(

@@ -45,6 +45,7 @@ export function templateHashOf(template: ReplicaTemplate): string {
       configs: undefined,
       ownConfigs: hashedOwnConfigs(template),
       document: undefined,
+      missing: undefined,
     }),
   );
 }

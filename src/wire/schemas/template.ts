@@ -53,6 +53,7 @@ export interface TemplateRules {
 
   readonly text: Checked<string>;
   readonly document: Checked<string>;
+  readonly missing: Checked<string>;
   readonly args: Checked<string[]>;
   /** An executable and its arguments. */
   readonly program: Checked<string[]>;
@@ -343,6 +344,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
       is.object({ from: optional(is.name), replica: optional(countSchema) } satisfies FieldsOf<OneOff>),
     ),
     document: optional(is.document),
+    missing: optional(is.missing),
     api: optional(is.choice(apiScopes)),
     configs: optional(copiesSchema),
     ownConfigs: optional(ownConfigsOf(is)),
@@ -370,6 +372,7 @@ export const peerRules: TemplateRules = {
   mark: v.literal(true),
   text: v.string(),
   document: v.string(),
+  missing: word,
   args,
   program: args,
   name: word,

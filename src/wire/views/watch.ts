@@ -30,6 +30,7 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
       canOverlap: v.boolean(),
       networkMode: v.exactOptional(v.string()),
       isOneOff: v.exactOptional(v.literal(true)),
+      missing: v.exactOptional(v.string()),
     } satisfies FieldsOf<Outline>),
   } satisfies FieldsOf<WatchedDeployment>);
 }

@@ -42,7 +42,7 @@ export async function equivalentDeployments(
   // A manifest has no field for messages, so they go to standard error even with `--json`.
   const { declarations, resolved } = await resolveObjects(undefined, declared, messageOutput(context, {}));
   return deploymentsIn(declarations).map((spec) => {
-    const { document: _document, ...template } = spec.template;
+    const { document: _document, missing: _missing, ...template } = spec.template;
     const isTranslated = resolved?.workloads.has(deploymentName(spec)) === true;
     return { kind: "deployment", spec: isTranslated ? { ...spec, template } : spec };
   });

@@ -113,6 +113,13 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
         message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
         next: "say by job.parallel how many work at a time",
       });
+    const { missing } = draft.spec.template;
+    if (missing !== undefined && isStopped(draft.spec) && change.replicas > 0)
+      return refused({
+        code: "invalid-request",
+        message: `${name} cannot start without ${missing}`,
+        next: "apply what is missing, or remove the reference to it",
+      });
     if (isAutoscaled(draft.spec) && change.replicas > 0)
       return refused({
         code: "invalid-request",
