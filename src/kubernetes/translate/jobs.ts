@@ -24,6 +24,10 @@ export function jobFields({ root, spec, pod }: Workload): DraftMap {
   const [ofJob, ofPod] = [job.get("activeDeadlineSeconds"), pod.get("activeDeadlineSeconds")];
   if (ofJob.isSet && (retries.value !== 0 || (completions.value ?? 1) > 1))
     ofJob.note("limits each attempt, not the whole Job");
+  if (job.get("completionMode").value === "Indexed" && pod.get("subdomain").isSet)
+    pod
+      .get("subdomain")
+      .note("a host name ends in the replica number, which may differ from the completion index");
   const overlap = choose(cron.get("concurrencyPolicy"), {
     Allow: "wait",
     Forbid: "skip",

@@ -13,7 +13,7 @@ import { translateIngresses, type Host } from "./network/ingresses.ts";
 import { accessOf, translatePolicies, type Policy } from "./network/policies.ts";
 import { translateServices, type Services } from "./network/services.ts";
 import { ObjectIndex, type MultiMap } from "./object-index.ts";
-import { allowsManyPods, checkClaim, claimTemplatesOf, replicationOf } from "./pod/claims.ts";
+import { allowsManyPods, checkClaim, checkClaimName, claimTemplatesOf, replicationOf } from "./pod/claims.ts";
 import { placeOf } from "./pod/placement.ts";
 import { podFields } from "./pod/pod.ts";
 import { declaredPortsOf } from "./pod/ports.ts";
@@ -120,6 +120,8 @@ function translateWorkload(workload: Workload, context: Context): TranslatedWork
       "the service account has a role, but the pods get no token: calls to the Kubernetes API fail",
     );
   for (const claim of claimTemplatesOf(workload)) checkClaim(claim, [workload]);
+  for (const volume of pod.get("volumes").items())
+    checkClaimName(volume.get("persistentVolumeClaim").get("claimName"), index);
 
   const references = new References(index);
   const volumes = new Volumes(workload, references);

@@ -8,6 +8,7 @@ interface IngressOptions {
   allowsRedirect: boolean;
   forcesRedirect: boolean;
   isPassthrough: boolean;
+  stripsPath: boolean;
 }
 
 /** Annotations of deployment tools, which no ingress controller reads. */
@@ -16,21 +17,34 @@ const toolPattern = /^(kubectl\.kubernetes\.io|(meta\.)?helm\.sh|argocd\.argopro
 const refusedPattern =
   /(?<![a-z])o?auth(?!ors?$)|jwt|rewrite|snippet|middleware|plugins|modsecurity|waf|(deny|black|block|allow|white)-?list|inbound-cidrs|strip-path|^canary$|^(permanent|temporal)-redirect$|tls\.options/;
 
-/** `hasPaths` is whether the Ingress has a path other than `/`. */
-export function optionsOf(ingress: Field<Ingress>, hasPaths: boolean): IngressOptions {
+/** `strippingTargets` has, for each path, the `rewrite-target` that only removes its prefix. */
+export function optionsOf(
+  ingress: Field<Ingress>,
+  strippingTargets: readonly (string | undefined)[],
+): IngressOptions {
   const options: IngressOptions = {
     fields: {},
     allowsRedirect: true,
     forcesRedirect: false,
     isPassthrough: false,
+    stripsPath: false,
   };
   const { fields } = options;
   for (const [key, annotation] of ingress.get("metadata").get("annotations").entries()) {
     const name = key.slice(key.indexOf("/") + 1);
     const value = annotation.value?.trim() ?? "";
     if (toolPattern.test(key) || value === "") continue;
-    if (name === "rewrite-target" && value === "/" && !hasPaths) continue;
     switch (name) {
+      case "rewrite-target":
+        options.stripsPath = strippingTargets.every((target) => target === value);
+        if (!options.stripsPath)
+          annotation.error(
+            "a rewrite can only remove a prefix: use the target /$2, and write each path as /PREFIX(/|$)(.*)",
+          );
+        break;
+      case "use-regex":
+        // Each path is checked for regular expressions anyway.
+        break;
       case "proxy-body-size":
       case "client-max-body-size":
         // The units of nginx are binary, and 0 means no limit.

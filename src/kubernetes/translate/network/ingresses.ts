@@ -21,21 +21,36 @@ interface Route {
   readonly host: Field<string>;
   /** Absent for all paths. */
   readonly path: Field<string>;
+  /** The value of `rewrite-target` that removes the path from a request, if there is one. */
+  readonly strippingTarget?: string | undefined;
   readonly backend: Field<IngressBackend>;
   readonly isDefault: boolean;
 }
 
-function pathOf(item: Field<HTTPIngressPath>): Field<string> {
+/** The usual endings of a regular expression for a prefix, with the reference to the rest of the path. */
+const prefixEndings = [
+  ["(/|$)(.*)", "/$2"],
+  ["/()(.*)", "/$2"],
+  ["/?(.*)", "/$1"],
+  ["/(.*)", "/$1"],
+  ["/.*", undefined],
+] as const;
+
+function pathOf(item: Field<HTTPIngressPath>): Pick<Route, "path" | "strippingTarget"> {
   const type = item.get("pathType");
   if (type.value === "Exact")
     type.error("Exact is not supported, because the ingress matches prefixes: use Prefix");
   else choose(type, { Prefix: true, ImplementationSpecific: true });
   const path = item.get("path");
-  return path.map((text) => {
-    if (/[()[\]|^$+?\\]|\.\*/.test(text))
-      path.error("regular expressions are not supported: use a path prefix");
-    return text.replace(/\/\*?$/, "") || undefined;
-  });
+  const text = path.value ?? "";
+  const [ending = "", target] = prefixEndings.find(([one]) => text.endsWith(one)) ?? [];
+  const prefix = text.slice(0, text.length - ending.length);
+  if (/[()[\]|^$+?\\]|\.\*/.test(prefix))
+    path.error("this regular expression is not supported: use a path prefix");
+  return {
+    path: path.with(prefix.replace(/\/\*?$/, "") || undefined),
+    strippingTarget: /^\/?\*?$/.test(text) ? "/" : target,
+  };
 }
 
 function routesOf(ingress: Field<Ingress>): readonly Route[] {
@@ -49,7 +64,7 @@ function routesOf(ingress: Field<Ingress>): readonly Route[] {
       .get("http")
       .get("paths")
       .items()
-      .map((item) => ({ host, path: pathOf(item), backend: item.get("backend"), isDefault: false })),
+      .map((item) => ({ host, ...pathOf(item), backend: item.get("backend"), isDefault: false })),
   );
   const backend = spec.get("defaultBackend");
   const hosts = backend.isSet ? [backend.with(anyHost), ...rules.map(({ host }) => host)] : [];
@@ -105,7 +120,7 @@ export function translateIngresses(index: ObjectIndex): MultiMap<Workload, Host>
     const routes = routesOf(ingress);
     const options = optionsOf(
       ingress,
-      routes.some(({ path }) => path.isSet),
+      routes.map(({ isDefault, strippingTarget }) => (isDefault ? "/" : strippingTarget)),
     );
     return routes.map((route) => ({ ...route, ingress, options }));
   });
@@ -137,6 +152,7 @@ export function translateIngresses(index: ObjectIndex): MultiMap<Workload, Host>
       host,
       path,
       port: backend.target,
+      stripPath: (options.stripsPath && path.isSet) || undefined,
       redirect: redirects || options.isPassthrough ? undefined : false,
       ...options.fields,
     });

@@ -124,6 +124,27 @@ describe("an Ingress", () => {
     ]);
   });
 
+  test.each<[string, string, object | undefined]>([
+    ["/api(/|$)(.*)", "/$2", { path: "/api", stripPath: true }],
+    ["/api/v1/(.*)", "/$1", { path: "/api/v1", stripPath: true }],
+    ["/?(.*)", "/$1", {}],
+    ["/()(.*)", "/$2", {}],
+    ["/", "/", {}],
+    ["/api/?(.*)", "", { path: "/api" }],
+    ["/.*", "", {}],
+    ["/api(/|$)(.*)", "/$1", undefined],
+    ["/api/(.*)", "/public/$1", undefined],
+    ["/(a|b)/(.*)", "/$1", undefined],
+    ["/api", "/", undefined],
+  ])("with the path %s and the rewrite target %j gives %j", (path, target, expected) => {
+    const one = ingress(
+      rules(`path: "${path}", pathType: ImplementationSpecific`),
+      `rewrite-target: "${target}"`,
+    );
+    if (expected === undefined) expect(placesOf("error", web, service(), one)).not.toEqual([]);
+    else expect(hostsOf(one)).toEqual([{ ...site, redirect: false, ...expected }]);
+  });
+
   test("that repeats another's path gets a warning", () => {
     const both = [ingress(rules()), object("Ingress", "copy", `spec: {${rules()}}`)];
     expect(hostsOf(...both)).toHaveLength(1);

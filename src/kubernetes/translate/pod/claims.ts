@@ -6,6 +6,7 @@ import { formatKey } from "../../object.ts";
 import type { DraftMap } from "../draft.ts";
 import type { Field } from "../field.ts";
 import { volumeNameOf } from "../names.ts";
+import type { ObjectIndex } from "../object-index.ts";
 import type { Workload } from "../workload.ts";
 import { quantityOf } from "./downward-api.ts";
 
@@ -65,6 +66,17 @@ export function checkClaim(claim: Claim, users: readonly Workload[]): void {
   if (allowsManyPods(claim)) modes.note("all pods that mount this claim run on the node that stores it");
   if (modes.value?.includes("ReadWriteOncePod"))
     modes.warning("ReadWriteOncePod is not enforced: several pods on the volume's node can mount it");
+}
+
+/** Warns of a name `TEMPLATE-STATEFULSET-NUMBER`, which in Kubernetes is the claim of one of the set's pods. */
+export function checkClaimName(name: Field<string>, index: ObjectIndex): void {
+  const stem = /^(.{3,253})-\d+$/.exec(name.value ?? "")?.[1] ?? "";
+  for (const { index: at } of stem.matchAll(/-/g))
+    for (const owner of index.workloadsNamed(stem.slice(at + 1)))
+      if (claimTemplatesOf(owner).some(({ value }) => value?.metadata?.name === stem.slice(0, at)))
+        name.warning(
+          `does not refer to the data of ${formatKey(owner)}, whose volumes only its own pods can mount: use a sidecar there, or a claim of another name in both workloads`,
+        );
 }
 
 /** Returns the fields of a mount that select the claim's volume. */

@@ -80,11 +80,15 @@ function termConstraints(term: Field<NodeSelectorTerm>, isRequired: boolean): Co
 function nodeRulesOf({ pod }: Workload): Rules {
   const affinity = pod.get("affinity").get("nodeAffinity");
   const terms = affinity.get(required).get("nodeSelectorTerms");
-  const [weakest = [], ...others] = terms
+  const alternatives = terms
     .items()
     .filter(({ value }) => !isEmpty(value))
     .map((term) => termConstraints(term, true))
     .sort((a, b) => a.length - b.length);
+  const admitsAll = architectures.every((arch) =>
+    alternatives.some((term) => term.every(({ value }) => value === `arch=${arch}`)),
+  );
+  const [weakest = [], ...others] = admitsAll ? [] : alternatives;
   // A term that includes the weakest one admits no further node.
   if (
     !others.every((other) =>

@@ -131,3 +131,25 @@ test.each<[Parts, string]>([
 ])("the pod %j is refused at %s", (parts, path) => {
   expect(placesOf("error", workload(parts))).toEqual([`deployment/web spec.template.spec.${path}`]);
 });
+
+test("preStop.sleep delays the stop signal", () => {
+  expect(containerOf({ container: "lifecycle: {preStop: {sleep: {seconds: 5}}}" }).preStop).toEqual(
+    containerOf({ container: 'lifecycle: {preStop: {exec: {command: [sleep, "5"]}}}' }).preStop,
+  );
+});
+
+test("alternative terms for both architectures admit every node", () => {
+  const terms = ["amd64", "s390x", "arm64"].map(
+    (arch) => `key: kubernetes.io/arch, operator: In, values: [${arch}]`,
+  );
+  expect(specOf(workload({ pod: nodes(...terms) })).place).toBeUndefined();
+});
+
+test("an indexed Job with a subdomain gets a note about its host names", () => {
+  const job = workload({
+    kind: "Job",
+    spec: "completionMode: Indexed, completions: 2",
+    pod: "subdomain: peers",
+  });
+  expect(placesOf("note", job)).toEqual(["job/web spec.template.spec.subdomain"]);
+});

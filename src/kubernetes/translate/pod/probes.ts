@@ -1,5 +1,5 @@
 /** Translates a container's probes and lifecycle hooks. */
-import type { Container, HTTPGetAction, Probe } from "kubernetes-types/core/v1";
+import type { Container, HTTPGetAction, Probe, SleepAction } from "kubernetes-types/core/v1";
 import type { Draft, DraftMap } from "../draft.ts";
 import { atMost, choose, isEmpty, type Field } from "../field.ts";
 import { declaredPort, runningContainers, type Workload } from "../workload.ts";
@@ -56,7 +56,13 @@ export function lifecycleOf(
     .or(container.get("readinessProbe"))
     .or(container.get("livenessProbe"));
   const hook = container.get("lifecycle").get("preStop");
-  const [exec, http] = [hook.get("exec").get("command"), hook.get("httpGet")];
+  const [exec, http] = [
+    hook
+      .get("exec")
+      .get("command")
+      .or(sleepCommandOf(hook.get("sleep"))),
+    hook.get("httpGet"),
+  ];
   // Kubernetes also skips the hook if there is no grace period.
   const hasHook = (exec.isSet || http.isSet) && workload.pod.get("terminationGracePeriodSeconds").value !== 0;
   return {
@@ -64,6 +70,14 @@ export function lifecycleOf(
     preStop: hasHook ? hook.with({ exec, http: requestOf(http, portOf) }) : undefined,
     stopSignal: container.get("lifecycle").as<{ stopSignal?: string }>().get("stopSignal"),
   };
+}
+
+function sleepCommandOf(sleep: Field<SleepAction>): Field<string[]> {
+  return sleep.get("seconds").map((seconds) => {
+    if (seconds === 0) return undefined;
+    sleep.note("runs the image's sleep command; an image without one gets the stop signal at once");
+    return ["sleep", String(seconds)];
+  });
 }
 
 function requestOf(request: Field<HTTPGetAction>, portOf: PortResolver): Draft {

@@ -137,3 +137,16 @@ test.each<[string, Parts[]]>([
     "persistentvolumeclaim/data spec.storageClassName",
   ]);
 });
+
+test("a claim with the name of a StatefulSet's claim gets a warning, because it has other data", () => {
+  const db = workload({
+    kind: "StatefulSet",
+    name: "my-db",
+    spec: `volumeClaimTemplates: [${JSON.stringify(claim())}]`,
+  });
+  const backup = workload(mounting("persistentVolumeClaim: {claimName: data-my-db-0}"));
+  expect(placesOf("warning", db, backup, claim("", "data-my-db-1"), claim("", "logs-my-db-0"))).toEqual([
+    "persistentvolumeclaim/data-my-db-1 metadata.name",
+    "deployment/web spec.template.spec.volumes[0].persistentVolumeClaim.claimName",
+  ]);
+});

@@ -1,16 +1,19 @@
 /** The checks of an object that apply whether or not a workload uses it. */
-import type { ConfigMap, Secret } from "kubernetes-types/core/v1";
+import type { ConfigMap, PersistentVolumeClaim, Secret } from "kubernetes-types/core/v1";
 import type { Field } from "../field.ts";
 import { noteOtherNamespaces } from "../network/other-namespaces.ts";
 import type { ObjectIndex } from "../object-index.ts";
-import { checkClaim } from "../pod/claims.ts";
+import { checkClaim, checkClaimName } from "../pod/claims.ts";
 import { kindRules, otherKinds } from "./kind-rules.ts";
 import { applyRule } from "./rule.ts";
 
 export function checkObject(root: Field, index: ObjectIndex): void {
   const { kind, name } = root.object;
   applyRule(kindRules[kind] ?? otherKinds, root);
-  if (kind === "PersistentVolumeClaim") checkClaim(root.as(), index.usersOf(kind, name));
+  if (kind === "PersistentVolumeClaim") {
+    checkClaim(root.as(), index.usersOf(kind, name));
+    checkClaimName(root.as<PersistentVolumeClaim>().get("metadata").get("name"), index);
+  }
   if (kind === "ConfigMap")
     for (const [, entry] of root.as<ConfigMap>().get("data").entries())
       noteOtherNamespaces(entry, entry.value ?? "");

@@ -52,7 +52,7 @@ const container: Rules = {
     postStart: refused("run the command in an init container, or in the container's own command"),
     preStop: {
       ...actions,
-      sleep: ignored("Muster stops routing to a replica before it sends the stop signal"),
+      sleep: supported("seconds"),
       tcpSocket: ignored("Kubernetes does not run such a hook either"),
     },
   },
