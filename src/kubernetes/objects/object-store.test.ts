@@ -102,6 +102,8 @@ test("a workload that lacks its Secret has a problem, and muster scale does not 
   await expect(client.scale({ namespace: "lacking", name: "web" }, 1)).rejects.toThrow("secret/db");
   await put("lacking", secret("one"));
   await waitFor("it is healthy", async () => (await status()) === "ok");
+  // A rollback must not reach the template without the Secret.
+  expect(await client.documents.ofVersions({ namespace: "lacking", name: "web" })).toHaveLength(1);
   await remove("Secret", "lacking", "db");
   expect(await status()).toBe("ok; updates are waiting for secret/db");
   await put("lacking", secret("one"));

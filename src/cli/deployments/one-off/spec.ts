@@ -82,6 +82,12 @@ async function specFromDeployment(
 ): Promise<OneOffRun> {
   const { key, replica } = replicaTarget(line.from, line.namespace);
   const view = await client.inspect(key);
+  const { missing } = view.spec.template;
+  if (missing !== undefined && view.spec.replicas === 0)
+    throw usageFailure(
+      `the deployment ${key.name} cannot run without ${missing}`,
+      "apply what is missing first",
+    );
   const {
     initContainers: _init,
     containers,

@@ -1,6 +1,7 @@
 /** Replaces the desired spec: chooses its slots and records the previous version. */
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
+import { isStopped } from "../../../model/deployment/replica-count.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { isAvailableIn, slotsWithout, type Draft } from "./draft.ts";
 import { applyDependencies } from "../dependencies.ts";
@@ -142,8 +143,11 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   // A version that runs in at least half of the replicas counts as working even during its monitoring period,
   // because a user may apply the next version before that period ends.
   const hasRun = !isUnderWay || before.hasRun === true || isFullyRolledOut(draft);
+  const { missing, ...template } = draft.spec.template;
+  // A version that could not start without what it lacked is no target for a rollback.
+  const isIncomplete = missing !== undefined && isStopped(draft.spec);
   const about = {
-    ...{ version, declaredMs, templateHash: draft.templateHash, template: draft.spec.template },
+    ...{ version, declaredMs, templateHash: draft.templateHash, template },
   };
   const gone: FormerVersion = hasFailed
     ? { ...about, outcome: "failed", cause: failed.cause }
@@ -158,6 +162,6 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
     // A pause caused by a failure does not carry over, because the next version is the fix.
     ...(isPaused === true && !hasFailed && resumes !== true ? { isPaused } : {}),
     ...omitUndefined({ failure }),
-    former: boundedVersions([...former, gone]),
+    former: boundedVersions(isIncomplete ? former : [...former, gone]),
   };
 }

@@ -94,6 +94,7 @@ function endOf({ phase, restarts, containers, message }: PromiseRecord): string 
   if (unstartable !== undefined)
     return `cannot start: ${unstartable.message ?? message ?? "its program was not found"}`;
   if (restarts < restartsMax) return undefined;
-  const end = containers.find(({ lastEnd }) => lastEnd !== undefined)?.lastEnd ?? message;
+  const end =
+    containers.find((one) => one.phase !== "completed" && one.lastEnd !== undefined)?.lastEnd ?? message;
   return `exited ${restarts + 1} times${end === undefined ? "" : `, most recently: ${end}`}`;
 }

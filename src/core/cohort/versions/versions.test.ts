@@ -243,3 +243,19 @@ test("the version history is bounded by count and size, and always keeps the las
     2, 3,
   ]);
 });
+
+test("a crash loop is described by the crashing container, not by a completed init container", () => {
+  const init: ContainerReport = {
+    ...container,
+    name: "init",
+    isInit: true,
+    phase: "completed",
+    restarts: 0,
+    lastEnd: "exited with 0",
+  };
+  const harness = declare(running(), "web:2").report("c", "g/3", 5, "backoff", {
+    restarts: 3,
+    containers: [init, container],
+  });
+  expect(rolloutOf(harness).failure).toEqual(failure);
+});
