@@ -357,7 +357,7 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly oneOff?: OneOff;
   /** An opaque text that is stored with the version. It is not in the template hash, and no replica gets it. */
   readonly document?: string;
-  /** What the tool that generated the spec still lacks, such as `secret/db`. It is stored like `document`. */
+  /** The inputs that the spec's generator still lacks, such as `secret/db`. Stored like `document`. */
   readonly missing?: string;
   /** The scope of the replica's own API socket. If undefined, the replica has no socket. */
   readonly api?: ApiScope;
