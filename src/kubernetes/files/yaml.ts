@@ -1,5 +1,7 @@
 /** Reads YAML or JSON with the result that kubectl gets. */
-import type { Scalar } from "yaml";
+import { Lexer, type Scalar } from "yaml";
+import { readText } from "../../manifest/yaml/decoding.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Fault } from "../../manifest/yaml/source.ts";
 import { treesOf } from "../../manifest/yaml/tree-reader.ts";
 import { placeOf, plainValue, type Origin, type Tree, type TreeSource } from "../../manifest/yaml/tree.ts";
@@ -16,6 +18,8 @@ export type TypedTree = Tree<TreeSource, Typed>;
 const lengthMax = 8 * 1024 * 1024;
 /** Limits after aliases are expanded. A small file has a lower limit on values, so that a bomb costs little. */
 const [valuesMin, valuesMax, expandedLengthMax] = [50_000, 500_000, 2 * lengthMax];
+/** The parser needs up to 1 KB for each token. A line of a manifest has about eight tokens. */
+const tokensMax = 500_000;
 const depthMax = 100;
 const messagesMax = 100;
 
@@ -27,6 +31,11 @@ export interface YamlFile {
 }
 
 export function readYaml(source: string | Uint8Array, file: string | undefined): YamlFile {
+  const line = lineOfExcessToken(source);
+  if (line !== undefined) {
+    const message = `the file has more than ${tokensMax} YAML tokens; split it`;
+    return { trees: [], errors: [{ ...omitUndefined({ file }), line, column: 1, message }], notes: [] };
+  }
   const { parsed, placeAt, unreadable } = parseLeniently(source, file, lengthMax);
   const errors: Fault[] = unreadable === undefined ? [] : [unreadable];
   const notes: Fault[] = [];
@@ -62,6 +71,16 @@ export function readYaml(source: string | Uint8Array, file: string | undefined):
     onDuplicate: (at) => add(notes, at, "duplicate key; the last value is used"),
   });
   return { trees: trees.filter(({ kind }) => kind !== "nothing"), errors, notes };
+}
+
+/** Returns the line at which the text exceeds `tokensMax`, if it does. The lexer needs no memory per token. */
+function lineOfExcessToken(source: string | Uint8Array): number | undefined {
+  let [count, line] = [0, 1];
+  for (const token of new Lexer().lex(readText(source).text)) {
+    if (++count > tokensMax) return line;
+    for (let at = token.indexOf("\n"); at >= 0; at = token.indexOf("\n", at + 1)) line++;
+  }
+  return undefined;
 }
 
 export function valueOf(tree: TypedTree): unknown {

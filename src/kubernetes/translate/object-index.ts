@@ -34,6 +34,8 @@ export class ObjectIndex {
   /** Sorted by kind and name, so that the order of the input has no effect. */
   readonly roots: readonly Field[];
   readonly workloads: readonly Workload[];
+  /** The number of keys that workloads have imported from whole ConfigMaps and Secrets so far. */
+  importedKeys = 0;
   private readonly byName = new Map<string, Field>();
   private readonly workloadsByName = new MultiMap<string, Workload>();
   /** Has the keys `KEY` and `KEY=VALUE`. */

@@ -9,6 +9,7 @@ import { scalingOf, translateAutoscalers, type Autoscaler } from "./autoscalers.
 import { affectedBy, dependentsOf } from "./dependencies.ts";
 import { parseDraft } from "./draft.ts";
 import { jobFields } from "./jobs.ts";
+import { Budget, selectsTooMany } from "./limits.ts";
 import { translateIngresses, type Host } from "./network/ingresses.ts";
 import { accessOf, translatePolicies, type Policy } from "./network/policies.ts";
 import { translateServices, type Services } from "./network/services.ts";
@@ -37,6 +38,7 @@ interface Context extends Services {
 export function translate({ objects, changed }: TranslationInput): Translation {
   const diagnostics: Diagnostic[] = [];
   const index = new ObjectIndex(objects, diagnostics);
+  if (selectsTooMany(index)) return { workloads: [], diagnostics };
   const context: Context = {
     index,
     diagnostics,
@@ -59,12 +61,13 @@ export function translate({ objects, changed }: TranslationInput): Translation {
   const blocked = new Set(
     covered.filter(({ object }) => refused.has(object)).flatMap((root) => dependentsOf(root, index)),
   );
-  const workloads = index.workloads
-    .filter((workload) => affected.has(workload))
-    .flatMap((workload) => {
-      const translated = translateWorkload(workload, context);
-      return translated === undefined || blocked.has(workload) ? [] : translated;
-    });
+  const workloads: TranslatedWorkload[] = [];
+  const budget = new Budget();
+  for (const workload of index.workloads.filter((one) => affected.has(one))) {
+    const translated = translateWorkload(workload, context);
+    if (!budget.spend(workload, translated)) break;
+    if (translated !== undefined && !blocked.has(workload)) workloads.push(translated);
+  }
   const coveredKeys = new Set(covered.map(({ object }) => object));
   const relevant = diagnostics.filter(({ severity, object }) =>
     severity === "note" ? written.has(idOf(object)) : coveredKeys.has(object),

@@ -28,6 +28,8 @@ export function dataReference(
   return { kind, name: field.get("name"), optional: field.get("optional") };
 }
 
+const importedKeysMax = 100_000;
+
 const sections = ["data", "binaryData"] as const;
 
 function entryOf(key: string, origin: Field<string>): DataEntry {
@@ -54,9 +56,15 @@ export class References {
 
   entries({ kind, name, optional }: DataReference): readonly DataEntry[] {
     const object = this.object<ConfigMap>(kind, name, optional.value);
-    return sections
-      .flatMap((section) => object?.get(section).entries() ?? [])
-      .map(([key, origin]) => entryOf(key, origin));
+    if (this.index.importedKeys > importedKeysMax)
+      return (
+        name.error(
+          `the workloads of this namespace import more than ${importedKeysMax} keys as variables or files: import only the needed keys`,
+        ) ?? []
+      );
+    const entries = sections.flatMap((section) => object?.get(section).entries() ?? []);
+    this.index.importedKeys += entries.length;
+    return entries.map(([key, origin]) => entryOf(key, origin));
   }
 
   entry({ kind, name, optional }: DataReference, { value: key = "" }: Field<string>): DataEntry | undefined {
