@@ -15,7 +15,6 @@ import { settingsOf } from "./agent/up.ts";
 import { nodeOptions } from "./agent/up-settings.ts";
 import { runtimeFindings } from "../../doctor/runtime-findings.ts";
 import { copiesFinding } from "../../doctor/copies-finding.ts";
-import { missingByRuntime, missingForCopies } from "../../node/compose.ts";
 
 /** The output of `--json`. */
 interface Examination {
@@ -70,6 +69,7 @@ async function examineHere(
     port: Number(/:(\d+)$/.exec(options.listen)?.[1] ?? defaultPort),
     ...(await queryAgent(socketOf(flags, context))),
   });
+  const { missingByRuntime, missingForCopies } = await import("../../node/compose.ts");
   const findings = [
     ...examine(facts),
     ...runtimeFindings(missingByRuntime(options), options.refuseRuntimes),

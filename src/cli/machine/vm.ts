@@ -3,7 +3,6 @@ import { existsSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { prepareVms } from "../../node/compose.ts";
 import { claimDataDirectory } from "../../node/data-directory.ts";
 import type { CommandEntry } from "../program.ts";
 import { groups } from "../usage/groups.ts";
@@ -44,6 +43,7 @@ function registerVm(program: Program, context: CliContext): void {
       const dataDirectory = dataDirectoryOf(flags, context);
       const configured = flags.vmDir ?? (await settingsOf(flags, {}, context)).config.vmDir;
       if (configured === undefined) claimDataDirectory(dataDirectory);
+      const { prepareVms } = await import("../../node/compose.ts");
       const prepared = await prepareVms({
         directory: resolve(configured ?? join(dataDirectory, "vm-guest")),
         kernel,

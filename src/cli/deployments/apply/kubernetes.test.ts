@@ -335,11 +335,11 @@ test("a Secret that a workload outside the files needs is not pruned", async () 
   expect(await stored()).toEqual(["Secret.db", "web"]);
 });
 
-test("only a Kubernetes file makes apply load src/kubernetes", async () => {
+test("applying a Muster manifest loads neither src/kubernetes nor the agent", async () => {
   const preload = join(node.directory, "preload.ts");
   await Bun.write(
     preload,
-    'process.on("exit", () => console.log(Object.keys(require.cache).some((path) => path.includes("/src/kubernetes/"))));',
+    'process.on("exit", () => console.log(Object.keys(require.cache).some((path) => /src.(kubernetes.|node.agent)/.test(path))));',
   );
   const loads = async (text: string): Promise<string> => {
     const command = [
