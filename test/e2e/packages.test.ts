@@ -122,9 +122,10 @@ describe.skipIf(isSkipped)("packages", () => {
     // Iterating over a Set also visits the items added meanwhile.
     for (const path of reached) {
       const text = readFileSync(join(project, path), "utf8");
-      const naming = /(?:\bfrom|\bimport|\bimport\(|\bsrc=|\bhref=)\s*"(\.[^"]+\.(?:tsx?|css))"/g;
+      const naming = /(?:\bfrom|\bimport|\bimport\(|\bsrc=|\bhref=)\s*"(\.[^"]+\.(?:tsx?|css|json))"/g;
       for (const [, name = ""] of text.matchAll(naming)) reached.add(normalize(join(dirname(path), name)));
     }
+    reached.delete("package.json");
     // Exclude surplus files under "files" in package.json.
     expect(packed.toSorted()).toEqual([...reached].toSorted());
   });
