@@ -302,6 +302,7 @@ test("a list is complete or fails, even when no node with the index responds", a
     sizes.add(await sizeOf(deployments.list(namespace, { complete: true })));
     expect(await sizeOf(deployments.list(namespace))).toBeNumber();
   }
+  expect(await sizeOf(documents.list(undefined))).toBeNumber();
   expect(sizes).toContain("failed");
   expect(sizes).not.toContain(0);
 });

@@ -3,7 +3,6 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { DocumentsApi, DocumentWriteOptions } from "../../api/documents.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { DeploymentId } from "../../model/ids.ts";
 import { type Outcome, ok, refused } from "../../model/outcome.ts";
 import { documentViewOf } from "../../model/storage/document-cohort.ts";
 import {
@@ -15,7 +14,7 @@ import {
   type DocumentView,
 } from "../../model/storage/document.ts";
 import { noSteward } from "../cohorts/routing/no-steward.ts";
-import { livingCharter } from "../requests/deployments/look-up.ts";
+import { livingCharter, lookUp } from "../requests/deployments/look-up.ts";
 import { lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort, serveDocumentReads, type MemberRead, type Part } from "./document-members.ts";
 import { damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
@@ -38,7 +37,11 @@ export class Documents implements DocumentsApi {
 
   async list(namespace: string | undefined): Promise<readonly DocumentView[]> {
     const { directory, groups } = this.#ports;
-    const ids = new Set(await directory.documentsOf(namespace, indexCheck(this.#ports)));
+    // The list of all namespaces has what the live nodes know, so that the last machine can write a backup.
+    const isComplete = namespace !== undefined;
+    const ids = new Set(
+      await directory.documentsOf(namespace, isComplete ? indexCheck(this.#ports) : undefined),
+    );
     for (const { charter } of await groups.allCreated())
       if (isDocument(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
@@ -46,7 +49,10 @@ export class Documents implements DocumentsApi {
     const rest = ids.values();
     const work = async (): Promise<void> => {
       for (const id of rest) {
-        const view = await this.#viewOf(id);
+        const charter = isComplete
+          ? await listedCharter(this.#ports, id)
+          : (await lookUp(this.#ports, id)).charter;
+        const view = await this.#viewOf(charter);
         if (view !== undefined) views.push(view);
       }
     };
@@ -106,8 +112,7 @@ export class Documents implements DocumentsApi {
     return document === undefined ? refused(damagedDocument(key)) : ok({ ...read, document });
   }
 
-  async #viewOf(id: DeploymentId): Promise<DocumentView | undefined> {
-    const charter = await listedCharter(this.#ports, id);
+  async #viewOf(charter: Charter | undefined): Promise<DocumentView | undefined> {
     if (charter?.deleted !== false) return undefined;
     const read = await this.#read(charter, "metadata");
     if (read?.isDeleted === true) return undefined;

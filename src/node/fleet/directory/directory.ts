@@ -296,7 +296,7 @@ export class Directory {
   }
 
   /** Like `deploymentsOf`, for documents. */
-  async documentsOf(namespace: string | undefined, check: IndexCheck): Promise<readonly DeploymentId[]> {
+  async documentsOf(namespace: string | undefined, check?: IndexCheck): Promise<readonly DeploymentId[]> {
     return idsIn(await this.#indexed(namespace, documentIndexRefOf, check));
   }
 
