@@ -1,13 +1,13 @@
 /** Each replication invariant is necessary, and the checker notices its absence. */
 import { expect, test } from "bun:test";
-import { seeds } from "../../test/rounds.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
 import { mutants } from "./mutants.ts";
 import { replicationStorm } from "./storm.ts";
 
 const script = new URL("./run-mutant.ts", import.meta.url).pathname;
 const timeoutMs = 600_000;
 
-test.each(Object.entries(mutants))(
+test.skipIf(!isLong).each(Object.entries(mutants))(
   "storms fail only with the mutant %s",
   async (name, { faults, lateCalls = 0 }) => {
     await using child = Bun.spawn([process.execPath, script, name], { stderr: "inherit" });
