@@ -7,6 +7,8 @@ import { replicationStorm } from "./storm.ts";
 const script = new URL("./run-mutant.ts", import.meta.url).pathname;
 const timeoutMs = 600_000;
 
+if (!isLong) console.log("skipped: the replication mutants run in ./check.sh long");
+
 test.skipIf(!isLong).each(Object.entries(mutants))(
   "storms fail only with the mutant %s",
   async (name, { faults, lateCalls = 0 }) => {
