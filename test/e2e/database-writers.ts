@@ -4,6 +4,7 @@
  */
 import { chmodSync, mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { defined } from "../../src/model/assert.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { databaseImage, type Database } from "./database-image.ts";
 import { pushExampleImages } from "./example-images.ts";
@@ -91,6 +92,11 @@ export class DatabaseWriters {
   /** The number of times that the most often started database has begun to acknowledge rows. */
   get starts(): number {
     return Math.max(...this.#databases.map((database) => this.#writers(database).length));
+  }
+
+  /** Returns the key of the last acknowledged row. */
+  lastToken(database: Database): string {
+    return defined(this.#rows(database).at(-1), "an acknowledged row").token;
   }
 
   /** Waits until every database has acknowledged a row after `sinceMs`, and returns when that was. */

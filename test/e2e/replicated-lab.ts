@@ -115,6 +115,24 @@ function copyDirectory(fleet: Fleet, machine: string): string {
   return join(directory, defined(id, `a copy on ${machine}`));
 }
 
+function imageOn(fleet: Fleet, machine: string): string {
+  return join(copyDirectory(fleet, machine), "copy.img");
+}
+
+/** Returns the machines whose image has the text in its first `sizeBytes`. */
+export async function machinesWithText(
+  fleet: Fleet,
+  text: string,
+  sizeBytes: number,
+): Promise<readonly string[]> {
+  const found: string[] = [];
+  for (const machine of fleet.machines) {
+    const image = Bun.file(imageOn(fleet, machine)).slice(0, sizeBytes);
+    if (Buffer.from(await image.arrayBuffer()).includes(text)) found.push(machine);
+  }
+  return found;
+}
+
 export function metadataOn(fleet: Fleet, machine: string): CopyMetadata {
   return JSON.parse(readFileSync(join(copyDirectory(fleet, machine), "copy.json"), "utf8")).metadata;
 }
@@ -139,10 +157,9 @@ function stopWithClosedCopies(fleet: Fleet): Promise<Roles> {
 /** Stops `db`, and returns the complaints of `cmp` about its two images and of `e2fsck` about their content. */
 export async function stopAndCompare(fleet: Fleet, sizeBytes: number): Promise<readonly string[]> {
   const { primary, secondary } = await stopWithClosedCopies(fleet);
-  const imageOn = (machine: string): string => join(copyDirectory(fleet, machine), "copy.img");
   const results = [
-    await run(["cmp", `--bytes=${sizeBytes}`, imageOn(primary), imageOn(secondary)]),
-    await run(["e2fsck", "-fn", imageOn(secondary)]),
+    await run(["cmp", `--bytes=${sizeBytes}`, imageOn(fleet, primary), imageOn(fleet, secondary)]),
+    await run(["e2fsck", "-fn", imageOn(fleet, secondary)]),
   ];
   return results.filter(({ code }) => code !== 0).map(({ out, errors }) => out + errors);
 }

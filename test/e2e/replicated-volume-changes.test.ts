@@ -6,10 +6,11 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { DatabaseWriters } from "./database-writers.ts";
 import { Fleet } from "./fleet.ts";
-import { canReplicate, labOf, untilCurrent } from "./replicated-lab.ts";
+import { canReplicate, labOf, machinesWithText, untilCurrent } from "./replicated-lab.ts";
 
 const isPossible = canReplicate("changes of replicated volumes");
 const replicated = { copies: 2, storage: "64Mi" };
+const sizeBytes = 64 * 2 ** 20;
 let fleet: Fleet;
 let writers: DatabaseWriters;
 
@@ -177,26 +178,47 @@ describe.skipIf(!isPossible || !isLong)("a lab machine whose writes wait for the
       });
 });
 
+// These tests show that the other tests of replicated volumes would notice a lost write.
 describe.skipIf(!isPossible)("with flushes dropped on purpose", () => {
+  async function startDatabase(): Promise<void> {
+    await startLab(2);
+    await writers.apply("n1", replicated);
+  }
+
+  beforeAll(async () => {
+    process.env["MUSTER_LAB_DROP_FLUSHES"] = "1";
+    await startDatabase();
+  });
   afterAll(async () => {
     delete process.env["MUSTER_LAB_DROP_FLUSHES"];
     await fleet?.down();
   });
 
-  test("a power loss of both copies loses acknowledged rows", async () => {
-    process.env["MUSTER_LAB_DROP_FLUSHES"] = "1";
-    await startLab(2);
-    await writers.apply("n1", replicated);
-    const lab = labOf(fleet);
-    // The kernel's own writeback can save the last rows by chance.
-    await waitFor("rows are lost", async () => {
+  test("the check of the database reports a missing row", async () => {
+    const token = writers.lastToken("sqlite");
+    const statement = `DELETE FROM written WHERE token = '${token}';`;
+    await fleet.text("n1", "exec", "db", "--", "sh", "-c", 'echo "$0" | sqlite-sql', statement);
+    expect(await writers.problems("n1")).toEqual([`sqlite lost 1 acknowledged rows, from ${token} on`]);
+  });
+
+  // This test reads the images, because the power loss can also corrupt the file system or the database.
+  test("a power loss of both copies loses an acknowledged row", async () => {
+    await waitFor("both images have lost a row", async () => {
       await untilCurrent(fleet);
-      const rows = writers.rowCount;
-      await waitFor("ten more rows are acknowledged", () => writers.rowCount >= rows + 10);
+      await writers.untilWritten();
+      const token = await waitFor("both images have the last row", async () => {
+        const last = writers.lastToken("sqlite");
+        return (await machinesWithText(fleet, last, sizeBytes)).length === 2 && last;
+      });
+      const lab = labOf(fleet);
       await lab.kill(...fleet.machines);
       await Promise.all(fleet.machines.map((machine) => lab.start(machine)));
-      await writers.untilWritten();
-      return /lost \d+ acknowledged rows/.test((await writers.problems("n1")).join());
+      const machines = await machinesWithText(fleet, token, sizeBytes);
+      if (machines.length === 0) return true;
+      // The kernel's own writeback can save the row by chance.
+      await fleet.down();
+      await startDatabase();
+      return notYet(`${token} survived on ${machines.join()}`);
     });
   });
 });
