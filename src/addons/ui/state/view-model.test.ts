@@ -8,6 +8,7 @@ import { formatStatus } from "../../../format/deployment-status.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import { problemsOf } from "../../../model/problems/diagnosis.ts";
 import { eventsKeptMax, DashboardState } from "./dashboard-state.ts";
+import { formatRunState } from "./run-state.ts";
 import { viewModelOf, type FleetViewModel } from "./view-model.ts";
 
 test("the fleet is not called healthy before the initial sync, and a deployment without state needs attention", () => {
@@ -31,6 +32,32 @@ test("memory and CPU usage are formatted, and unknown values are empty", () => {
     "1 GiB",
   ]);
   expect([undefined, 4, 1300].map(formatCpuPercent)).toEqual(["", "0.4 %", "130 %"]);
+});
+
+test("workloads that lack a Secret are shown as waiting, and one without replicas as stopped", async () => {
+  const node = await createMemoryNode();
+  const end = new AbortController();
+  try {
+    const pod =
+      "{containers: [{name: main, image: web, envFrom: [{secretRef: {name: login}}]}], restartPolicy";
+    await node.muster(
+      "apply -f -",
+      `apiVersion: v1\nkind: Pod\nmetadata: {name: api}\nspec: ${pod}: Always}`,
+    );
+    await node.muster("apply -f -", `apiVersion: v1\nkind: Pod\nmetadata: {name: job}\nspec: ${pod}: Never}`);
+    await node.muster("run web --name web --replicas 0");
+    const state = new DashboardState();
+    const client = new MusterClient(node.socketPath);
+    for await (const line of watchFleet(client, { kinds: ["deployment"] }, { signal: end.signal })) {
+      state.apply(line);
+      if (state.deployments.size === 3) break;
+    }
+    const headings = viewModelOf(state, 0).rows.map((row) => `${row.label} ${formatRunState(row)}`);
+    expect(headings).toEqual(["api is waiting", "job is waiting", "web is stopped"]);
+  } finally {
+    end.abort();
+    await node.close();
+  }
 });
 
 test("after a node is lost, the view model agrees with ps and contains no secrets", async () => {

@@ -1,5 +1,6 @@
 /** The page of one deployment: its problems, followed by its timeline, logs or a shell. */
-import { counted, joined } from "../../../../format/counting.ts";
+import { joined } from "../../../../format/counting.ts";
+import { formatRunState } from "../../state/run-state.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
 import { HostLink } from "../fleet/hosts.tsx";
@@ -104,18 +105,6 @@ export function DeploymentPage({ live, row, route }: Props) {
       )}
     </>
   );
-}
-
-function formatRunState({ is, job, isUnsure, sleep, status }: DeploymentRow): string {
-  if (is === undefined) return "does not respond";
-  if (job !== undefined) return job.state;
-  if (sleep !== undefined) return `is ${sleep}`;
-  const { running, desired } = is;
-  if (desired === 0 && running === 0) return "is stopped";
-  if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "is not running";
-  const all = counted(desired, "replica");
-  const verb = isUnsure ? "ran when last seen" : running === 1 ? "runs" : "run";
-  return `${running === desired ? all : `${running} of ${all}`} ${verb}`;
 }
 
 export function NoDeployment({ name }: { readonly name: string }) {
