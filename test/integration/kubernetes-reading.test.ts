@@ -40,6 +40,11 @@ function applyDeployment(name: string, container: string): Promise<string> {
   );
 }
 
+async function webTemplateHash(): Promise<string> {
+  return (await new MusterClient(node.socketPath).inspect({ namespace: "default", name: "web" }))
+    .templateHash;
+}
+
 /** Runs k9s in a pseudo-terminal. Each step types its keys, and waits for a text. */
 async function visitWithK9s(
   { home, env }: KubernetesApi,
@@ -140,7 +145,26 @@ describe.skipIf(missing.length > 0)("after helm install --wait of every kind", (
       await api.kubectl('patch configmap web -p {"data":{"MODE":"two"}}');
       await api.kubectl(`rollout status deployment/web ${timeout}`);
       expect(await uid()).not.toBe(before);
-      await api.helm(`upgrade all ${chart} --wait=legacy --wait-for-jobs ${timeout}`);
+      const patched = await webTemplateHash();
+      // Like Helm 3, this restores the ConfigMap without writing the unchanged Deployment.
+      await api.helm(`upgrade all ${chart} --server-side=false --wait=legacy --wait-for-jobs ${timeout}`);
+      expect(await webTemplateHash()).not.toBe(patched);
+    });
+
+    test("a wait through a proxy follows an update that a write to another server causes", async () => {
+      const other = new KubernetesApi(node.socketPath);
+      try {
+        const before = await webTemplateHash();
+        await other.kubectl('patch configmap web -p {"data":{"MODE":"three"}}');
+        const { url, token, certificate } = api.endpoint;
+        await fetch(`${url}/apis/apps/v1/namespaces/default/deployments?fieldSelector=metadata.name=web`, {
+          headers: { authorization: `Bearer ${token}`, "x-forwarded-proto": "https" },
+          tls: { ca: certificate },
+        });
+        expect(await webTemplateHash()).not.toBe(before);
+      } finally {
+        await other.close();
+      }
     });
 
     test("rollout undo restores a StatefulSet's template", async () => {

@@ -26,8 +26,11 @@ export function isStreamed({ url }: Request): boolean {
   return flagIn(searchParams, "watch") || pathname.endsWith("/log");
 }
 
-/** Returns whether the request is a watch, or the list with which kubectl begins to wait for one object. */
-function isWaiting({ url }: Request): boolean {
+/** Returns whether the request is a watch, a poll of Helm's, or the list with which kubectl begins to wait. */
+function isWaiting({ url, headers }: Request): boolean {
+  // Helm 3 and --wait=legacy poll with a typed client. Helm's reads before a write accept only JSON.
+  if (headers.get("user-agent")?.startsWith("Helm/") && headers.get("accept") !== "application/json")
+    return true;
   const query = new URL(url).searchParams;
   return flagIn(query, "watch") || query.get("fieldSelector")?.startsWith("metadata.name=") === true;
 }
@@ -102,8 +105,9 @@ async function read({ caller, reader, store }: Session, target: Target, request:
   const { namespace, name } = target;
   const isEditor = namespace !== undefined && hasRoleIn(caller, "editor", namespace);
   // A client that waits for a rollout must see the updates that follow from its earlier writes.
+  // The ingress may have sent those writes to another replica of this server.
   if (isEditor && target.resource.storage === "deployment" && isWaiting(request))
-    await store.flush(namespace);
+    await store.flush(namespace, { force: request.headers.has("x-forwarded-proto") });
   if (isEditor) store.visit(namespace);
   const response = await reader.serve(target, request);
   if (!isEditor || name === undefined || request.headers.get("kubectl-command") !== "kubectl apply")

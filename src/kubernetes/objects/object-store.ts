@@ -119,7 +119,8 @@ class FleetObjectStore implements ObjectStore {
     void queue.run(async () => queue.requestRepair());
   }
 
-  async flush(namespace: string): Promise<void> {
+  async flush(namespace: string, { force } = { force: false }): Promise<void> {
+    if (force) this.#queueOf(namespace).requestRepair();
     await this.#queues.get(namespace)?.flush();
   }
 

@@ -59,8 +59,8 @@ export interface ObjectStore {
   ): Promise<ObjectWrite | undefined>;
   /** Reconciles a namespace in the background, once, to repair a write that an earlier server left unfinished. */
   visit(namespace: string): void;
-  /** Runs a namespace's pending reconciliation now. */
-  flush(namespace: string): Promise<void>;
+  /** Runs a namespace's pending reconciliation now. With `force`, reconciles even if none is pending. */
+  flush(namespace: string, options?: { readonly force: boolean }): Promise<void>;
   /** Completes the pending reconciliations. Throws if the deployments do not reflect a write. */
   close(): Promise<void>;
 }
