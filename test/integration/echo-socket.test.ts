@@ -1,6 +1,10 @@
 /** Tests of ICMP echo sockets, on loopback in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
+import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
 import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/peers/echo-socket.ts";
+import { PeerEcho } from "../../src/adapters/fabrics/host/peers/peer-echo.ts";
+import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
@@ -38,5 +42,18 @@ describe.if(canRun("ICMP echo sockets", networkPrograms))("an ICMP echo socket",
     expect(answer.atMs).toBeGreaterThan(sentAtMs);
     own.close();
     all.close();
+  });
+
+  test("an exchange or a second close after close leaves a socket that reused the descriptor alone", async () => {
+    const libc = openNetworkCalls();
+    const echo = new PeerEcho({ clock: new SystemClock(), within: (open) => open() });
+    echo.close();
+    const next = new NetlinkSocket(libc);
+    expect(await echo.exchange([{ address: loopback, bytes: 100 }])).toBeEmpty();
+    expect(next.link("lo")).toBeDefined();
+    echo.close();
+    expect(next.link("lo")).toBeDefined();
+    next.close();
+    libc.close();
   });
 });

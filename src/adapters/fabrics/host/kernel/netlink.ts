@@ -253,7 +253,6 @@ export class NetlinkSocket {
   }
 
   #send(what: string, message: Buffer): void {
-    // Passing the buffer, and not its address, keeps the buffer alive during the call.
     if (this.#libc.symbols.send(this.#fd, message, message.length, 0) < 0)
       throw new SystemCallError(what, this.#libc.errno());
   }

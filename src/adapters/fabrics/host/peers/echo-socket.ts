@@ -43,7 +43,8 @@ function openEchoCalls() {
 
 export class EchoSocket {
   readonly #libc = openEchoCalls();
-  readonly #fd: number;
+  /** Set to -1 on close, because the kernel reuses descriptor numbers. */
+  #fd: number;
   readonly #time = Buffer.alloc(16);
   readonly #source = Buffer.alloc(addressBytes);
   readonly #sourceLength = Buffer.alloc(4);
@@ -119,7 +120,9 @@ export class EchoSocket {
   }
 
   close(): void {
+    if (this.#fd === -1) return;
     this.#libc.symbols.close(this.#fd);
+    this.#fd = -1;
     this.#libc.close();
   }
 

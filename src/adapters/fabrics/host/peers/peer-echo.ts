@@ -54,6 +54,7 @@ export class PeerEcho {
     onReply: (echo: Echo, milliseconds: number) => void = () => {},
   ): Promise<ReadonlyMap<Echo, number>> {
     const replied = new Map<Echo, number>();
+    if (this.#closed.signal.aborted) return replied;
     const token = Buffer.from(crypto.getRandomValues(new Uint8Array(tokenBytes)));
     this.#socket.filterByPrefix(token);
     /** Keyed by attempt and index in `echoes`, because a reply may belong to an earlier attempt. */

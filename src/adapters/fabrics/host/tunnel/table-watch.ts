@@ -29,7 +29,8 @@ const newRule = 32;
 export class TableWatch {
   readonly #clock: Clock;
   readonly #libc = openNetworkCalls();
-  readonly #socket: number;
+  /** Set to -1 on close, because the kernel reuses descriptor numbers. */
+  #socket: number;
   readonly #message = Buffer.alloc(32 * 1024);
   readonly #links = new Set<number>();
   #isTouched = true;
@@ -69,7 +70,9 @@ export class TableWatch {
   }
 
   close(): void {
+    if (this.#socket === -1) return;
     this.#libc.symbols.close(this.#socket);
+    this.#socket = -1;
     this.#libc.close();
   }
 
@@ -84,6 +87,7 @@ export class TableWatch {
   }
 
   #drain(): boolean {
+    if (this.#socket === -1) return false;
     let isTouched = false;
     for (;;) {
       const bytes = Number(
