@@ -2,11 +2,10 @@
  * Reads the ignored signals and open files that this process has inherited, and passes them on to a child.
  * `Bun.spawn` would reset both.
  */
-import { ptr } from "bun:ffi";
 import { readdirSync, readFileSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import { isErrno } from "./files.ts";
-import { cString, openLibc, SystemCallError } from "./libc.ts";
+import { cString, cStringArray, openLibc, SystemCallError } from "./libc.ts";
 
 export interface Inheritance {
   /** Signal numbers. */
@@ -118,7 +117,7 @@ export class InheritingChild {
   /** Returns the exit code, 128 + the number of the signal that ended the child, or undefined while it runs. */
   poll(): number | undefined {
     const status = new Int32Array(1);
-    if (this.#exitCode !== undefined || libc().waitpid(this.pid, ptr(status), noHang) !== this.pid)
+    if (this.#exitCode !== undefined || libc().waitpid(this.pid, status, noHang) !== this.pid)
       return this.#exitCode;
     const [word = 0] = status;
     this.#exitCode = (word & 0x7f) === 0 ? (word >> 8) & 0xff : 128 + (word & 0x7f);
@@ -153,22 +152,7 @@ function spawn(command: readonly string[], env: readonly string[], fds: readonly
     libc().posix_spawn_file_actions_adddup2(actions, 3 + index, fd);
   const pid = new Int32Array(1);
   const file = cString(command[0] ?? "");
-  const errno = libc().posix_spawnp(pid, file, actions, attributes, stringArray(command), stringArray(env));
+  const errno = libc().posix_spawnp(pid, file, actions, attributes, cStringArray(command), cStringArray(env));
   libc().posix_spawn_file_actions_destroy(actions);
   return { pid: pid[0] ?? 0, errno };
-}
-
-/**
- * Returns a null-terminated array of C strings. The strings are stored after the pointers in the same buffer,
- * so they stay allocated as long as the array does.
- */
-function stringArray(texts: readonly string[]): Buffer {
-  const strings = texts.map(cString);
-  let offset = 8 * (strings.length + 1);
-  const buffer = Buffer.from(new ArrayBuffer(strings.reduce((sum, { length }) => sum + length, offset)));
-  for (const [index, text] of strings.entries()) {
-    buffer.writeBigUInt64LE(BigInt(ptr(buffer) + offset), 8 * index);
-    offset += text.copy(buffer, offset);
-  }
-  return buffer;
 }

@@ -1,8 +1,11 @@
 /**
  * FFI bindings to the host's C library (glibc or musl), for operations that neither Bun nor /proc provides.
+ *
+ * Pass a buffer itself to a call, never `ptr(buffer)`: an address does not keep the buffer allocated, and a
+ * small buffer without an ArrayBuffer can move.
  */
 import { constants } from "node:os";
-import { dlopen, read, type FFIFunction, type Library } from "bun:ffi";
+import { dlopen, ptr, read, type FFIFunction, type Library } from "bun:ffi";
 
 /**
  * The C library's name under glibc. The name also works under musl, which resolves every name that begins
@@ -57,10 +60,30 @@ export function errnoName(errno: number): string {
   return known?.[0] ?? `errno ${errno}`;
 }
 
-/**
- * Returns a NUL-terminated C string. A caller that passes its address must keep the buffer alive until the
- * call returns.
- */
+/** Returns a NUL-terminated C string. */
 export function cString(text: string): Buffer {
   return Buffer.from(`${text}\0`);
+}
+
+/**
+ * Returns a null-terminated array of C strings. The strings are stored after the pointers in the same buffer,
+ * so they stay allocated as long as the array does.
+ */
+export function cStringArray(texts: readonly string[]): Buffer {
+  const strings = texts.map(cString);
+  let offset = 8 * (strings.length + 1);
+  const buffer = Buffer.from(new ArrayBuffer(strings.reduce((sum, { length }) => sum + length, offset)));
+  for (const [index, text] of strings.entries()) {
+    buffer.writeBigUInt64LE(BigInt(ptr(buffer) + offset), 8 * index);
+    offset += text.copy(buffer, offset);
+  }
+  return buffer;
+}
+
+/** Returns a copy of `struct` followed by a copy of `data`, to which the pointer at `pointerAt` points. */
+export function withPointer(struct: Buffer, pointerAt: number, data: Buffer): Buffer {
+  const buffer = Buffer.from(new ArrayBuffer(struct.length + data.length));
+  data.copy(buffer, struct.copy(buffer));
+  buffer.writeBigUInt64LE(BigInt(ptr(buffer) + struct.length), pointerAt);
+  return buffer;
 }

@@ -10,7 +10,7 @@
 import { mkdirSync, readlinkSync, rmSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
-import { FFIType, ptr } from "bun:ffi";
+import { FFIType } from "bun:ffi";
 import { readIfExists } from "../../linux/files.ts";
 import { openLibc, SystemCallError } from "../../linux/libc.ts";
 
@@ -125,14 +125,14 @@ export class QueryHolder {
     );
     try {
       const set = (option: number, value: number): number =>
-        symbols.setsockopt(socket, socketLevel, option, ptr(Int32Array.of(value)), 4);
+        symbols.setsockopt(socket, socketLevel, option, Int32Array.of(value), 4);
       this.#check("set SO_REUSEADDR on the DNS port", set(reuseAddress, 1));
       // A failure is tolerated, because a smaller buffer only holds fewer queries.
       set(receiveBufferForce, bufferBytes);
       const address = Buffer.alloc(addressBytes);
       address.writeUInt16LE(internet);
       address.writeUInt16BE(port, 2);
-      this.#check(`bind port ${port}`, symbols.bind(socket, ptr(address), addressBytes));
+      this.#check(`bind port ${port}`, symbols.bind(socket, address, addressBytes));
       const holder = Bun.spawn(["sleep", "infinity"], {
         cwd: "/",
         env: {},
@@ -159,11 +159,11 @@ export class QueryHolder {
     for (;;) {
       const length = this.#libc.symbols.recvfrom(
         socket,
-        ptr(packet),
+        packet,
         packetBytesMax,
         dontWait,
-        ptr(address),
-        ptr(Uint32Array.of(addressBytes)),
+        address,
+        Uint32Array.of(addressBytes),
       );
       if (length < 0) {
         const errno = this.#libc.errno();

@@ -3,11 +3,10 @@
  * container is started, joins the cgroups and network namespace, drops privileges, and execs the program that
  * FILE describes. The program thus has the pid that conmon knows, and the launcher leaves nothing in memory.
  */
-import { ptr, type Pointer } from "bun:ffi";
 import { closeSync, openSync, readFileSync, readSync, writeFileSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import * as v from "valibot";
-import { cString, openLibc, SystemCallError } from "../../../linux/libc.ts";
+import { cString, cStringArray, openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { openFiles } from "../monitored/process-config/open-files.ts";
 import { launchRequestSchema, type LaunchRequest } from "./launch-request.ts";
@@ -48,7 +47,7 @@ function launch(request: LaunchRequest): never {
   };
   if (request.gate !== undefined) {
     // Ignore EEXIST: the FIFO may be left from an agent that died, and can be reused.
-    libc.mkfifo(ptr(cString(request.gate)), 0o600);
+    libc.mkfifo(cString(request.gate), 0o600);
     waitAt(request.gate);
   }
   if (request.hasOwnSession) libc.setsid();
@@ -64,29 +63,27 @@ function launch(request: LaunchRequest): never {
   for (let capability = 0; capability < capabilitiesMax; capability += 1)
     if (!kept.has(capability)) libc.prctl(capabilityBoundDrop, capability, 0, 0, 0);
   libc.prctl(capabilityAmbient, capabilityAmbientClearAll, 0, 0, 0);
-  const strings = [cString(request.path), ...request.args.map(cString)];
-  const lines = request.env.map(cString);
+  const [path, argv, env] = [cString(request.path), cStringArray(request.args), cStringArray(request.env)];
   limitOpenFiles(libc);
   for (const [number, soft, hard] of request.rlimits)
-    check("set a ulimit", libc.setrlimit(number, ptr(BigUint64Array.of(BigInt(soft), BigInt(hard)))));
+    check("set a ulimit", libc.setrlimit(number, BigUint64Array.of(BigInt(soft), BigInt(hard))));
   // Join the cgroups as late as possible, so that little of the launcher's resource usage counts towards the
   // container's limits.
   for (const file of request.groupFiles) writeFileSync(file, String(process.pid));
   const gids = Uint32Array.from(request.additionalGids);
-  check("set the supplementary groups", libc.setgroups(BigInt(gids.length), ptr(gids)));
+  check("set the supplementary groups", libc.setgroups(BigInt(gids.length), gids));
   check("set the group", libc.setgid(request.gid));
   check("set the user", libc.setuid(request.uid));
   if (request.noNewPrivileges) check("set no_new_privs", libc.prctl(setNoNewPrivileges, 1, 0, 0, 0));
   // Reset signals, because the program would inherit ignored and blocked ones.
   for (let signal = 1; signal <= signalsMax; signal += 1) libc.signal(signal, null);
-  libc.pthread_sigmask(setMask, ptr(new Uint8Array(128)), null);
+  libc.pthread_sigmask(setMask, new Uint8Array(128), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
-  const [path = cString(""), ...argv] = strings;
   check(
     // Do not reword "exec: ": agents of every release match this prefix to redact errors
     // (model/permissions/redaction.ts).
     `exec: "${request.args[0] ?? request.path}"`,
-    libc.execve(ptr(path), ptr(pointers(argv)), ptr(pointers(lines))),
+    libc.execve(path, argv, env),
   );
   throw new Error("execve returned without an error");
 }
@@ -97,10 +94,10 @@ function launch(request: LaunchRequest): never {
  */
 function limitOpenFiles(libc: ReturnType<typeof openCalls>["symbols"]): void {
   const limits = new BigUint64Array(2);
-  if (libc.getrlimit(limitOfOpenFiles, ptr(limits)) !== 0) return;
+  if (libc.getrlimit(limitOfOpenFiles, limits) !== 0) return;
   const hard = limits[1] ?? 0n;
   limits[0] = hard < openFiles.soft ? hard : BigInt(openFiles.soft);
-  libc.setrlimit(limitOfOpenFiles, ptr(limits));
+  libc.setrlimit(limitOfOpenFiles, limits);
 }
 
 /** Blocks until the agent writes to the FIFO. EOF without a byte means that the start was cancelled. */
@@ -127,10 +124,4 @@ function openCalls() {
     pthread_sigmask: { args: ["i32", "ptr", "ptr"], returns: "i32" },
     execve: { args: ["ptr", "ptr", "ptr"], returns: "i32" },
   });
-}
-
-/** A null-terminated array of pointers; `buffers` must outlive it. */
-function pointers(buffers: readonly Buffer[]): BigUint64Array {
-  const addresses = buffers.map((buffer): Pointer => ptr(buffer));
-  return BigUint64Array.from([...addresses.map(BigInt), 0n]);
 }

@@ -1,5 +1,4 @@
 /** A node's UDP sockets. Chooses the socket for each destination, and ignores ICMP errors. */
-import { ptr } from "bun:ffi";
 import { openLibc } from "../../../linux/libc.ts";
 import type { Address } from "../../../ports/transport.ts";
 import { formatAddress, ipVersionOf, isIpv6, parseAddress } from "./address.ts";
@@ -107,7 +106,7 @@ function ignoreIcmpErrors(socket: object): void {
   const libc = openLibc({ setsockopt: { args: ["i32", "i32", "i32", "ptr", "u32"], returns: "i32" } });
   const off = new Int32Array([0]);
   // IPPROTO_IP/IP_RECVERR and IPPROTO_IPV6/IPV6_RECVERR. The call for the other family fails harmlessly.
-  libc.symbols.setsockopt(fd, 0, 11, ptr(off), 4);
-  libc.symbols.setsockopt(fd, 41, 25, ptr(off), 4);
+  libc.symbols.setsockopt(fd, 0, 11, off, 4);
+  libc.symbols.setsockopt(fd, 41, 25, off, 4);
   libc.close();
 }

@@ -12,8 +12,8 @@
  *
  * Disabling offload halves the throughput between machines, so only affected nodes disable it.
  */
-import { FFIType, ptr } from "bun:ffi";
-import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
+import { FFIType } from "bun:ffi";
+import { openLibc, SystemCallError, withPointer } from "../../../../linux/libc.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { ipv6Bytes } from "./addresses.ts";
 
@@ -79,14 +79,14 @@ export class ChecksumOffload {
     ]);
     try {
       if (udpSocket < 0 || rawSocket < 0) throw new SystemCallError("open sockets", this.#libc.errno());
-      if (connect(udpSocket, ptr(to), to.length) !== 0) return undefined;
+      if (connect(udpSocket, to, to.length) !== 0) return undefined;
       const offloadedPayload = Buffer.from("card");
-      const sendOffloaded = () => send(udpSocket, ptr(offloadedPayload), offloadedPayload.length, 0);
+      const sendOffloaded = () => send(udpSocket, offloadedPayload, offloadedPayload.length, 0);
       if (await this.#isRefused(udpSocket, sendOffloaded)) return false;
       const computed = withChecksum(this.#nameOf(udpSocket), to, Buffer.from("kernel"));
       // A raw socket takes the port from the UDP header, and requires port 0 in the socket address.
       to.writeUInt16BE(0, 2);
-      const sendComputed = () => sendto(rawSocket, ptr(computed), computed.length, 0, ptr(to), to.length);
+      const sendComputed = () => sendto(rawSocket, computed, computed.length, 0, to, to.length);
       if (!(await this.#isRefused(udpSocket, sendComputed))) return undefined;
       // The software checksum got through. Try offload once more, because the first probe may have failed
       // only because the path was down.
@@ -116,12 +116,12 @@ export class ChecksumOffload {
   #ethtool(link: string, command: number): number {
     const value = Buffer.alloc(8);
     value.writeUInt32LE(command, 0);
-    const request = Buffer.alloc(40);
-    request.write(link.slice(0, 15), "latin1");
-    request.writeBigUInt64LE(BigInt(ptr(value)), 16);
+    const ifreq = Buffer.alloc(40);
+    ifreq.write(link.slice(0, 15), "latin1");
+    const request = withPointer(ifreq, 16, value);
     const { socket, ioctl, close } = this.#libc.symbols;
     const fd = this.#ports.within(() => socket(familyV6, datagram | notBlocking, 0));
-    const isDone = ioctl(fd, ethtoolRequest, ptr(request)) === 0;
+    const isDone = ioctl(fd, ethtoolRequest, request) === 0;
     const errno = this.#libc.errno();
     close(fd);
     if (!isDone)
@@ -129,7 +129,7 @@ export class ChecksumOffload {
         `cannot read or change the checksum offload setting of ${link} (ethtool ioctl)`,
         errno,
       );
-    return value.readUInt32LE(4);
+    return request.readUInt32LE(ifreq.length + 4);
   }
 
   async #isRefused(socket: number, send: () => unknown): Promise<boolean> {
@@ -138,7 +138,7 @@ export class ChecksumOffload {
       await pause(this.#ports.clock, milliseconds);
       const error = Buffer.alloc(4);
       const length = Buffer.from([4, 0, 0, 0]);
-      this.#libc.symbols.getsockopt(socket, socketLevel, optionError, ptr(error), ptr(length));
+      this.#libc.symbols.getsockopt(socket, socketLevel, optionError, error, length);
       if (error.readInt32LE(0) === errorRefused) return true;
     }
     return false;
@@ -147,7 +147,7 @@ export class ChecksumOffload {
   #nameOf(socket: number): Buffer {
     const name = Buffer.alloc(addressBytes);
     const length = Buffer.from([addressBytes, 0, 0, 0]);
-    if (this.#libc.symbols.getsockname(socket, ptr(name), ptr(length)) !== 0)
+    if (this.#libc.symbols.getsockname(socket, name, length) !== 0)
       throw new SystemCallError(
         "cannot get the address of the socket that tests checksum offload (getsockname)",
         this.#libc.errno(),

@@ -1,7 +1,6 @@
 /** Lookup of the process that listens on a host port, using the tables in /proc/net (proc_net(5)). */
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
-import { ptr } from "bun:ffi";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes } from "./addresses.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
@@ -61,7 +60,7 @@ function isBindable(libc: NetworkCalls, { port, protocol, address }: HostPort): 
     const name = socketAddress(host, port);
     const fd = libc.symbols.socket(name.readUInt16LE(0), type, 0);
     if (fd < 0) return false;
-    const isBound = libc.symbols.bind(fd, ptr(name), name.length) === 0;
+    const isBound = libc.symbols.bind(fd, name, name.length) === 0;
     // A port cannot be in use on an address that the machine does not have.
     const isFree = isBound || libc.errno() === constants.errno.EADDRNOTAVAIL;
     libc.symbols.close(fd);

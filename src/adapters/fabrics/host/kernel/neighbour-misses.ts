@@ -3,7 +3,6 @@
  * an address. The event loop waits on the socket, so nothing polls.
  */
 import { closeSync } from "node:fs";
-import { ptr } from "bun:ffi";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { addressText } from "./addresses.ts";
 import type { Neighbour } from "./neighbours.ts";
@@ -62,8 +61,8 @@ function subscribe(libc: NetworkCalls): number {
   address.writeUInt16LE(addressFamilyNetlink, 0);
   address.writeUInt32LE(neighbourGroup, 8);
   if (
-    setsockopt(fd, optionsOfNetlink, ignoreOverflow, ptr(yes), yes.length) === 0 &&
-    bind(fd, ptr(address), address.length) === 0
+    setsockopt(fd, optionsOfNetlink, ignoreOverflow, yes, yes.length) === 0 &&
+    bind(fd, address, address.length) === 0
   )
     return fd;
   const error = new SystemCallError(what, libc.errno());

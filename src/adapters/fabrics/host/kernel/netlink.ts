@@ -6,7 +6,6 @@
  * so all methods are synchronous.
  */
 import { constants } from "node:os";
-import { ptr } from "bun:ffi";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
 
@@ -120,7 +119,7 @@ export class NetlinkSocket {
   enableStrictCheck(): void {
     const yes = uint32(1);
     const { setsockopt } = this.#libc.symbols;
-    if (setsockopt(this.#fd, optionsOfNetlink, strictCheck, ptr(yes), yes.length) !== 0)
+    if (setsockopt(this.#fd, optionsOfNetlink, strictCheck, yes, yes.length) !== 0)
       throw new SystemCallError("cannot enable netlink strict checking", this.#libc.errno());
   }
 
@@ -132,7 +131,7 @@ export class NetlinkSocket {
     const address = Buffer.alloc(12);
     address.writeUInt16LE(addressFamilyNetlink, 0);
     address.writeUInt32LE(routingGroups, 8);
-    if (this.#libc.symbols.bind(this.#fd, ptr(address), address.length) !== 0)
+    if (this.#libc.symbols.bind(this.#fd, address, address.length) !== 0)
       throw new SystemCallError("cannot subscribe to netlink notifications", this.#libc.errno());
   }
 
@@ -275,7 +274,7 @@ export class NetlinkSocket {
   /** Returns undefined if no response is pending. */
   #receiveNow(): Buffer | undefined {
     const { recv } = this.#libc.symbols;
-    const bytes = Number(recv(this.#fd, ptr(this.#reply), replyBytesMax, dontWait));
+    const bytes = Number(recv(this.#fd, this.#reply, replyBytesMax, dontWait));
     return bytes < headerBytes + 4 ? undefined : this.#reply.subarray(0, bytes);
   }
 }

@@ -2,7 +2,6 @@
 import { closeSync, mkdirSync, openSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { constants } from "node:os";
 import { dirname } from "node:path";
-import { ptr } from "bun:ffi";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import { assert } from "../../../../model/assert.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
@@ -33,10 +32,7 @@ export class NetworkNamespaces {
     try {
       const source = cString(ownNamespace);
       const target = cString(path);
-      this.#check(
-        `mount a namespace on ${path}`,
-        this.#libc.symbols.mount(ptr(source), ptr(target), null, bind, null),
-      );
+      this.#check(`mount a namespace on ${path}`, this.#libc.symbols.mount(source, target, null, bind, null));
       return inside();
     } finally {
       this.#restoreNamespace();
@@ -66,7 +62,7 @@ export class NetworkNamespaces {
    */
   remove(path: string): void {
     const target = cString(path);
-    while (this.#libc.symbols.umount2(ptr(target), detach) === 0);
+    while (this.#libc.symbols.umount2(target, detach) === 0);
     const errno = this.#libc.errno();
     if (errno !== constants.errno.EINVAL && errno !== constants.errno.ENOENT)
       throw new SystemCallError(`cannot unmount ${path}`, errno);

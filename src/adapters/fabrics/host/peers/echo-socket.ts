@@ -1,6 +1,6 @@
 /** A non-blocking raw socket for ICMPv6 echo messages (RFC 4443, section 4), with receive timestamps. */
-import { FFIType, ptr } from "bun:ffi";
-import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
+import { FFIType } from "bun:ffi";
+import { openLibc, SystemCallError, withPointer } from "../../../../linux/libc.ts";
 
 const familyV6 = 10;
 const rawNotBlocking = 3 | 0o2_000_000 | 0o4_000;
@@ -61,8 +61,8 @@ export class EchoSocket {
     const filter = Buffer.alloc(32, 0xff);
     filter.writeUInt32LE(~(1 << (number & 31)) >>> 0, (number >> 5) * 4);
     const yes = Buffer.from([1, 0, 0, 0]);
-    setsockopt(this.#fd, protocolIcmp, optionFilter, ptr(filter), filter.length);
-    setsockopt(this.#fd, protocolIpv6, optionNeverFragment, ptr(yes), yes.length);
+    setsockopt(this.#fd, protocolIcmp, optionFilter, filter, filter.length);
+    setsockopt(this.#fd, protocolIpv6, optionNeverFragment, yes, yes.length);
     // The first SIOCGSTAMPNS call enables timestamping.
     this.#arrivedAtMs();
   }
@@ -76,9 +76,9 @@ export class EchoSocket {
     destination.writeUInt16LE(familyV6, 0);
     Buffer.from(address, "hex").copy(destination, 8);
     const { sendto, clock_gettime: readClock } = this.#libc.symbols;
-    readClock(wallClock, ptr(this.#time));
+    readClock(wallClock, this.#time);
     const atMs = this.#milliseconds();
-    sendto(this.#fd, ptr(message), message.length, 0, ptr(destination), destination.length);
+    sendto(this.#fd, message, message.length, 0, destination, destination.length);
     return atMs;
   }
 
@@ -93,11 +93,11 @@ export class EchoSocket {
       filterStep(finish, wholeMessage),
       filterStep(finish, 0),
     ]);
-    const program = Buffer.alloc(16);
-    program.writeUInt16LE(steps.length / filterStepBytes, 0);
-    program.writeBigUInt64LE(BigInt(ptr(steps)), 8);
+    const header = Buffer.alloc(16);
+    header.writeUInt16LE(steps.length / filterStepBytes, 0);
+    const program = withPointer(header, 8, steps);
     const { setsockopt } = this.#libc.symbols;
-    if (setsockopt(this.#fd, optionsOfSocket, optionAttachFilter, ptr(program), program.length) !== 0)
+    if (setsockopt(this.#fd, optionsOfSocket, optionAttachFilter, program, header.length) !== 0)
       throw new SystemCallError("cannot attach a filter to the ICMPv6 socket", this.#libc.errno());
   }
 
@@ -109,11 +109,11 @@ export class EchoSocket {
     this.#sourceLength.writeUInt32LE(addressBytes);
     const length = this.#libc.symbols.recvfrom(
       this.#fd,
-      ptr(into),
+      into,
       into.length,
       0,
-      ptr(this.#source),
-      ptr(this.#sourceLength),
+      this.#source,
+      this.#sourceLength,
     );
     if (Number(length) < 0) return undefined;
     return { source: this.#source.toString("hex", 8, 24), atMs: this.#arrivedAtMs() };
@@ -127,7 +127,7 @@ export class EchoSocket {
   }
 
   #arrivedAtMs(): number {
-    this.#libc.symbols.ioctl(this.#fd, arrivalTime, ptr(this.#time));
+    this.#libc.symbols.ioctl(this.#fd, arrivalTime, this.#time);
     return this.#milliseconds();
   }
 

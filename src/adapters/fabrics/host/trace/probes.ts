@@ -3,7 +3,6 @@
  * immediately.
  */
 import { constants } from "node:os";
-import { ptr } from "bun:ffi";
 import { openLibc } from "../../../../linux/libc.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { ipv6Bytes } from "../kernel/addresses.ts";
@@ -54,15 +53,15 @@ export async function tryConnection(
     target.writeUInt16BE(port, 2);
     address.copy(target, isV4 ? 4 : 8);
     const startedAt = clock.now();
-    if (connect(fd, ptr(target), target.length) !== 0 && libc.errno() !== constants.errno.EINPROGRESS)
+    if (connect(fd, target, target.length) !== 0 && libc.errno() !== constants.errno.EINPROGRESS)
       return libc.errno() === constants.errno.ECONNREFUSED ? "refused" : "silent";
     const wanted = Buffer.alloc(8);
     for (const milliseconds of pausesMs) {
       wanted.writeInt32LE(fd, 0);
       wanted.writeUInt32LE(canWrite, 4);
-      if (poll(ptr(wanted), 1, 0) > 0) {
+      if (poll(wanted, 1, 0) > 0) {
         const [error, length] = [Buffer.alloc(4), Buffer.from([4, 0, 0, 0])];
-        getsockopt(fd, optionsOfSocket, optionError, ptr(error), ptr(length));
+        getsockopt(fd, optionsOfSocket, optionError, error, length);
         const code = error.readInt32LE(0);
         if (code === 0) return clock.now() - startedAt;
         return code === constants.errno.ECONNREFUSED ? "refused" : "silent";

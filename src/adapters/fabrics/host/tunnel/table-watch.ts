@@ -3,7 +3,6 @@
  * thousand nodes has twelve thousand entries on each node, too many to dump every few seconds.
  */
 import { constants } from "node:os";
-import { ptr } from "bun:ffi";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import { findAttribute } from "../kernel/netlink.ts";
@@ -81,7 +80,7 @@ export class TableWatch {
     const address = Buffer.alloc(12);
     address.writeUInt16LE(addressFamilyNetlink, 0);
     address.writeUInt32LE(groups, 8);
-    if (socket < 0 || this.#libc.symbols.bind(socket, ptr(address), address.length) !== 0)
+    if (socket < 0 || this.#libc.symbols.bind(socket, address, address.length) !== 0)
       throw new SystemCallError("cannot subscribe to netlink notifications", this.#libc.errno());
     return socket;
   }
@@ -90,9 +89,7 @@ export class TableWatch {
     if (this.#socket === -1) return false;
     let isTouched = false;
     for (;;) {
-      const bytes = Number(
-        this.#libc.symbols.recv(this.#socket, ptr(this.#message), this.#message.length, 0),
-      );
+      const bytes = Number(this.#libc.symbols.recv(this.#socket, this.#message, this.#message.length, 0));
       if (bytes >= 0) isTouched ||= this.#isRelevant(this.#message.subarray(0, bytes));
       // The socket buffer overflowed, so assume a change and keep reading.
       else if (this.#libc.errno() === constants.errno.ENOBUFS) isTouched = true;

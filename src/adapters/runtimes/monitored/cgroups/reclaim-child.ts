@@ -6,7 +6,6 @@
  * This process therefore first pages out the mapped files with process_madvise(2), from Linux 5.10. The kernel
  * skips pages that another process maps, so awake replicas of the same image keep theirs.
  */
-import { ptr } from "bun:ffi";
 import { closeSync } from "node:fs";
 import { isErrno, readIfExists } from "../../../../linux/files.ts";
 import { openLibc } from "../../../../linux/libc.ts";
@@ -42,7 +41,7 @@ function pageOutFiles(pids: readonly number[]): void {
     // Each mapping gets its own call, because a call stops at the first that it rejects, such as a locked one.
     for (const [, start, end] of mapsOf(pid).matchAll(/^(\w+)-(\w+) .* \//gm)) {
       iovec.set([BigInt(`0x${start}`), BigInt(`0x${end}`) - BigInt(`0x${start}`)]);
-      libc.syscall(processMadvise, pidfd, ptr(iovec), 1, advicePageOut, 0);
+      libc.syscall(processMadvise, pidfd, iovec, 1, advicePageOut, 0);
     }
     closeSync(pidfd);
   }

@@ -2,7 +2,6 @@
  * Attaches to a container's main process through conmon's SOCK_SEQPACKET attach socket. Each output packet
  * starts with a byte that identifies the stream. Input packets are raw data.
  */
-import { ptr } from "bun:ffi";
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import { join } from "node:path";
 import type { Socket } from "bun";
@@ -221,7 +220,7 @@ function connectPackets(directory: string): { readonly fd: number; readonly spar
     const fd = libc.symbols.socket(unixFamily, seqPacket | closeOnExec | nonBlocking, 0);
     if (fd === -1)
       throw new SystemCallError("cannot create a socket to attach to the container", libc.errno());
-    const isConnected = libc.symbols.connect(fd, ptr(address), 2 + path.length) === 0;
+    const isConnected = libc.symbols.connect(fd, address, 2 + path.length) === 0;
     const spare = isConnected ? libc.symbols.fcntl(fd, duplicateCloseOnExec, 0) : -1;
     if (spare !== -1) return { fd, spare };
     const errno = libc.errno();

@@ -1,6 +1,5 @@
 /** The pipe to the standard input of a command. Bun's own pipes hide the descriptor that an InputGuard needs. */
 import { closeSync, constants } from "node:fs";
-import { ptr } from "bun:ffi";
 import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
 
 const closeOnExec = 0o2000000;
@@ -51,7 +50,7 @@ function pipe(): readonly [readEnd: number, writeEnd: number] {
   });
   try {
     const ends = new Int32Array(2);
-    if (libc.symbols.pipe2(ptr(ends), closeOnExec) !== 0)
+    if (libc.symbols.pipe2(ends, closeOnExec) !== 0)
       throw new SystemCallError("cannot create a pipe for the command's input", libc.errno());
     const [readEnd = -1, writeEnd = -1] = ends;
     libc.symbols.fcntl(writeEnd, setFlags, constants.O_NONBLOCK);

@@ -6,7 +6,6 @@
  * If a watch cannot be added, for example at the `fs.inotify` limits, the callback is invoked every second
  * instead. Callbacks must therefore check for themselves what has changed.
  */
-import { ptr } from "bun:ffi";
 import { cString, openLibc, SystemCallError, type Libc } from "../../../../linux/libc.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -161,7 +160,7 @@ function readerOf(fd: number) {
 function startWatch({ libc, fd }: Queue, directory: string): number {
   const path = cString(directory);
   const wanted = closedAfterWriting | movedTo | onlyDirectories;
-  const watch = libc.symbols.inotify_add_watch(fd, ptr(path), wanted);
+  const watch = libc.symbols.inotify_add_watch(fd, path, wanted);
   if (watch < 0) throw new SystemCallError(`cannot watch ${directory} with inotify`, libc.errno());
   return watch;
 }

@@ -4,7 +4,6 @@
  */
 import { closeSync, openSync } from "node:fs";
 import { constants } from "node:os";
-import { ptr } from "bun:ffi";
 import { cString, openLibc, SystemCallError } from "../../../../linux/libc.ts";
 import { assert } from "../../../../model/assert.ts";
 
@@ -51,7 +50,7 @@ export class KernelMounts {
     const typeName = cString(type);
     const path = cString(target);
     const options = cString(data);
-    const result = this.#libc.symbols.mount(ptr(typeName), ptr(path), ptr(typeName), flags, ptr(options));
+    const result = this.#libc.symbols.mount(typeName, path, typeName, flags, options);
     return result === 0 ? 0 : this.#libc.errno();
   }
 
@@ -170,7 +169,7 @@ export class KernelMounts {
   unmount(target: string): void {
     const path = cString(target);
     for (;;) {
-      if (this.#libc.symbols.umount2(ptr(path), detach) === 0) continue;
+      if (this.#libc.symbols.umount2(path, detach) === 0) continue;
       const errno = this.#libc.errno();
       if (errno === constants.errno.EINVAL || errno === constants.errno.ENOENT) return;
       throw new SystemCallError(`cannot unmount ${target}`, errno);
@@ -185,7 +184,7 @@ export class KernelMounts {
   #change(what: string, source: string, target: string, flags: number): void {
     const from = cString(source);
     const path = cString(target);
-    if (this.#libc.symbols.mount(ptr(from), ptr(path), null, flags, null) !== 0)
+    if (this.#libc.symbols.mount(from, path, null, flags, null) !== 0)
       throw new SystemCallError(what, this.#libc.errno());
   }
 
@@ -198,7 +197,6 @@ export class KernelMounts {
     pointed: Buffer | BigUint64Array | null,
     last: number,
   ): number {
-    const pointer = pointed === null ? null : ptr(pointed);
-    return Number(this.#libc.symbols.syscall(call, directory, ptr(path), third, pointer, last));
+    return Number(this.#libc.symbols.syscall(call, directory, path, third, pointed, last));
   }
 }
