@@ -10,14 +10,18 @@ import {
   symlinkSync,
   writeFileSync,
 } from "node:fs";
-import { dirname, join } from "node:path";
+import { basename, dirname, join } from "node:path";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import type { ContainerMount, ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
-const mountsHere = (): number => readFileSync("/proc/self/mountinfo", "utf8").split("\n").length;
+/** Counts the mounts at or from a test's directory. Other processes change the rest of the table at any time. */
+const mountsOf = (directory: string): number =>
+  readFileSync("/proc/self/mountinfo", "utf8")
+    .split("\n")
+    .filter((line) => line.includes(basename(directory))).length;
 
 for (const program of ociPrograms()) {
   const isSandbox = program === "runsc";
@@ -180,10 +184,10 @@ for (const program of ociPrograms()) {
     test("mounting the host's root does not multiply mounts on the host", async () => {
       const inner = folder("inner");
       const growth = async (id: string, outer: string): Promise<number> => {
-        const before = mountsHere();
+        const before = mountsOf(rig.directory);
         const mounts = [bind(outer, "/host", true), bind(inner, "/host/lock")];
         await runtime.create({ ...rig.spec(id, ["/bin/true"]), mounts });
-        return mountsHere() - before;
+        return mountsOf(rig.directory) - before;
       };
       mkdirSync("/run/lock", { recursive: true });
       const [first, second, third] = [
@@ -191,6 +195,7 @@ for (const program of ociPrograms()) {
         await growth("b", "/run"),
         await growth("c", "/run"),
       ];
+      expect(first).toBeGreaterThan(0);
       expect(third).toBe(second);
       expect(second).toBeLessThanOrEqual(first + 1);
       const mounts = [bind("/", "/host", true), bind(inner, "/host/tmp")];
