@@ -44,15 +44,25 @@ const files: Record<string, readonly [text: () => string, error: string]> = {
   ],
 };
 
+/**
+ * A script that runs a command and prints its peak memory. A child's maxRSS includes its parent's peak, so
+ * the parent must not be the test process, which grows with each test file.
+ */
+const measure = `
+  const child = Bun.spawn(process.argv.slice(1), { stdio: ["inherit", "ignore", "inherit"] });
+  process.exitCode = await child.exited;
+  console.write(String(child.resourceUsage().maxRSS));`;
+
 beforeAll(buildIfOld);
 
 test.each(Object.entries(files))("a file with %s is refused", async (_name, [text, error]) => {
-  const child = Bun.spawn(["prlimit", "--cpu=20", binaryPath, "manifest", "-f", "-"], {
+  const command = ["prlimit", "--cpu=20", binaryPath, "manifest", "-f", "-"];
+  const child = Bun.spawn([process.execPath, "-e", measure, ...command], {
     stdin: Buffer.from(text()),
     stderr: "pipe",
   });
   expect(await child.stderr.text()).toMatch(new RegExp(`:\\d+:\\d+: .*${error}`));
   expect(await child.exited).toBe(1);
-  const peakMiB = (child.resourceUsage()?.maxRSS ?? Infinity) / 2 ** 20;
+  const peakMiB = Number(await child.stdout.text()) / 2 ** 20;
   expect(peakMiB).toBeWithin(10, 1_024);
 });
