@@ -1,5 +1,6 @@
 /** Schemas of the membership datagrams and full-state messages from peers. */
 import * as v from "valibot";
+import { byKind } from "../schemas/by-kind.ts";
 import {
   availabilities,
   memberConditions,
@@ -72,7 +73,7 @@ export const memberRecordSchema = v.object({
   meta: memberMetaSchema,
 });
 
-const updateSchema = v.variant("kind", [
+const updateSchema = byKind([
   v.object({ kind: v.literal("alive"), record: memberRecordSchema }),
   v.object({
     kind: v.literal("suspect"),
@@ -94,7 +95,7 @@ const updateSchema = v.variant("kind", [
 const senderSchema = v.object({ id: idSchema, address: addressSchema });
 const envelope = { from: senderSchema, updates: v.pipe(v.array(updateSchema), v.maxLength(256)) };
 
-export const membershipMessageSchema = v.variant("kind", [
+export const membershipMessageSchema = byKind([
   v.object({ ...envelope, kind: v.literal("ping"), target: idSchema, sequence: countSchema }),
   v.object({ ...envelope, kind: v.literal("ack"), sequence: countSchema }),
   v.object({ ...envelope, kind: v.literal("nack"), sequence: countSchema }),
