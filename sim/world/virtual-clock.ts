@@ -86,20 +86,15 @@ export class VirtualClock implements Clock {
     const last = heap.pop();
     if (top === undefined || last === undefined || heap.length === 0) return top;
     let i = 0;
-    heap[0] = last;
-    for (;;) {
-      let least = i;
-      for (const child of [2 * i + 1, 2 * i + 2]) {
-        const a = heap[child];
-        const b = heap[least];
-        if (a !== undefined && b !== undefined && isEarlier(a, b)) least = child;
-      }
-      const swap = heap[least];
-      if (least === i || swap === undefined) return top;
-      heap[i] = swap;
-      heap[least] = last;
-      i = least;
+    for (let child = 1; child < heap.length; child = 2 * i + 1) {
+      if (child + 1 < heap.length && isEarlier(heap[child + 1] ?? last, heap[child] ?? last)) child += 1;
+      const below = heap[child] ?? last;
+      if (!isEarlier(below, last)) break;
+      heap[i] = below;
+      i = child;
     }
+    heap[i] = last;
+    return top;
   }
 }
 

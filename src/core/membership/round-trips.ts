@@ -41,7 +41,7 @@ export class RoundTrips {
     const member = this.#view.get(id);
     if (member?.timed?.sequence !== sequence) return;
     const lastMs = now - member.timed.sentAt;
-    delete member.timed;
+    member.timed = undefined;
     if (lastMs > ROUND_TRIP_MAX_MS) return;
     const before = member.roundTrip;
     const decayedMs = (before?.provenMs ?? 0) * DECAY_FACTOR;
@@ -53,7 +53,7 @@ export class RoundTrips {
 
   /** Discards the running measurements after a local pause, because acks may have been waiting unread. */
   interrupt(): void {
-    for (const member of this.#view.all()) delete member.timed;
+    for (const member of this.#view.all()) member.timed = undefined;
   }
 
   /** Returns a member's estimated RTT. A member without a sample gets the RTT of the farthest member. */

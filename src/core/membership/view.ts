@@ -38,7 +38,7 @@ export interface Member {
    */
   detour: { readonly through: NodeId; readonly probes: number } | undefined;
   /** The ping whose round trip is being measured. */
-  timed?: { readonly sequence: number; readonly sentAt: Instant };
+  timed?: { readonly sequence: number; readonly sentAt: Instant } | undefined;
   /**
    * `lastMs` is the last RTT sample. `provenMs` is the estimate, which needs at least two samples (see
    * round-trips.ts).
