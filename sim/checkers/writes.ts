@@ -4,6 +4,7 @@ import type { CohortState } from "../../src/core/cohort/state.ts";
 import { compareCharters, creationEpochOf, type Charter } from "../../src/model/cohort/charter.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
+import type { Group } from "../../src/node/cohorts/group.ts";
 import { CohortCreations } from "./cohort-creations.ts";
 import type { World } from "../world/world.ts";
 
@@ -56,6 +57,8 @@ export class WriteLedger {
   readonly #world: World;
   readonly #writes = new Map<string, Write>();
   readonly #seen = new Map<GroupId, Seen>();
+  /** The cohort members at the last observation. */
+  #members: readonly Group[] = [];
   readonly #reads: Read[] = [];
   readonly #beginnings: CohortCreations;
   readonly violations: string[] = [];
@@ -109,31 +112,44 @@ export class WriteLedger {
   /** Records the state of every cohort on every live node. Cheap if nothing has changed. */
   observe(): void {
     this.#beginnings.observe();
-    for (const node of this.#world.live) {
-      for (const { charter, state } of node.agent?.cohorts() ?? []) {
-        if (state === undefined) continue;
-        const seen = this.#seen.get(charter.group) ?? {
-          charter,
-          state,
-          requests: new Map(),
-          versions: new Map(),
-        };
-        this.#seen.set(charter.group, seen);
-        if (seen.state.index >= state.index && seen.requests.size > 0) continue;
-        seen.state = state;
-        seen.charter = charter;
-        for (const [id, response] of state.requests) {
-          if (!response.ok) continue;
-          const known = seen.requests.get(id);
-          if (known !== undefined && known !== response.value.index)
-            this.violations.push(
-              `X1: ${id} moved from ${known} to ${response.value.index} in ${charter.group}`,
-            );
-          seen.requests.set(id, response.value.index);
-          if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
-        }
+    const current = this.#world.live.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    // A member of a deleted cohort may apply a write and be dropped between two observations.
+    const dropped = this.#members.filter(
+      (member) => !current.includes(member) && member.state?.status !== "active",
+    );
+    this.#members = current;
+    for (const { charter, state } of [...current, ...dropped]) {
+      if (state === undefined) continue;
+      const seen = this.#seen.get(charter.group) ?? {
+        charter,
+        state,
+        requests: new Map(),
+        versions: new Map(),
+      };
+      this.#seen.set(charter.group, seen);
+      if (seen.state.index >= state.index && seen.requests.size > 0) continue;
+      seen.state = state;
+      seen.charter = charter;
+      for (const [id, response] of state.requests) {
+        if (!response.ok) continue;
+        const known = seen.requests.get(id);
+        if (known !== undefined && known !== response.value.index)
+          this.violations.push(
+            `X1: ${id} moved from ${known} to ${response.value.index} in ${charter.group}`,
+          );
+        seen.requests.set(id, response.value.index);
+        if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
       }
     }
+  }
+
+  /** Returns whether a write that was acknowledged after `since` is in no observed log. */
+  hasUnappliedWrite(since: number): boolean {
+    const logs = [...this.#seen.values()];
+    return [...this.#writes.values()].some(
+      ({ requestId, respondedAt = since }) =>
+        respondedAt > since && !logs.some(({ requests }) => requests.has(requestId)),
+    );
   }
 
   /** Returns the state of a deployment's active cohort, or undefined if there is none. */

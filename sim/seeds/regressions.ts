@@ -159,4 +159,10 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     broke:
       "a voter that returned during the recovery queries counted as lost, and was reported to have lost its cohort's state",
   },
+  {
+    seed: 20046,
+    broke: "the storm did not repair a failing version that was acknowledged but not yet applied",
+  },
+  { seed: 20100, broke: "X1 missed a write that a deleted cohort applied just before it was dropped" },
+  { seed: 20154, broke: "the idle check began before a replica that had just moved was asleep again" },
 ];

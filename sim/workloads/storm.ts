@@ -273,6 +273,8 @@ class Storm {
   async #repairFailingVersions(): Promise<void> {
     const isOver = (): boolean => {
       this.#runChecks();
+      // A creation is acknowledged before any cohort member has applied it.
+      if (this.#ledger.hasUnappliedWrite(this.#world.clock.now() - responseTimeoutMs)) return false;
       // A pending request may declare another failing version.
       return this.#users.pending === 0 && this.#users.failing.size === 0;
     };
@@ -297,12 +299,21 @@ class Storm {
     );
   }
 
+  #isAboutToSleep(): boolean {
+    return this.#deployments
+      .flatMap((name) => this.#ledger.activeCohort(name) ?? [])
+      .filter(({ spec }) => spec.sleep !== undefined)
+      .some(({ promises }) => promises.values().some(({ ready, sleep }) => ready && sleep !== "asleep"));
+  }
+
   /** Lets the converged fleet settle, then checks that nothing changes and that it sends few messages. */
   async #checkIdle(problems: string[]): Promise<void> {
     const world = this.#world;
     await world.run(settleMs);
     // A replica with an init container takes seconds to move, and the load already looks even meanwhile.
     await world.until(() => this.#hasConverged(), moveMs, stepMs);
+    // A replica that has just moved is awake until its idle time has passed.
+    await world.until(() => !this.#isAboutToSleep(), moveMs, stepMs);
     // Replicas may move one by one for as long as the load is uneven.
     let before = activity(world);
     for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < rebalanceRoundsMax; turn++) {
