@@ -2,44 +2,25 @@
 import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import type { Outcome } from "../../src/model/outcome.ts";
-import type { Problem } from "../../src/model/problems/problem.ts";
 import { documentsMax, type DocumentConditions } from "../../src/model/storage/document.ts";
-import { logDefaults } from "../../src/node/log-options.ts";
 import { isLong } from "../../test/rounds.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { agentOf, bootWorld, closeWorld, codeOf, log, world } from "./harness.ts";
 import { isolate } from "../workloads/exclusive.ts";
 
 const seeds = Array.from({ length: isLong ? 30 : 3 }, (_, at) => at + 1);
 /** Too large for a directory record. */
 const padding = " ".repeat(140 * 1024);
-let world: World;
-let log: string[];
 let requests = 0;
 
 async function boot(nodes: number, seed = 1): Promise<void> {
-  log = [];
-  world = new World({
-    trace: (line) => log.push(line),
-    seed,
-    nodes,
-    link: lanLink,
-    runtimeFailures: 0,
-    log: logDefaults,
-    recoverAfterMs: 5_000,
-  });
-  await world.boot();
+  await bootWorld({ seed, nodes, recoverAfterMs: 5_000 });
   await world.run(2_000);
 }
-afterEach(async () => {
-  await world.close();
-  expect(world.failures).toEqual([]);
-});
+afterEach(closeWorld);
 
-const agentOf = (node: SimulatedNode) => defined(node.agent, "an agent");
 const settled = async <T>(request: Promise<T>): Promise<T> =>
   defined(await world.settle(request, 30_000), "a response");
-const codeOf = (outcome: Outcome<unknown, Problem>): string => (outcome.ok ? "ok" : outcome.error.code);
 const options = () => ({ requestId: `r${++requests}` });
 
 function keyOf(path: string) {

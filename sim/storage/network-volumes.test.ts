@@ -4,8 +4,8 @@ import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { hasWithheld, withheldSpec } from "../../src/model/permissions/redaction.ts";
-import { logDefaults } from "../../src/node/log-options.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { agent, bootWorld, closeWorld, world } from "./harness.ts";
 
 const key = { namespace: "default", name: "files" };
 const remote = { type: "cifs", device: "//nas/files", options: "username=u,password=hunter2" } as const;
@@ -16,28 +16,13 @@ const spec = {
   template: singleContainer({ image: "web", mounts: [{ ...local, remote }] }),
 };
 
-let world: World;
-let log: string[];
 let requests = 0;
 
 beforeEach(async () => {
-  log = [];
-  world = new World({
-    seed: 3,
-    nodes: 4,
-    link: lanLink,
-    runtimeFailures: 0,
-    log: logDefaults,
-    trace: (line) => log.push(line),
-  });
-  await world.boot();
+  await bootWorld({ seed: 3, nodes: 4 });
 });
-afterEach(async () => {
-  await world.close();
-  expect(log.join()).not.toContain("hunter2");
-});
+afterEach(closeWorld);
 
-const agent = () => defined(world.live[0]?.agent, "an agent");
 const mounted = (): readonly string[] =>
   world.nodes.filter((node) => node.remoteVolumes.mounted.size > 0).map(({ name }) => name);
 

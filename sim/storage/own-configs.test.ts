@@ -8,40 +8,27 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { protocolOfSpec } from "../../src/model/fleet/protocol.ts";
 import type { Outcome } from "../../src/model/outcome.ts";
 import { withheldSpec } from "../../src/model/permissions/redaction.ts";
-import { logDefaults } from "../../src/node/log-options.ts";
 import { isolate } from "../workloads/exclusive.ts";
-import { lanLink, World } from "../world/world.ts";
+import { agent, bootWorld, closeWorld, log, world } from "./harness.ts";
 import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 import { isLong } from "../../test/rounds.ts";
 
 const key = { namespace: "default", name: "web" };
-let world: World;
-let log: string[];
 let requests = 0;
 
 beforeEach(async () => {
-  log = [];
-  world = new World({
+  await bootWorld({
     seed: 3,
     nodes: 3,
-    link: lanLink,
-    runtimeFailures: 0,
     recoverAfterMs: 10_000,
     programOf: ([program]) =>
       program === "/job"
         ? { ...waitingProgram, endsAfterMs: 100 }
         : { ...waitingProgram, ignoresSignals: true },
-    log: logDefaults,
-    trace: (line) => log.push(line),
   });
-  await world.boot();
 });
-afterEach(async () => {
-  await world.close();
-  expect(world.failures).toEqual([]);
-  expect(log.join()).not.toContain("hunter");
-});
+afterEach(closeWorld);
 
 function specOf({
   conf = "first",
@@ -68,7 +55,6 @@ async function valueOf<T>(request: Promise<Outcome<T, unknown>>): Promise<T> {
   return outcome.value;
 }
 
-const agent = () => defined(world.live[0]?.agent, "an agent");
 const write = () => ({ requestId: `r${++requests}` });
 const inspect = () => valueOf(agent().deployments.inspect(key));
 const containers = () => world.live.flatMap(({ machine }) => machine.all());

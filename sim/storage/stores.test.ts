@@ -4,32 +4,23 @@
  */
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { Outcome } from "../../src/model/outcome.ts";
-import type { Problem } from "../../src/model/problems/problem.ts";
 import { isStore, storesMax, type ValueConditions } from "../../src/model/storage/store.ts";
 import { indexRefOf, recordsOf } from "../../src/node/fleet/directory/charter-records.ts";
-import { logDefaults } from "../../src/node/log-options.ts";
 import { StoreRoute } from "../../src/node/stores/store-route.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { agentOf, bootWorld, closeWorld, codeOf, world } from "./harness.ts";
 
 const store = { namespace: "shop", name: "web" };
-let world: World;
 let requests = 0;
 
 async function boot(nodes: number, seed = 1): Promise<void> {
-  world = new World({ seed, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  await world.boot();
+  await bootWorld({ seed, nodes });
   await world.run(2_000);
 }
-afterEach(async () => {
-  await world.close();
-  expect(world.failures).toEqual([]);
-});
+afterEach(closeWorld);
 
-const agentOf = (node: SimulatedNode) => defined(node.agent, "an agent");
 const settled = async <T>(asked: Promise<T>): Promise<T> =>
   defined(await world.settle(asked, 20_000), "an answer");
-const codeOf = (outcome: Outcome<unknown, Problem>): string => (outcome.ok ? "ok" : outcome.error.code);
 
 function put(
   node: SimulatedNode,
