@@ -149,12 +149,10 @@ export class Peers {
   /** Sends the same message to several nodes, encoding it once. */
   postEach(to: readonly NodeId[], channel: string, message: unknown): void {
     const payload = encode(message);
-    for (const node of to) this.postEncoded(node, channel, payload);
-  }
-
-  postEncoded(to: NodeId, channel: string, payload: Uint8Array): void {
-    const peer = this.#ports.fleet.peer(to);
-    if (peer !== undefined) this.#ports.transport.post(peer, channel, payload);
+    for (const node of to) {
+      const peer = this.#ports.fleet.peer(node);
+      if (peer !== undefined) this.#ports.transport.post(peer, channel, payload);
+    }
   }
 
   async receive(from: NodeId, method: string, payload: Uint8Array): Promise<Uint8Array> {

@@ -1,6 +1,5 @@
 /** Schemas of the messages between the members of a Raft group, and of log entries on disk. */
 import * as v from "valibot";
-import { byKind } from "../schemas/by-kind.ts";
 import { bytesSchema, countSchema, groupIdSchema, idSchema } from "../schemas/scalars.ts";
 
 const membersSchema = v.pipe(v.array(idSchema), v.maxLength(64));
@@ -16,7 +15,7 @@ const confChangeSchema = v.object({
   context: bytesSchema,
 });
 
-export const entrySchema = byKind([
+export const entrySchema = v.variant("kind", [
   v.object({ kind: v.literal("normal"), term: countSchema, index: countSchema, data: bytesSchema }),
   v.object({
     kind: v.literal("conf-change"),
@@ -49,7 +48,7 @@ export const hardStateSchema = v.object({
 
 const envelope = { from: idSchema, to: idSchema, term: countSchema };
 
-export const messageSchema = byKind([
+export const messageSchema = v.variant("kind", [
   v.object({
     ...envelope,
     kind: v.picklist(["vote", "pre-vote"]),

@@ -1,6 +1,5 @@
 /** Schemas of directory messages. The schemas of the records are in the directory's table of record kinds. */
 import * as v from "valibot";
-import { byKind } from "../schemas/by-kind.ts";
 import { countSchema, idSchema, nameSchema } from "../schemas/scalars.ts";
 
 export const namespaceEntrySchema = v.object({
@@ -49,7 +48,7 @@ export function directoryMessageSchemaOf<Kind extends string, Record>(
   const copies = v.pipe(v.array(copy), v.maxLength(listMax));
   const digests = v.pipe(v.array(digest), v.maxLength(listMax));
   const sequence = countSchema;
-  return byKind([
+  return v.variant("kind", [
     v.object({ kind: v.literal("store"), sequence, copies }),
     v.object({ kind: v.literal("stored"), sequence, digests, newer: copies }),
     v.object({ kind: v.literal("claim"), sequence, record }),

@@ -1,10 +1,9 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
-import { Packr } from "msgpackr/pack";
 import * as v from "valibot";
 import { decode, decodeAs, encode } from "./codec.ts";
 import { canonicalJson, deploymentIdOf, nodeIdOf, templateHashOf } from "./digest.ts";
-import { depthMax, findStructureError } from "./msgpack-validation.ts";
+import { depthMax } from "./msgpack-validation.ts";
 import { WireError } from "./wire-error.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 
@@ -64,36 +63,6 @@ describe("codec", () => {
       }),
       { numRuns: 20_000 },
     );
-  });
-
-  test("decodes intact and damaged messages exactly as msgpackr does", () => {
-    const reference = new Packr({ useRecords: false, mapsAsObjects: true, int64AsType: "number" });
-    const values = [
-      fc.string({ maxLength: 300, size: "max" }),
-      fc.string({ unit: "binary" }),
-      fc.integer({ min: -(2 ** 32), max: 2 ** 32 }),
-      fc.double(),
-      fc.uint8Array(),
-      fc.constantFrom(null, undefined, true, false),
-    ];
-    const message = fc.anything({ values, maxDepth: 2, maxKeys: 20, key: fc.stringMatching(/^[a-c]{0,4}$/) });
-    fc.assert(
-      fc.property(message, fc.nat(), fc.nat(255), (value, at, byte) => {
-        const intact = encode(value);
-        for (const bytes of [intact, intact.with(at % intact.length, byte)])
-          if (findStructureError(bytes) === undefined) expect(decode(bytes)).toEqual(reference.unpack(bytes));
-      }),
-      { numRuns: 1_000 },
-    );
-  });
-
-  test("keeps more distinct strings apart than its cache holds", () => {
-    const strings = Array.from({ length: 70_000 }, (_, index) => index.toString(36));
-    expect(decode(encode(strings))).toEqual(strings);
-  });
-
-  test("renames the key __proto__ instead of setting a prototype", () => {
-    expect(decode(encode(new Map([["__proto__", { a: 1 }]])))).toStrictEqual({ __proto_: { a: 1 } });
   });
 
   test("rejects lengths beyond the input and excessive nesting", () => {

@@ -9,7 +9,6 @@
 // The "/pack" entry point has no native addon, so the single binary runs anywhere.
 import { Packr } from "msgpackr/pack";
 import * as v from "valibot";
-import { MsgpackReader } from "./msgpack-reader.ts";
 import { findStructureError } from "./msgpack-validation.ts";
 import { WireError } from "./wire-error.ts";
 
@@ -23,7 +22,6 @@ const packr = new Packr({
   int64AsType: "number",
   copyBuffers: true,
 });
-const unpack = (bytes: Uint8Array): unknown => packr.unpack(bytes);
 
 /**
  * Encodes a value. Throws WireError `unencodable` for non-plain data (dates, symbols, big integers,
@@ -59,7 +57,8 @@ export function decode(bytes: Uint8Array): unknown {
   const structureError = findStructureError(bytes);
   if (structureError !== undefined) throw new WireError("malformed", `malformed message: ${structureError}`);
   try {
-    return new MsgpackReader(bytes, unpack).read();
+    // Pass a plain Uint8Array, because with a Buffer the binary fields would be decoded as Buffers.
+    return packr.unpack(new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength));
   } catch (cause) {
     throw new WireError("malformed", "malformed message: invalid MessagePack", { cause });
   }

@@ -11,97 +11,93 @@ export const depthMax = 64;
 
 /** Returns undefined if `bytes` hold exactly one permitted value, and otherwise the error and its offset. */
 export function findStructureError(bytes: Uint8Array): string | undefined {
-  const end = skipValues(bytes, 0, 1, false, 1);
-  if (typeof end === "string") return end;
-  return end === bytes.length
-    ? undefined
-    : `${bytes.length - end} unexpected bytes follow the end of the value`;
-}
-
-/** Returns the offset after a number of values, or an error. A map's keys count as values. */
-function skipValues(
-  bytes: Uint8Array,
-  start: number,
-  values: number,
-  isMap: boolean,
-  depth: number,
-): number | string {
-  const size = bytes.length;
-  let at = start;
-  for (let i = 0; i < values; i++) {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const size = bytes.byteLength;
+  let at = 0;
+  // Number of values remaining on each open level. A map's keys count too, and `keyed` marks the levels that
+  // are maps.
+  const left: number[] = [1];
+  const keyed: boolean[] = [false];
+  while (left.length > 0) {
+    const level = left.length - 1;
+    const remaining = left[level] ?? 0;
+    if (remaining === 0) {
+      left.pop();
+      keyed.pop();
+      continue;
+    }
     if (at >= size) return `the data is truncated at byte ${at}`;
-    const layout = layoutAt(bytes, at);
-    const { kind } = layout;
-    if (isMap && (i & 1) === 0 && kind !== "string") return `the map key at byte ${at} is not a string`;
-    if (kind === "forbidden" || (kind === "undefined" && bytes[at + 1] !== 0))
-      return `the MessagePack type at byte ${at} is not allowed`;
+    const expectsKey = keyed[level] === true && remaining % 2 === 0;
+    left[level] = remaining - 1;
+    const tag = bytes[at] ?? 0;
+    if (expectsKey && !isTextTag(tag)) return `the map key at byte ${at} is not a string`;
+    const layout = layoutOf(tag);
+    if (layout === undefined) return `the MessagePack type at byte ${at} is not allowed`;
     const header = 1 + layout.lengthBytes;
     if (at + header > size) return `the data is truncated at byte ${at}`;
-    const count = countAt(bytes, at, layout) * (kind === "map" ? 2 : 1);
+    const count = layout.count ?? readLength(view, at + 1, layout.lengthBytes);
+    if (layout.kind === "undefined" && bytes[at + 1] !== 0)
+      return `the MessagePack type at byte ${at} is not allowed`;
     at += header;
-    // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
-    if (count > size - at) return `the length before byte ${at} exceeds the remaining data`;
-    if (kind === "array" || kind === "map") {
-      if (depth > depthMax) return `the data is nested more than ${depthMax} levels deep at byte ${at}`;
-      const end = skipValues(bytes, at, count, kind === "map", depth + 1);
-      if (typeof end === "string") return end;
-      at = end;
-    } else at += count;
+    if (layout.kind === "array" || layout.kind === "map") {
+      const values = layout.kind === "map" ? count * 2 : count;
+      // Each value takes at least one byte, so a larger count is invalid and would only waste memory.
+      if (values > size - at) return `the length before byte ${at} exceeds the remaining data`;
+      if (left.length > depthMax) return `the data is nested more than ${depthMax} levels deep at byte ${at}`;
+      left.push(values);
+      keyed.push(layout.kind === "map");
+    } else {
+      if (count > size - at) return `the length before byte ${at} exceeds the remaining data`;
+      at += count;
+    }
   }
-  return at;
+  return at === size ? undefined : `${size - at} unexpected bytes follow the end of the value`;
 }
 
 interface Layout {
-  readonly kind: "scalar" | "string" | "array" | "map" | "undefined" | "forbidden";
+  readonly kind: "scalar" | "array" | "map" | "undefined";
   /** Bytes of the length field after the tag. */
   readonly lengthBytes: 0 | 1 | 2 | 4;
   /** Number of payload bytes or elements, if the tag itself encodes that number. */
-  readonly count: number;
+  readonly count?: number;
 }
 
-const forbidden: Layout = { kind: "forbidden", lengthBytes: 0, count: 0 };
-const layouts: readonly Layout[] = Array.from({ length: 256 }, (_, tag) => describe(tag));
-
-/** Returns the layout of the value whose tag is at offset `at`. */
-export function layoutAt(bytes: Uint8Array, at: number): Layout {
-  return layouts[bytes[at] ?? 0] ?? forbidden;
+function isTextTag(tag: number): boolean {
+  return (tag >= 0xa0 && tag <= 0xbf) || (tag >= 0xd9 && tag <= 0xdb);
 }
 
-/** Returns the number of payload bytes or elements of the value whose tag is at offset `at`. */
-export function countAt(bytes: Uint8Array, at: number, layout: Layout): number {
-  return layout.lengthBytes === 0 ? layout.count : readUnsigned(bytes, at + 1, layout.lengthBytes);
+function readLength(view: DataView, at: number, bytes: 0 | 1 | 2 | 4): number {
+  if (bytes === 1) return view.getUint8(at);
+  if (bytes === 2) return view.getUint16(at);
+  return bytes === 4 ? view.getUint32(at) : 0;
 }
 
-/** Reads a big-endian integer of up to four bytes. */
-export function readUnsigned(bytes: Uint8Array, at: number, length: number): number {
-  let value = 0;
-  for (let i = 0; i < length; i++) value = (value << 8) | (bytes[at + i] ?? 0);
-  return value >>> 0;
+const layouts: readonly (Layout | undefined)[] = Array.from({ length: 256 }, (_, tag) => describe(tag));
+
+function layoutOf(tag: number): Layout | undefined {
+  return layouts[tag];
 }
 
-function describe(tag: number): Layout {
+function describe(tag: number): Layout | undefined {
   const scalar = (count: number): Layout => ({ kind: "scalar", lengthBytes: 0, count });
   if (tag <= 0x7f || tag >= 0xe0) return scalar(0);
   if (tag <= 0x8f) return { kind: "map", lengthBytes: 0, count: tag & 0x0f };
   if (tag <= 0x9f) return { kind: "array", lengthBytes: 0, count: tag & 0x0f };
-  if (tag <= 0xbf) return { kind: "string", lengthBytes: 0, count: tag & 0x1f };
+  if (tag <= 0xbf) return scalar(tag & 0x1f);
   switch (tag) {
     case 0xc0:
     case 0xc2:
     case 0xc3:
       return scalar(0);
     case 0xc4:
-      return { kind: "scalar", lengthBytes: 1, count: 0 };
     case 0xd9:
-      return { kind: "string", lengthBytes: 1, count: 0 };
+      return { kind: "scalar", lengthBytes: 1 };
     case 0xc5:
-      return { kind: "scalar", lengthBytes: 2, count: 0 };
     case 0xda:
-      return { kind: "string", lengthBytes: 2, count: 0 };
+      return { kind: "scalar", lengthBytes: 2 };
     case 0xc6:
-      return { kind: "scalar", lengthBytes: 4, count: 0 };
     case 0xdb:
-      return { kind: "string", lengthBytes: 4, count: 0 };
+      return { kind: "scalar", lengthBytes: 4 };
     case 0xca:
     case 0xce:
     case 0xd2:
@@ -120,14 +116,14 @@ function describe(tag: number): Layout {
     case 0xd4:
       return { kind: "undefined", lengthBytes: 0, count: 2 };
     case 0xdc:
-      return { kind: "array", lengthBytes: 2, count: 0 };
+      return { kind: "array", lengthBytes: 2 };
     case 0xdd:
-      return { kind: "array", lengthBytes: 4, count: 0 };
+      return { kind: "array", lengthBytes: 4 };
     case 0xde:
-      return { kind: "map", lengthBytes: 2, count: 0 };
+      return { kind: "map", lengthBytes: 2 };
     case 0xdf:
-      return { kind: "map", lengthBytes: 4, count: 0 };
+      return { kind: "map", lengthBytes: 4 };
     default:
-      return forbidden;
+      return undefined;
   }
 }

@@ -1,6 +1,5 @@
 /** Schemas of the membership datagrams and full-state messages from peers. */
 import * as v from "valibot";
-import { byKind } from "../schemas/by-kind.ts";
 import {
   availabilities,
   memberConditions,
@@ -73,7 +72,7 @@ export const memberRecordSchema = v.object({
   meta: memberMetaSchema,
 });
 
-const updateSchema = byKind([
+const updateSchema = v.variant("kind", [
   v.object({ kind: v.literal("alive"), record: memberRecordSchema }),
   v.object({
     kind: v.literal("suspect"),
@@ -95,7 +94,7 @@ const updateSchema = byKind([
 const senderSchema = v.object({ id: idSchema, address: addressSchema });
 const envelope = { from: senderSchema, updates: v.pipe(v.array(updateSchema), v.maxLength(256)) };
 
-export const membershipMessageSchema = byKind([
+export const membershipMessageSchema = v.variant("kind", [
   v.object({ ...envelope, kind: v.literal("ping"), target: idSchema, sequence: countSchema }),
   v.object({ ...envelope, kind: v.literal("ack"), sequence: countSchema }),
   v.object({ ...envelope, kind: v.literal("nack"), sequence: countSchema }),

@@ -14,7 +14,7 @@ import { defaultConsensusOptions } from "../../../core/consensus/consensus-machi
 import type { Message } from "../../../core/consensus/message.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { heartbeatBatchSchema } from "../../../wire/cohort/consensus.ts";
-import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
+import { decodeAs } from "../../../wire/encoding/codec.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PeerMonitor, type PeerMonitorPorts } from "./peer-monitor.ts";
 
@@ -25,8 +25,6 @@ const tickIntervalMs = defaultConsensusOptions.tickMs;
 const afterTickMs = 5;
 /** Maximum number of heartbeats, and of responses, in one message. A full message has tens of kilobytes. */
 const beatsPerMessageMax = 512;
-/** An empty batch. Idle nodes exchange it so often that it is encoded only once, and never decoded. */
-const keepalive = encode({ beats: [], answers: [] }).slice();
 
 type Beat = Extract<Message, { readonly kind: "heartbeat" | "heartbeat-response" }>;
 
@@ -49,7 +47,8 @@ export class HeartbeatBatcher {
 
   constructor(ports: HeartbeatBatcherPorts) {
     this.#ports = ports;
-    const sendKeepalive = (to: NodeId): void => ports.peers.postEncoded(to, beatsChannel, keepalive);
+    const sendKeepalive = (to: NodeId): void =>
+      ports.peers.post(to, beatsChannel, { beats: [], answers: [] });
     this.#watch = new PeerMonitor({ ...ports, sendKeepalive }, { self: ports.peers.self });
   }
 
@@ -78,7 +77,6 @@ export class HeartbeatBatcher {
   receive(from: NodeId, payload: Uint8Array): void {
     const { peers, deliver } = this.#ports;
     this.#watch.received(from);
-    if (Buffer.compare(payload, keepalive) === 0) return;
     const { beats, answers } = decodeAs(heartbeatBatchSchema, payload);
     const envelope = { from, to: peers.self };
     const restOf = (rests: boolean | undefined) => (rests === true ? ({ rests } as const) : {});
