@@ -19,6 +19,7 @@ test.each([
   ["content is missing", { configs: { a: { secret: true } } }],
   ["at most 63 letters", { configs: { "a/b": { content: "hunter2" } } }],
   ["not valid base64", { configs: { a: { content: "hunter2!", binary: true } } }],
+  ["a byte order mark", { configs: { a: { content: "77u/YQ==", binary: true } }, env: { A: { from: "a" } } }],
   [
     "a variable cannot hold it",
     { configs: { a: { content: "/u0A", binary: true } }, env: { A: { from: "a" } } },

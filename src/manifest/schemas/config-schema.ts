@@ -62,10 +62,17 @@ export const ownConfigsForm: Form<readonly OwnConfig[] | undefined> = {
     configs.length === 0 ? undefined : configs.map(canonicalConfig).toSorted((a, b) => order(a.name, b.name)),
 };
 
+/** The wire codec can drop a text's leading byte order mark. A secret keeps its mark, because it is sealed. */
+function needsBase64ForMark(config: OwnConfig): boolean {
+  return config.secret !== true && Buffer.from("\ufeff").equals(bytesOfContent(config).subarray(0, 3));
+}
+
 /** Gives equal bytes one notation: text if possible, and otherwise base64 without whitespace. */
 function canonicalConfig(config: OwnConfig): OwnConfig {
-  if (config.binary !== true || isSealed(config.content)) return config;
   const { name, secret } = config;
+  if (needsBase64ForMark(config))
+    return { name, content: Buffer.from(bytesOfContent(config)).toString("base64"), binary: true };
+  if (config.binary !== true || isSealed(config.content)) return config;
   return { name, ...contentOfBytes(bytesOfContent(config)), ...omitUndefined({ secret }) };
 }
 
@@ -118,7 +125,10 @@ function contentError({ content, binary, secret }: OwnConfig): string | undefine
     : undefined;
 }
 
-function variableError({ content, binary }: OwnConfig): string | undefined {
+function variableError(config: OwnConfig): string | undefined {
+  const { content, binary } = config;
+  if (needsBase64ForMark(config))
+    return "begins with a byte order mark, so a variable cannot hold it: remove the mark";
   if (binary === true) return "is binary, so a variable cannot hold it: mount it as a file";
   return !isSealed(content) && Buffer.byteLength(content) > variableBytesMax
     ? `is larger than ${variableBytesMax / 1024} KiB, the limit for a variable: mount it as a file`

@@ -15,6 +15,7 @@ import {
   usesSecret,
 } from "../../../applying/testing/kubernetes-files.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
+import { bytesOfContent } from "../../../model/container/file-content.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -64,6 +65,16 @@ test("objects are planned, applied once and deleted", async () => {
   await run("delete --wait", ...files);
   expect(await stored()).toEqual([]);
   expect((await run("delete", ...files)).errors).toContain("deployment/web does not exist");
+});
+
+test("a mounted file of a ConfigMap keeps its byte order mark", async () => {
+  const text = "x".repeat(100);
+  const volume = "volumeMounts: [{name: v, mountPath: /v}]\n      volumes: [{name: v, configMap: {name: c}}]";
+  const files = [deployment("web", volume), object("ConfigMap", "c", `data: {a: "\\uFEFF${text}"}`)];
+  await run("apply", ...files);
+  const { ownConfigs } = (await view("web")).spec.template;
+  expect(ownConfigs?.map(bytesOfContent)).toEqual([Buffer.from(`\ufeff${text}`)]);
+  expect((await run("plan", ...files)).out).toContain("2 unchanged");
 });
 
 test("no output has a Secret's value or a stored object's text", async () => {
