@@ -1,12 +1,16 @@
 /** The agent dies inside a method of the real replicated disks. The long run tries every step. */
-import { readdirSync, readFileSync } from "node:fs";
+import { mkdtempDisposableSync, readdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
+import { detachMount, isMountPoint, runTool } from "../../src/adapters/replicated-disks/qemu/tools.ts";
+import { hasThreads } from "../../src/linux/processes.ts";
 import { runProgram } from "../../src/linux/run-program.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import { diskPrograms, type QemuMachine, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, listener, metadata, sizeBytes } from "../contract/replicated-disks-suite.ts";
 import { isLong, runSeed } from "../rounds.ts";
+import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
 
 type DyingCall = (
@@ -39,6 +43,27 @@ async function atEachStep(round: (call: DyingCall, step: number) => Promise<void
 }
 
 if (canRun("replicated disks with a dying agent", diskPrograms)) {
+  test.each([
+    ["tool", ["go"]],
+    ["daemon", ["daemon.log", "go"]],
+  ])("a %s that is first scheduled after the agent's death does not run", async (kind, files) => {
+    using directory = mkdtempDisposableSync(join(tmpdir(), "muster-late-"));
+    const script = join(import.meta.dir, "late-program-agent.ts");
+    const agent = await runProgram([process.execPath, script, kind, directory.path]);
+    writeFileSync(join(directory.path, "go"), "");
+    expect(agent.isKilled).toBe(true);
+    expect(agent.stdout).toMatch(/^\d+$/);
+    await waitFor("the child exits", () => !hasThreads(Number(agent.stdout)));
+    expect(readdirSync(directory.path).toSorted()).toEqual(files);
+  });
+
+  test("an unmount succeeds if another process unmounts first", async () => {
+    using directory = mkdtempDisposableSync(join(realpathSync(tmpdir()), "muster-unmount-"));
+    await runTool("mount", "-t", "tmpfs", "tmpfs", directory.path);
+    await Promise.all(Array.from({ length: 4 }, () => detachMount(directory.path)));
+    expect(await isMountPoint(directory.path)).toBe(false);
+  });
+
   test("a half-done unlink never looks connected, and the next agent finishes it", async () => {
     await using pair = await qemuPair();
     const { a, b } = pair;

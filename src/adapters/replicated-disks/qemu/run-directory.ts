@@ -9,19 +9,20 @@ import { readIfExists } from "../../../linux/files.ts";
 import { openLibc } from "../../../linux/libc.ts";
 import { hasThreads, sendSignal, SIGKILL } from "../../../linux/processes.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
-import { detachMount, runTool } from "./tools.ts";
+import { detachMount, runTool, toolCommand } from "./tools.ts";
 
 const pollMs = 5;
 const waitMsMax = 60_000;
 const PR_SET_IO_FLUSHER = 57;
 
 /**
- * Records the process before its program runs, even if the agent dies. The priorities need capabilities that
- * an agent in a container may lack. With autogroups, a nice value counts only within a session (sched(7)).
+ * The process dies with the agent until it is recorded, so the next agent finds every survivor. The priorities
+ * need capabilities that an agent in a container may lack. With autogroups, a nice value counts only within a
+ * session (sched(7)).
  */
 const launcher = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || exit
 { echo -1000 >/proc/self/oom_score_adj; renice -n -15 -p $$; echo -15 >/proc/self/autogroup; } >/dev/null 2>&1
-exec "$@"`;
+exec setpriv --pdeathsig clear "$@"`;
 
 export class RunDirectory {
   readonly path: string;
@@ -102,7 +103,7 @@ export class RunDirectory {
     let child: Bun.Subprocess;
     try {
       libc.symbols.prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
-      child = Bun.spawn(["sh", "-c", launcher, name, ...argv], {
+      child = Bun.spawn([...toolCommand("sh", "-c", launcher, name, ...argv)], {
         cwd: this.path,
         env: { PATH: process.env["PATH"] },
         stdio: [stdin, stdout, log, socket],

@@ -6,9 +6,12 @@ import { programOutput } from "../../../linux/run-program.ts";
 const releaseWaitMs = 3_000;
 const releasePollMs = 50;
 
+/** The kernel sends no signal for a parent that died before setpriv ran (prctl(2)), so the child checks. */
+const parentCheck = `[ "$PPID" = "$1" ] && shift && export LC_ALL=C && exec "$@"`;
+
 /** Returns a command that dies with the agent, so that it cannot interfere with the next agent's retry. */
 export function toolCommand(...argv: readonly string[]): readonly string[] {
-  return ["setpriv", "--pdeathsig", "KILL", "env", "LC_ALL=C", ...argv];
+  return ["setpriv", "--pdeathsig", "KILL", "sh", "-c", parentCheck, "sh", String(process.pid), ...argv];
 }
 
 export function runTool(...argv: readonly string[]): Promise<string> {
@@ -27,7 +30,13 @@ export async function isMountPoint(path: string): Promise<boolean> {
 
 /** Unmounts `path` and the mounts below it. A file system that is in use elsewhere stays alive there. */
 export async function detachMount(path: string): Promise<void> {
-  if (await isMountPoint(path)) await runTool("umount", "--lazy", "--no-canonicalize", path);
+  if (!(await isMountPoint(path))) return;
+  try {
+    await runTool("umount", "--lazy", "--no-canonicalize", path);
+  } catch (error) {
+    // A killed agent's umount still completes a system call that it has begun.
+    if (await isMountPoint(path)) throw error;
+  }
 }
 
 /** Unmounts and deletes a mount point, which also unmounts it in every namespace that has inherited it. */

@@ -1,7 +1,7 @@
 /** The block device of the primary's daemon: nbdfuse presents the export as a file, which backs a loop device. */
 import { readdirSync, readFileSync } from "node:fs";
 import { isErrno } from "../../../../linux/files.ts";
-import { detachLoopDevice, runWithFreeDevice } from "../../../../linux/loop-device.ts";
+import { runWithFreeDevice } from "../../../../linux/loop-device.ts";
 import { runProgram } from "../../../../linux/run-program.ts";
 import type { MountStatus } from "../../../../ports/replicated-disks.ts";
 import type { RunDirectory } from "../run-directory.ts";
@@ -88,7 +88,7 @@ export class BlockDevice {
   async detachWhenUnused(): Promise<void> {
     const { name } = this;
     if (name !== undefined && readSysfs(`block/${name}/loop/autoclear`) === "0" && this.name === name)
-      await detachLoopDevice(`/dev/${name}`);
+      await runTool("losetup", "--detach", `/dev/${name}`);
   }
 
   /** Flushes both copies. */
