@@ -200,6 +200,10 @@ if [ "${with_tests:-no}" = yes ]; then
   # The test machine's kernel may lack WireGuard.
   need wg wireguard-tools
   need wireguard-go wireguard-go
+  # An HTTP proxy for the WebSocket transport. This package has the binary without the service.
+  need tinyproxy tinyproxy-bin
+  # The builder for `apply --build`.
+  need buildah buildah
   # Tools to build the packages, and the minimal Debian system in which they are tested.
   need dh debhelper
   need help2man help2man

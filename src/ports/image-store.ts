@@ -11,6 +11,7 @@
  * `inspect`, and is never listed or removed.
  */
 import type { Image, StoredImage, ImageDetails, PullProgress, PruneReport } from "../model/images/image.ts";
+import type { NodeId } from "../model/ids.ts";
 import type { Pin } from "../model/images/pin.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
 
@@ -36,6 +37,9 @@ export interface ImageStore {
    * With `digest`, returns the image with that digest from the reference's repository. The image gets the
    * reference's tag only if the registry's tag still points to that digest. Concurrent pulls of one reference
    * are merged. Rejects with ImageError.
+   *
+   * With `digest` and `from`, copies the image from other nodes, and contacts no registry. The copy has the
+   * origin `node`, and gets the reference's tag if `from.isTagged` is set.
    */
   ensure(
     reference: string,
@@ -43,6 +47,7 @@ export interface ImageStore {
       readonly signal: AbortSignal;
       readonly pull?: PullPolicy;
       readonly digest?: string;
+      readonly from?: { readonly nodes: readonly NodeId[]; readonly isTagged: boolean };
       readonly onProgress?: (progress: PullProgress) => void;
     },
   ): Promise<Image>;

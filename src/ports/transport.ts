@@ -62,6 +62,13 @@ export interface TransportHandlers {
  */
 export type ProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
+/** A connection that this node dialed, and on which it serves the peer's requests. */
+export interface ReverseConnection {
+  /** Resolves when the connection has been closed, or the peer has stopped responding. */
+  readonly closed: Promise<void>;
+  close(): void;
+}
+
 export interface Transport {
   start(handlers: TransportHandlers): Promise<void>;
   /** Returns the bound addresses at which other nodes reach this node. */
@@ -88,6 +95,15 @@ export interface Transport {
    * not in this fleet. Never rejects.
    */
   whoIsAt(address: Address, options: { readonly timeoutMs: number }): Promise<NodeId | undefined>;
+  /**
+   * Opens a reverse connection to `relay`, as `ssh -R` does, and keeps it alive. Rejects with TransportError.
+   *
+   * The relay then reaches this node by its ID with an empty address list: posts, calls and streams use the
+   * newest reverse connection, and fail at once without one. The relay's `probe` returns `answered` if any
+   * byte arrives in time, `refused` if this node's machine has recently closed the connection, and otherwise
+   * `timeout`.
+   */
+  listenThrough?(relay: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection>;
   close(): Promise<void>;
 }
 

@@ -84,6 +84,11 @@ export interface MemberMeta {
    * The `host:port` to which the metrics server is bound. Gossiped only while every node supports the field.
    */
   readonly metricsListen?: string;
+  /**
+   * The IDs of the members that relay traffic to this node, the preferred one first. Present only on an
+   * outbound-only node, to which other members cannot connect.
+   */
+  readonly relays?: readonly string[];
   /** Identifies the node's generation of fleet keys (`markOf`). Absent while it has the initial keys. */
   readonly keys?: string;
   /**

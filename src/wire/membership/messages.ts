@@ -58,6 +58,7 @@ export const memberMetaSchema = v.object({
   wireguard: v.exactOptional(wireguardSchema),
   hasFirewall: v.exactOptional(v.literal(true)),
   metricsListen: v.exactOptional(addressSchema),
+  relays: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(4))),
   keys: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   life: v.exactOptional(countSchema),
   protocolVersions: v.tuple([countSchema, countSchema]),
