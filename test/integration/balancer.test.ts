@@ -1,7 +1,7 @@
 /** Tests of service addresses and published ports against the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { serviceAddress } from "../../src/model/network/address.ts";
-import { canonicalIpv6 } from "../../src/adapters/fabrics/host/kernel/addresses.ts";
+import { canonicalIpv6 } from "../../src/linux/network/addresses.ts";
 import type { Balancer } from "../../src/adapters/fabrics/host/services/balancer.ts";
 import {
   BalancerRig,

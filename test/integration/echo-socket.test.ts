@@ -1,7 +1,7 @@
 /** Tests of ICMP echo sockets, on loopback in a fresh network namespace. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { EchoSocket, echoTypes } from "../../src/adapters/fabrics/host/peers/echo-socket.ts";
 import { PeerEcho } from "../../src/adapters/fabrics/host/peers/peer-echo.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";

@@ -15,7 +15,7 @@ import {
   hostOverlayDefaults,
   type HostOverlayOptions,
 } from "../../src/adapters/fabrics/host/host-overlay.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { interfacePrefix } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";

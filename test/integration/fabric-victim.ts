@@ -5,7 +5,7 @@
  */
 import { EndpointRecords } from "../../src/adapters/fabrics/host/endpoints/endpoint-records.ts";
 import type { HostFabricOptions } from "../../src/adapters/fabrics/host/host-fabric.ts";
-import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 
 import { ManagedTable } from "../../src/adapters/fabrics/host/services/managed-table.ts";

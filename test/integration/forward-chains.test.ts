@@ -3,7 +3,7 @@
  * write.
  */
 import { describe, expect, test } from "bun:test";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { PacketFilter } from "../../src/adapters/fabrics/host/kernel/packet-filter.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

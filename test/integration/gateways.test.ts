@@ -1,7 +1,7 @@
 /** Tests that a machine notices an unresponsive gateway before it declares its peers dead. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
 import { areGatewaysUnresponsive, probeGateways } from "../../src/adapters/fabrics/host/kernel/gateways.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { waitFor } from "../wait-for.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

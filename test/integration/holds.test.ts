@@ -6,7 +6,7 @@ import {
   identityOf,
   secondsLeftOf,
 } from "../../src/adapters/fabrics/host/kernel/conntrack.ts";
-import { attribute, netlinkFamily, uint32 } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
+import { attribute, netlinkFamily, uint32 } from "../../src/linux/network/netlink.ts";
 import { idleMsMax, scrapePort } from "../../src/model/deployment/sleep.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import { waitFor } from "../wait-for.ts";

@@ -1,7 +1,7 @@
 /** Tests that a managed nftables table is fully restored whenever another program flushes it. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { repairEach } from "../../src/adapters/fabrics/host/repair-steps.ts";
 import { replaceRulesScript, runNft } from "../../src/adapters/fabrics/host/nft-table.ts";
 import { ManagedTable } from "../../src/adapters/fabrics/host/services/managed-table.ts";

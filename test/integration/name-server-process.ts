@@ -2,7 +2,7 @@
  * An agent's name server in a process that a test can kill. Every name in the namespace `shop` resolves to a
  * deployment.
  */
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
 import { HostNameServer, hostNameServerDefaults } from "../../src/adapters/names/host-name-server.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";

@@ -1,6 +1,6 @@
 /** Tests of the addresses that an agent advertises when it listens on a wildcard address. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { reachableAt } from "../../src/adapters/transports/tls/tls-transport.ts";
+import { reachableAt } from "../../src/adapters/transports/tls/own-addresses.ts";
 import { interfacePrefix, machineLink } from "../../src/adapters/fabrics/host/kernel-names.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";

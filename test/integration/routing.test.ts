@@ -1,7 +1,7 @@
 /** Tests of adding, listing and deleting addresses, routes and rules in the real kernel. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
-import { openNetworkCalls } from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
+import { openNetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import {
   addAddress,
   addRoute,
@@ -19,7 +19,7 @@ import {
   parseRoute,
   routeKey,
   type Route,
-} from "../../src/adapters/fabrics/host/kernel/routing.ts";
+} from "../../src/linux/network/routing.ts";
 import { enterFreshNetwork, run } from "./fabric-rig.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 

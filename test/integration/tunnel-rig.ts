@@ -4,12 +4,9 @@
  */
 import { writeSysctl } from "../../src/adapters/fabrics/host/kernel/sysctls.ts";
 import { NetworkNamespaces } from "../../src/adapters/fabrics/host/kernel/network-namespace.ts";
-import {
-  openNetworkCalls,
-  type NetworkCalls,
-} from "../../src/adapters/fabrics/host/kernel/network-syscalls.ts";
+import { openNetworkCalls, type NetworkCalls } from "../../src/linux/network/network-syscalls.ts";
 import type { EncryptionOptions } from "../../src/adapters/fabrics/host/wireguard/encryption.ts";
-import { NetlinkSocket } from "../../src/adapters/fabrics/host/kernel/netlink.ts";
+import { NetlinkSocket } from "../../src/linux/network/netlink.ts";
 import { Tunnel, tunnelDefaults } from "../../src/adapters/fabrics/host/tunnel/tunnel.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { nodeAddress, replicaAddress } from "../../src/model/network/address.ts";

@@ -12,7 +12,7 @@ import type { OverlayAddresses } from "./overlay-addresses.ts";
 import { addVethPair } from "./kernel/veth-pair.ts";
 import { deleteLink, setUp } from "./kernel/links.ts";
 import { restoreSysctls } from "./kernel/sysctls.ts";
-import { type NetlinkSocket, netlinkFlag } from "./kernel/netlink.ts";
+import { type NetlinkSocket, netlinkFlag } from "../../../linux/network/netlink.ts";
 import { interfaceGroup, vethAddresses, machineLink } from "./kernel-names.ts";
 import {
   addAddress,
@@ -27,7 +27,7 @@ import {
   type ListedRoute,
   type RoutingRule,
   type Route,
-} from "./kernel/routing.ts";
+} from "../../../linux/network/routing.ts";
 
 export interface FabricVethPorts {
   /** Routing socket in the host namespace. */

@@ -32,7 +32,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Holds } from "../../../ports/holds.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import { canonicalIpv6, isIpv6 } from "./kernel/addresses.ts";
+import { canonicalIpv6, isIpv6 } from "../../../linux/network/addresses.ts";
 import { EndpointAllocator, matchesSpec } from "./endpoints/endpoint-allocator.ts";
 import { EndpointRecords, endpointOf, type EndpointRecord } from "./endpoints/endpoint-records.ts";
 import { removeEndpoint } from "./endpoints/endpoint-removal.ts";

@@ -30,7 +30,7 @@ import { OffloadWorkaround } from "./offload-workaround.ts";
 import { uplink } from "./fabric-table.ts";
 import type { ManagedFabric } from "./managed-fabric.ts";
 import { LingeringReplicas } from "./endpoints/lingering-replicas.ts";
-import { heldAddresses } from "./kernel/routing.ts";
+import { heldAddresses } from "../../../linux/network/routing.ts";
 import { repairEach } from "./repair-steps.ts";
 import { dropTable } from "./nft-table.ts";
 import { interfacePrefix, tableName, wireguardLink } from "./kernel-names.ts";

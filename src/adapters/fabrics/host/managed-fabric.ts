@@ -16,7 +16,7 @@ import { HostHolds } from "./holds/host-holds.ts";
 import type { OverlayAddresses, OverlayAddressesFile } from "./overlay-addresses.ts";
 import { openKernelHandles, type KernelHandles, type KernelHandlesOptions } from "./kernel-handles.ts";
 import { enableForwarding } from "./kernel/sysctls.ts";
-import { addAddress, addIfMissing } from "./kernel/routing.ts";
+import { addAddress, addIfMissing } from "../../../linux/network/routing.ts";
 import { uplinkMtuBytes } from "./kernel/uplink.ts";
 import { repairEach } from "./repair-steps.ts";
 import { Upkeep } from "./upkeep.ts";

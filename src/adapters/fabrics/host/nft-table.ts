@@ -5,7 +5,7 @@
 import { runProgram } from "../../../linux/run-program.ts";
 import { replicaGateway, type Endpoint } from "../../../ports/fabric.ts";
 import type { PortSpec } from "../../../model/deployment/spec.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "./kernel/addresses.ts";
+import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../linux/network/addresses.ts";
 
 export interface NftTableOptions {
   readonly table: string;

@@ -3,7 +3,6 @@
  * same port number. Callers must not modify a payload after passing it in.
  */
 import { X509Certificate } from "node:crypto";
-import { networkInterfaces } from "node:os";
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { forgottenIn, isKnownTo, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
@@ -20,11 +19,12 @@ import {
   type TransportHandlers,
 } from "../../../ports/transport.ts";
 import { Acceptor, type ServerCredentials, type JoinHandler } from "./acceptor.ts";
-import { formatAddress, isIpv6, isWildcard, parseAddress } from "./address.ts";
+import { formatAddress, parseAddress } from "./address.ts";
 import { DatagramKeys } from "./datagram-keys.ts";
 import type { DatagramKind } from "./datagram-seal.ts";
 import { DatagramSockets } from "./datagram-sockets.ts";
 import { dial, type DialEvents } from "./dial.ts";
+import { reachableAt } from "./own-addresses.ts";
 import { FleetRoots, tlsOptions, type TlsIdentity } from "./peer-check.ts";
 import { PeerLink } from "./peer-link.ts";
 
@@ -364,25 +364,6 @@ function datagramKeyOf({ founding, changes }: KeyChain): Uint8Array {
 
 function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {
   return id === wanted ? undefined : `it is node ${id}`;
-}
-
-/**
- * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no other
- * addresses. Interfaces whose name starts with `inward` lead to this machine's replicas, and are skipped:
- * other nodes would route such addresses through the overlay network.
- */
-export function reachableAt(bound: Address, inward?: string): Address[] {
-  const parsed = parseAddress(bound);
-  if (parsed === undefined || !isWildcard(parsed.host)) return [bound];
-  const all = Object.entries(networkInterfaces())
-    .flatMap(([name, list]) => (inward !== undefined && name.startsWith(inward) ? [] : (list ?? [])))
-    // An IPv4 wildcard covers only IPv4. Link-local addresses are skipped: they are not routable, and every
-    // node uses the same ones as its replicas' gateway.
-    .filter(
-      ({ address }) => (parsed.host === "::" || !isIpv6(address)) && !/^(fe80:|169\.254\.)/.test(address),
-    );
-  const outside = all.filter(({ internal }) => !internal);
-  return (outside.length > 0 ? outside : all).map(({ address }) => formatAddress(address, parsed.port));
 }
 
 function tooLarge(bytes: number, bytesMax: number): TransportError {

@@ -9,7 +9,7 @@ import { networkModes, type PortSpec } from "../../../../model/deployment/spec.t
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
 import type { HoldSpec } from "../../../../ports/holds.ts";
-import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
+import { canonicalIpv6, isIpv6 } from "../../../../linux/network/addresses.ts";
 
 export interface EndpointRecord extends Omit<Endpoint, "network" | "hasHold"> {
   /** The ports as published, including the automatically assigned ones. */

@@ -9,12 +9,12 @@ import type { EndpointRecord } from "./endpoint-records.ts";
 import { dockerResolver, internalGroup } from "../fabric-table.ts";
 import type { FabricNamespace } from "../fabric-namespace.ts";
 import type { FabricVeth } from "../fabric-veth.ts";
-import { addressBytes } from "../kernel/addresses.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { addVethPair } from "../kernel/veth-pair.ts";
 import { moveLink, setUp } from "../kernel/links.ts";
 import { writeSysctl } from "../kernel/sysctls.ts";
-import type { NetworkCalls } from "../kernel/network-syscalls.ts";
-import { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
+import { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { NetworkNamespaces } from "../kernel/network-namespace.ts";
 import { interfaceGroup, replicaLink } from "../kernel-names.ts";
 import { forwardingSysctls } from "../host-network-mode.ts";
@@ -31,7 +31,7 @@ import {
   routeKey,
   tableLocal,
   type Route,
-} from "../kernel/routing.ts";
+} from "../../../../linux/network/routing.ts";
 
 const linkInside = "eth0";
 const loopbackIndex = 1;

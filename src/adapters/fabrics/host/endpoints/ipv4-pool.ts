@@ -6,7 +6,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 import { defined } from "../../../../model/assert.ts";
 import { formatIpv4, parseIpv4Range, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
-import { ipv4Bytes, pickIpv4 } from "../kernel/addresses.ts";
+import { ipv4Bytes, pickIpv4 } from "../../../../linux/network/addresses.ts";
 import { freeRange, ipv4HostRoutes, readIpv4Routes } from "../kernel/uplink.ts";
 
 export interface Ipv4PoolOptions {

@@ -10,9 +10,9 @@ import {
 } from "../../../../model/network/host-port.ts";
 import { anyPort, type PortSpec } from "../../../../model/deployment/spec.ts";
 import { FabricError, type EndpointSpec } from "../../../../ports/fabric.ts";
-import { ipv6Bytes } from "../kernel/addresses.ts";
+import { ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import type { EndpointRecord } from "./endpoint-records.ts";
-import type { NetworkCalls } from "../kernel/network-syscalls.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { listenerName } from "../kernel/listening-sockets.ts";
 import { tablePrefix } from "../kernel-names.ts";
 import type { PacketFilter } from "../kernel/packet-filter.ts";

@@ -4,7 +4,7 @@ import { cString, hasErrno } from "../../../../linux/libc.ts";
 import { scrapePort } from "../../../../model/deployment/sleep.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.ts";
-import { addressBytes } from "../kernel/addresses.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
 import {
   getConnection,
   identityOf,
@@ -14,7 +14,12 @@ import {
   replicaOf,
   secondsLeftOf,
 } from "../kernel/conntrack.ts";
-import { attribute, findAttribute, netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
+import {
+  attribute,
+  findAttribute,
+  netlinkFamily,
+  type NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
 import type { NetfilterAccess } from "../services/managed-table.ts";
 import { halfClosedSeconds } from "../services/service-tables.ts";
 import { holdSets, holdTableName, probeSources, usedTimeoutMs, versionOf } from "./hold-tables.ts";

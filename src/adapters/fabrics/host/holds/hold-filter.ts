@@ -1,6 +1,6 @@
 /** Keeps the holds' nftables tables in line with the endpoint records. */
 import type { EndpointRecord } from "../endpoints/endpoint-records.ts";
-import { addressText } from "../kernel/addresses.ts";
+import { addressText } from "../../../../linux/network/addresses.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";
 import type { ClientActivity } from "./client-activity.ts";

@@ -7,7 +7,7 @@ import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.
 import type { EndpointWiring } from "../endpoints/endpoint-wiring.ts";
 import type { FabricNamespace } from "../fabric-namespace.ts";
 import { deleteNeighbour, neighbourState, replaceNeighbour, type Neighbour } from "../kernel/neighbours.ts";
-import type { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import {
   addIfMissing,
   addRoute,
@@ -20,7 +20,7 @@ import {
   routeKey,
   type Route,
   type RoutingRule,
-} from "../kernel/routing.ts";
+} from "../../../../linux/network/routing.ts";
 import { writeSysctl } from "../kernel/sysctls.ts";
 import { clientMark, versionOf } from "./hold-tables.ts";
 

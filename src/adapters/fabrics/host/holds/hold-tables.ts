@@ -7,7 +7,7 @@ import { replicaGateway } from "../../../../ports/fabric.ts";
 import { addressesOf, type EndpointRecord } from "../endpoints/endpoint-records.ts";
 import { uplink, vethIpv4 } from "../fabric-table.ts";
 import { machineLink, tableName, vethAddresses } from "../kernel-names.ts";
-import { addressBytes } from "../kernel/addresses.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { portBytes, replaceRulesScript } from "../nft-table.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { halfClosedPolicy } from "../services/service-tables.ts";

@@ -13,7 +13,7 @@ import type { EndpointRecord, EndpointRecords } from "../endpoints/endpoint-reco
 import { failed } from "../fabric-failure.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 import type { NeighbourMiss, NeighbourMisses } from "../kernel/neighbour-misses.ts";
-import type { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { dropTable } from "../nft-table.ts";
 import { ClientActivity } from "./client-activity.ts";
 import { HoldFilter } from "./hold-filter.ts";

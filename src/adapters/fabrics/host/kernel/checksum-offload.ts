@@ -15,7 +15,7 @@
 import { FFIType } from "bun:ffi";
 import { openLibc, SystemCallError, withPointer } from "../../../../linux/libc.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
-import { ipv6Bytes } from "./addresses.ts";
+import { ipv6Bytes } from "../../../../linux/network/addresses.ts";
 
 const familyV6 = 10;
 const notBlocking = 0o2_000_000 | 0o4_000;

@@ -2,7 +2,7 @@
  * Parsing of conntrack entries (nfnetlink_conntrack.h), and interpretation of their remaining timeout
  * (nf_conntrack_proto_tcp.c).
  */
-import { attribute, findAttribute, type NetlinkRequest } from "./netlink.ts";
+import { attribute, findAttribute, type NetlinkRequest } from "../../../../linux/network/netlink.ts";
 
 export const getConnection = (1 << 8) | 1;
 export const deleteConnection = (1 << 8) | 2;

@@ -1,8 +1,8 @@
 import { expect, test } from "bun:test";
 import { closeSync, fstatSync, openSync } from "node:fs";
 import { TableWatch } from "../tunnel/table-watch.ts";
-import { NetlinkSocket, netlinkFamily } from "./netlink.ts";
-import { openNetworkCalls, type NetworkCalls } from "./network-syscalls.ts";
+import { NetlinkSocket, netlinkFamily } from "../../../../linux/network/netlink.ts";
+import { openNetworkCalls, type NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { NetworkNamespaces } from "./network-namespace.ts";
 
 const clock = { now: () => 0, wallMs: () => 0, at: () => () => {} };

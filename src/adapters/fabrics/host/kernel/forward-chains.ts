@@ -11,7 +11,7 @@
  * rules. In that output, a rule that accepts replies looks like a rule that accepts published ports.
  */
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
-import { findAttribute } from "./netlink.ts";
+import { findAttribute } from "../../../../linux/network/netlink.ts";
 
 const headerBytes = 16 + 4;
 const families: ReadonlyMap<number, string> = new Map([

@@ -3,8 +3,8 @@
  * itself is disconnected. The state comes from the kernel's neighbour table, which `probeGateways` refreshes
  * with ARP probes. IPv4 only. A gateway without a neighbour entry does not count as unresponsive.
  */
-import type { NetworkCalls } from "./network-syscalls.ts";
-import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "./netlink.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
+import { attribute, netlinkFlag, NetlinkSocket, netlinkType } from "../../../../linux/network/netlink.ts";
 import { tableText } from "./uplink.ts";
 
 /** Constants from rtnetlink(7) and neighbour.h. */

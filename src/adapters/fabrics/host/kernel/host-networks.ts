@@ -3,7 +3,7 @@ import { lookup } from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { networkInterfaces } from "node:os";
 import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
-import { openNetworkCalls } from "./network-syscalls.ts";
+import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
 
 /** Returns the machine's IPv4 networks, without /32 routes and routes on Muster's links. */

@@ -1,7 +1,13 @@
 /** Netlink requests for links of any kind (rtnetlink(7), if_link.h). */
 import { closeSync, openSync } from "node:fs";
 import { cString } from "../../../../linux/libc.ts";
-import { attribute, netlinkFlag, netlinkType, uint32, type NetlinkSocket } from "./netlink.ts";
+import {
+  attribute,
+  netlinkFlag,
+  netlinkType,
+  uint32,
+  type NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
 
 export const linkAttribute = { mac: 1, name: 3, mtu: 4, info: 18, group: 27, namespace: 28 } as const;
 /** Attributes nested in IFLA_LINKINFO. */

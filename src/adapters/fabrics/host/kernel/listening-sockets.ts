@@ -2,8 +2,8 @@
 import { readFileSync, readdirSync, readlinkSync } from "node:fs";
 import { constants } from "node:os";
 import type { HostPort } from "../../../../model/network/host-port.ts";
-import { addressBytes } from "./addresses.ts";
-import type { NetworkCalls } from "./network-syscalls.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 
 const closeOnExec = 0o2_000_000;
 const listening = "0A";

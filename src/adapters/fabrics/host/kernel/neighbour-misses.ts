@@ -4,10 +4,10 @@
  */
 import { closeSync } from "node:fs";
 import { SystemCallError } from "../../../../linux/libc.ts";
-import { addressText } from "./addresses.ts";
+import { addressText } from "../../../../linux/network/addresses.ts";
 import type { Neighbour } from "./neighbours.ts";
-import { findAttribute, netlinkType, uint32 } from "./netlink.ts";
-import type { NetworkCalls } from "./network-syscalls.ts";
+import { findAttribute, netlinkType, uint32 } from "../../../../linux/network/netlink.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 
 const addressFamilyNetlink = 16;
 const rawNotBlocking = 3 | 0o2_000_000 | 0o4_000;

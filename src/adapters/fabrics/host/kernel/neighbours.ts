@@ -2,9 +2,15 @@
  * Permanent neighbour and FDB entries, which associate a MAC address with an IP address on a link
  * (rtnetlink(7)).
  */
-import { addressBytes, addressText } from "./addresses.ts";
-import { attribute, findAttribute, netlinkFlag, netlinkType, type NetlinkSocket } from "./netlink.ts";
-import { familyOf, ignoringGone } from "./routing.ts";
+import { addressBytes, addressText } from "../../../../linux/network/addresses.ts";
+import {
+  attribute,
+  findAttribute,
+  netlinkFlag,
+  netlinkType,
+  type NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
+import { familyOf, ignoringGone } from "../../../../linux/network/routing.ts";
 
 const headerBytes = 16;
 const neighbourHeaderBytes = 12;

@@ -4,7 +4,7 @@ import { constants } from "node:os";
 import { dirname } from "node:path";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
 import { assert } from "../../../../model/assert.ts";
-import type { NetworkCalls } from "./network-syscalls.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 
 const newNetworkNamespace = 0x4000_0000;
 const bind = 4096;

@@ -4,12 +4,19 @@
  */
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
-import type { NetworkCalls } from "./network-syscalls.ts";
+import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "./addresses.ts";
+import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { isForwarding, blockingChains } from "./forward-chains.ts";
-import { NetlinkSocket, attribute, findAttribute, netUint16, netlinkFamily, uint32 } from "./netlink.ts";
+import {
+  NetlinkSocket,
+  attribute,
+  findAttribute,
+  netUint16,
+  netlinkFamily,
+  uint32,
+} from "../../../../linux/network/netlink.ts";
 import {
   originalDestinationOf,
   originalPortOf,

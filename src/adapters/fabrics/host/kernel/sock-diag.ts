@@ -6,8 +6,8 @@ import type { AddressFamily } from "../../../../model/network/endpoints.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Listener } from "../../../../ports/fabric.ts";
-import { addressBytes } from "./addresses.ts";
-import { findAttribute, type NetlinkSocket } from "./netlink.ts";
+import { addressBytes } from "../../../../linux/network/addresses.ts";
+import { findAttribute, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 
 /** Netlink family NETLINK_SOCK_DIAG. */
 export const sockDiagFamily = 4;

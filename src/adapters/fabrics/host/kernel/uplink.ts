@@ -4,8 +4,8 @@
  */
 import { readFileSync } from "node:fs";
 import { parseIpv4Range, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
-import { ipv4Bytes } from "./addresses.ts";
-import type { NetlinkSocket } from "./netlink.ts";
+import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 
 /** Minimum MTU for IPv6 (RFC 8200, section 5). */
 const mtuMinBytes = 1_280;

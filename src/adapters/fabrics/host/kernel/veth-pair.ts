@@ -2,7 +2,7 @@
 import { closeSync, openSync } from "node:fs";
 import { cString } from "../../../../linux/libc.ts";
 import { addLink, linkAttribute, linkHeader } from "./links.ts";
-import { attribute, uint32, type NetlinkSocket } from "./netlink.ts";
+import { attribute, uint32, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 
 export interface VethPair {
   readonly name: string;

@@ -1,7 +1,7 @@
 import { afterAll, expect, test } from "bun:test";
 import type { Logger } from "../../../../ports/logger.ts";
-import { netlinkFamily, NetlinkSocket } from "../kernel/netlink.ts";
-import { openNetworkCalls } from "../kernel/network-syscalls.ts";
+import { netlinkFamily, NetlinkSocket } from "../../../../linux/network/netlink.ts";
+import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { PeerTable } from "./peer-table.ts";
 import { PeerPaths } from "./path-mtu.ts";
 import { PeerLiveness } from "./liveness.ts";

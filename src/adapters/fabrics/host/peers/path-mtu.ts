@@ -1,7 +1,7 @@
 /** Path MTU discovery for each peer, from the local routes and links and from echo probes. */
 import { nodeAddress } from "../../../../model/network/address.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
-import type { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-echo.ts";
 import { addressBytes, familyOf, isWithin, securedAddress } from "../tunnel/tunnel-entries.ts";
 import { overheadBytes, pathTo, securedBytes } from "../tunnel/underlay.ts";

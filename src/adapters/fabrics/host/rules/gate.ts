@@ -8,7 +8,7 @@
  * restored.
  */
 import { replicaGateway } from "../../../../ports/fabric.ts";
-import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
+import { netlinkFamily, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import {
   addRoute,
   addRule,
@@ -16,7 +16,7 @@ import {
   addIfMissing,
   type Route,
   type RoutingRule,
-} from "../kernel/routing.ts";
+} from "../../../../linux/network/routing.ts";
 import { interfacePrefix } from "../kernel-names.ts";
 import { replaceRulesScript } from "../nft-table.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";

@@ -5,7 +5,7 @@
 import { isCaller, portsAllowedTo } from "../../../../model/network/reach.ts";
 import type { DeploymentName } from "../../../../model/ids.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
+import { ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { allowedMark } from "./sender-mark.ts";
 import { allRuleSets, markOfNamespace, namespaceOf, openSenders, ruleSets } from "./rule-table.ts";
 import { PortLists } from "./port-lists.ts";

@@ -1,7 +1,7 @@
 /** Conversion of aliases to nftables set elements, in the hexadecimal notation of service-elements.ts. */
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayAlias, OverlayReplica } from "../../../../ports/overlay.ts";
-import { ipv4Bytes } from "../kernel/addresses.ts";
+import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { markOf, netPort, parseMark, portKey, type ElementsOf } from "./service-elements.ts";
 import { aliasSets, fabricSets } from "./service-tables.ts";

@@ -18,8 +18,8 @@ import type {
   OverlayService,
   ServicePlace,
 } from "../../../../ports/overlay.ts";
-import { ipv4Bytes } from "../kernel/addresses.ts";
-import { netlinkFamily } from "../kernel/netlink.ts";
+import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
+import { netlinkFamily } from "../../../../linux/network/netlink.ts";
 import { freeRange, readIpv4Routes } from "../kernel/uplink.ts";
 import { repairEach } from "../repair-steps.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Logger } from "../../../../ports/logger.ts";
-import { attribute } from "../kernel/netlink.ts";
+import { attribute } from "../../../../linux/network/netlink.ts";
 import { ServiceConnections } from "./conntrack-cleanup.ts";
 
 /**

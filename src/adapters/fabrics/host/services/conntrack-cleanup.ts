@@ -18,7 +18,7 @@
 import type { Instant } from "../../../../core/machine.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import type { NetlinkRequest, NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkRequest, NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import {
   originalDestinationOf,
   deleteRequest,

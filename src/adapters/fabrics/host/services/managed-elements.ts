@@ -4,7 +4,12 @@
  * external changes can be detected and undone.
  */
 import { cString } from "../../../../linux/libc.ts";
-import { attribute, type NetlinkRequest, type NetlinkSocket, netlinkFlag } from "../kernel/netlink.ts";
+import {
+  attribute,
+  type NetlinkRequest,
+  type NetlinkSocket,
+  netlinkFlag,
+} from "../../../../linux/network/netlink.ts";
 
 const newElement = (10 << 8) | 12;
 const getElement = (10 << 8) | 13;

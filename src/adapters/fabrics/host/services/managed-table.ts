@@ -3,7 +3,12 @@
  * changes.
  */
 import { cString } from "../../../../linux/libc.ts";
-import { attribute, findAttribute, netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
+import {
+  attribute,
+  findAttribute,
+  netlinkFamily,
+  type NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
 import { dropTable } from "../nft-table.ts";
 import { ManagedElements, type ElementChange } from "./managed-elements.ts";
 

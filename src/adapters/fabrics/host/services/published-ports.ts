@@ -6,7 +6,7 @@ import type { DeploymentId } from "../../../../model/ids.ts";
 import { placeOf } from "../../../../model/network/host-port.ts";
 import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayService } from "../../../../ports/overlay.ts";
-import type { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { portsInUse, sockDiagFamily } from "../kernel/sock-diag.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "./managed-table.ts";

@@ -4,7 +4,7 @@
  */
 import type { PortSpec, Protocol } from "../../../../model/deployment/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
-import { addressBytes, ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
+import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
 

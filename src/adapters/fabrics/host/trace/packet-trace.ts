@@ -7,7 +7,7 @@ import type { NodeId } from "../../../../model/ids.ts";
 import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { PacketTraceRequest, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
-import { ipv4Bytes, ipv6Bytes } from "../kernel/addresses.ts";
+import { ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 import { interfacePrefix } from "../kernel-names.ts";
 import type { Balancer } from "../services/balancer.ts";

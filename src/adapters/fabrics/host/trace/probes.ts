@@ -5,7 +5,7 @@
 import { constants } from "node:os";
 import { openLibc } from "../../../../linux/libc.ts";
 import { pause, type Clock } from "../../../../ports/clock.ts";
-import { ipv6Bytes } from "../kernel/addresses.ts";
+import { ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { PeerEcho, smallestBytes } from "../peers/peer-echo.ts";
 
 const streamNotBlocking = 1 | 0o2_000_000 | 0o4_000;

@@ -10,11 +10,11 @@ import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
 import type { PacketStep } from "../../../../ports/overlay.ts";
 import { holdNextHop } from "../holds/hold-routes.ts";
 import { neighbourState } from "../kernel/neighbours.ts";
-import { ipv6Bytes } from "../kernel/addresses.ts";
+import { ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { portsInUse, listenersOf, sockDiagFamily } from "../kernel/sock-diag.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
-import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
-import { heldAddresses } from "../kernel/routing.ts";
+import { netlinkFamily, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
+import { heldAddresses } from "../../../../linux/network/routing.ts";
 import { isLinkUp, linkTowards } from "./route-lookup.ts";
 import { ping, inMilliseconds } from "./probes.ts";
 

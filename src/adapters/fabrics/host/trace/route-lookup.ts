@@ -1,8 +1,13 @@
 /** Route and link lookups in the network namespace of a netlink socket. */
 import { cString } from "../../../../linux/libc.ts";
 import { linkAttribute, linkHeader, linkIsUp } from "../kernel/links.ts";
-import { attribute, findAttribute, netlinkType, type NetlinkSocket } from "../kernel/netlink.ts";
-import { findRoute } from "../kernel/routing.ts";
+import {
+  attribute,
+  findAttribute,
+  netlinkType,
+  type NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
+import { findRoute } from "../../../../linux/network/routing.ts";
 
 const headerBytes = 16;
 

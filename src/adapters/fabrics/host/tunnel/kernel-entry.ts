@@ -3,7 +3,7 @@
  * Entries with the same key replace each other. Addresses are in the format of `addressText`.
  */
 import type { Neighbour } from "../kernel/neighbours.ts";
-import { tableMain, type Address, type Route, type RoutingRule } from "../kernel/routing.ts";
+import { tableMain, type Address, type Route, type RoutingRule } from "../../../../linux/network/routing.ts";
 
 /**
  * The VXLAN devices: one for each underlay address family, because a device supports only one, and one for

@@ -1,7 +1,7 @@
 /** Reads and writes the tunnel's kernel entries in the fabric namespace. */
 import { SystemCallError } from "../../../../linux/libc.ts";
 import { deleteNeighbour, listNeighbours, replaceNeighbour } from "../kernel/neighbours.ts";
-import type { NetlinkSocket } from "../kernel/netlink.ts";
+import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import {
   addAddress,
   addRule,
@@ -14,7 +14,7 @@ import {
   listRules,
   replaceRoute,
   parseRoute,
-} from "../kernel/routing.ts";
+} from "../../../../linux/network/routing.ts";
 import { holdPreference } from "../holds/hold-routes.ts";
 import { isGateRule } from "../rules/gate.ts";
 import { describe, keyOf, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";

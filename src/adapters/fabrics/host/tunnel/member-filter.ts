@@ -3,7 +3,7 @@
  * came from.
  */
 import type { NodeId } from "../../../../model/ids.ts";
-import { uint32 } from "../kernel/netlink.ts";
+import { uint32 } from "../../../../linux/network/netlink.ts";
 import { repairEach } from "../repair-steps.ts";
 import type { ElementChange } from "../services/managed-elements.ts";
 import { ManagedTable, type NetfilterAccess } from "../services/managed-table.ts";

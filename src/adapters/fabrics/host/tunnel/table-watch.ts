@@ -5,8 +5,8 @@
 import { constants } from "node:os";
 import { SystemCallError } from "../../../../linux/libc.ts";
 import type { Clock } from "../../../../ports/clock.ts";
-import { findAttribute } from "../kernel/netlink.ts";
-import { openNetworkCalls } from "../kernel/network-syscalls.ts";
+import { findAttribute } from "../../../../linux/network/netlink.ts";
+import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 
 const addressFamilyNetlink = 16;
 const rawNotBlocking = 3 | 0o2_000_000 | 0o4_000;

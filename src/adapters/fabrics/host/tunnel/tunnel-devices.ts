@@ -26,7 +26,7 @@ import {
   netUint16,
   uint32,
   type NetlinkSocket,
-} from "../kernel/netlink.ts";
+} from "../../../../linux/network/netlink.ts";
 import { tunnelLinks, type TunnelLink } from "./kernel-entry.ts";
 
 const headerBytes = 16;

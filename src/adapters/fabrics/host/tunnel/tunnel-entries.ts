@@ -23,8 +23,8 @@ import {
   parseIpv4Range,
   type Ipv4Range,
 } from "../../../../model/network/ipv4-range.ts";
-import { canonicalIpv6, ipv4Bytes, ipv6Bytes, isIpv6 } from "../kernel/addresses.ts";
-import { tableMain, type RoutingRule } from "../kernel/routing.ts";
+import { canonicalIpv6, ipv4Bytes, ipv6Bytes, isIpv6 } from "../../../../linux/network/addresses.ts";
+import { tableMain, type RoutingRule } from "../../../../linux/network/routing.ts";
 import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";
 
 /** The lowest eight bits of a packet's mark belong to the balancer. */

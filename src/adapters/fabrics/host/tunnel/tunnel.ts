@@ -17,7 +17,7 @@ import type {
   OverlayView,
   OverlayPath,
 } from "../../../../ports/overlay.ts";
-import { netlinkFamily, type NetlinkSocket } from "../kernel/netlink.ts";
+import { netlinkFamily, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { NetfilterAccess } from "../services/managed-table.ts";
 import { Encryption, type EncryptionOptions } from "../wireguard/encryption.ts";
 import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.ts";

@@ -1,7 +1,7 @@
 /** The underlay path from this machine to another: source address and MTU. */
 import { linkHeader } from "../kernel/links.ts";
-import { findAttribute, netlinkType, type NetlinkSocket } from "../kernel/netlink.ts";
-import { findRoute } from "../kernel/routing.ts";
+import { findAttribute, netlinkType, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
+import { findRoute } from "../../../../linux/network/routing.ts";
 
 const headerBytes = 16;
 

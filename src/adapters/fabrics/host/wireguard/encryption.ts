@@ -7,7 +7,7 @@ import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
-import { tableMain } from "../kernel/routing.ts";
+import { tableMain } from "../../../../linux/network/routing.ts";
 import type { KernelEntry } from "../tunnel/kernel-entry.ts";
 import { addressBytes, addressOf } from "../tunnel/tunnel-entries.ts";
 import { overheadBytes } from "../tunnel/underlay.ts";

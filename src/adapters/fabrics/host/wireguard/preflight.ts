@@ -1,7 +1,13 @@
 /** Preflight check for WireGuard support, run before starting an agent that requires encryption. */
 import { linkAttribute, linkHeader, linkInfo } from "../kernel/links.ts";
-import { netlinkFamily, netlinkFlag, netlinkType, attribute, NetlinkSocket } from "../kernel/netlink.ts";
-import { openNetworkCalls } from "../kernel/network-syscalls.ts";
+import {
+  netlinkFamily,
+  netlinkFlag,
+  netlinkType,
+  attribute,
+  NetlinkSocket,
+} from "../../../../linux/network/netlink.ts";
+import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { cString } from "../../../../linux/libc.ts";
 
 const triedLink = "mstw-try";

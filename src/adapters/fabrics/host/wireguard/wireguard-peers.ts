@@ -4,7 +4,7 @@
  * `wg syncconf` would be simpler but loses packets: it clears each peer's allowed IPs before refilling them,
  * and wireguard-go reopens its socket whenever the port is set, even to the same value.
  */
-import { canonicalIpv6, isIpv6 } from "../kernel/addresses.ts";
+import { canonicalIpv6, isIpv6 } from "../../../../linux/network/addresses.ts";
 
 export interface WireguardPeer {
   readonly key: string;

@@ -11,7 +11,7 @@ import { SystemCallError } from "../../../../linux/libc.ts";
 import { commandName } from "../../../../model/problems/advice-text.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import { addLink, deleteLink, linkAttribute, moveLink, setUp } from "../kernel/links.ts";
-import { attribute, uint32, type NetlinkSocket } from "../kernel/netlink.ts";
+import { attribute, uint32, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { WireguardKey } from "./wireguard-key.ts";
 import { peerChanges, readDevice, type WireguardPeer } from "./wireguard-peers.ts";
 import { StoredPort, takenUdpPorts } from "./wireguard-port.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "bun:test";
-import { defined } from "../../../../model/assert.ts";
-import { parseIpv4Range } from "../../../../model/network/ipv4-range.ts";
+import { defined } from "../../model/assert.ts";
+import { parseIpv4Range } from "../../model/network/ipv4-range.ts";
 import { addressBytes, addressText, canonicalIpv6, ipv6Bytes, isIpv6, pickIpv4 } from "./addresses.ts";
 
 describe("IPv4 range", () => {

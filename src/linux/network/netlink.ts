@@ -6,7 +6,7 @@
  * so all methods are synchronous.
  */
 import { constants } from "node:os";
-import { cString, SystemCallError } from "../../../../linux/libc.ts";
+import { cString, SystemCallError } from "../libc.ts";
 import type { NetworkCalls } from "./network-syscalls.ts";
 
 const addressFamilyNetlink = 16;

@@ -3,7 +3,7 @@
  * add an object, find it in a dump and delete it.
  */
 import { constants } from "node:os";
-import { cString, SystemCallError } from "../../../../linux/libc.ts";
+import { cString, SystemCallError } from "../libc.ts";
 import { addressBytes, addressText } from "./addresses.ts";
 import { attribute, findAttribute, netlinkFlag, netlinkType, uint32, type NetlinkSocket } from "./netlink.ts";
 

@@ -1,6 +1,6 @@
 /** FFI bindings for the network system calls that neither Bun nor /proc provides. */
 import { FFIType } from "bun:ffi";
-import { openLibc } from "../../../../linux/libc.ts";
+import { openLibc } from "../libc.ts";
 
 export function openNetworkCalls() {
   return openLibc({

@@ -1,6 +1,6 @@
 /** Conversion of IPv4 and IPv6 addresses between text and bytes, and IPv4 allocation from a range. */
-import { assert } from "../../../../model/assert.ts";
-import { formatIpv4, parseIpv4, type Ipv4Range } from "../../../../model/network/ipv4-range.ts";
+import { assert } from "../../model/assert.ts";
+import { formatIpv4, parseIpv4, type Ipv4Range } from "../../model/network/ipv4-range.ts";
 
 /**
  * Returns the first free address after `last`, wrapping around, or undefined if all are in use. Delayed reuse
