@@ -13,6 +13,7 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { TransportHandlers } from "../../src/ports/transport.ts";
 import { freePort } from "./free-port.ts";
+import { reverseConnectionSuite } from "./reverse-connection-suite.ts";
 import { transportSuite, type SuiteNode, type TransportHarness } from "./transport-suite.ts";
 
 const silentLogger: Logger = {
@@ -153,3 +154,4 @@ async function tlsHarness(host: string): Promise<TransportHarness> {
 
 transportSuite("TLS transport over IPv4", () => tlsHarness("127.0.0.1"));
 transportSuite("TLS transport over IPv6", () => tlsHarness("[::1]"));
+reverseConnectionSuite("TLS transport", () => tlsHarness("127.0.0.1"));

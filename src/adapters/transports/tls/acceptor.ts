@@ -33,6 +33,8 @@ export interface AcceptorPorts {
    * shows that the peer is up.
    */
   memberSeen(id: NodeId): void;
+  /** Called when a peer sends a `reverse` frame. The callee must call `setHandlers` immediately. */
+  reversed(id: NodeId, connection: Connection): void;
 }
 
 /**
@@ -234,8 +236,15 @@ export class Acceptor {
 
   #admit(accepted: Accepted, socket: AcceptedSocket, peer: NodeId): void {
     this.#clearUnauthenticated(accepted);
+    let isFirst = true;
     const connection: Connection = new Connection(socket, {
-      message: (message) => session.message(message),
+      message: (message) => {
+        if (isFirst && message.type === frameTypes.reverse) {
+          accepted.session = undefined;
+          this.#ports.reversed(peer, connection);
+        } else session.message(message);
+        isFirst = false;
+      },
       silent: () => undefined,
       awake: () => undefined,
       closed: (reason) => {

@@ -43,6 +43,7 @@ export interface ByteSocket {
 export class Connection {
   readonly #socket: ByteSocket;
   #decoder: FrameDecoder;
+  #messageBytesMax: number | undefined;
   #events: ConnectionEvents;
   readonly #outbox = new Outbox();
   #unsent: Uint8Array | undefined;
@@ -56,6 +57,9 @@ export class Connection {
   #receivedSinceSend = true;
   #pingSent = false;
   #quietTicks = 0;
+  #isClosedByPeer = false;
+  /** The pending calls of `responds`. */
+  readonly #probes = new Set<(hasResponded: boolean) => void>();
   /**
    * Monotonic times in milliseconds. `receivedAtMs`: the last received byte. `usedAtMs`: the last message in
    * either direction, other than a ping or pong.
@@ -66,6 +70,7 @@ export class Connection {
   constructor(socket: ByteSocket, events: ConnectionEvents, messageBytesMax?: number) {
     this.#socket = socket;
     this.#events = events;
+    this.#messageBytesMax = messageBytesMax;
     this.#decoder = new FrameDecoder(messageBytesMax);
   }
 
@@ -77,9 +82,16 @@ export class Connection {
     return this.#isClosed;
   }
 
+  /** True if the peer's machine closed or reset the connection. */
+  get isClosedByPeer(): boolean {
+    return this.#isClosedByPeer;
+  }
+
   /** Switches the connection to new event handlers and a new message size limit. */
   setHandlers(events: ConnectionEvents, messageBytesMax?: number): void {
     this.#events = events;
+    if (messageBytesMax === this.#messageBytesMax) return;
+    this.#messageBytesMax = messageBytesMax;
     this.#decoder = new FrameDecoder(messageBytesMax);
   }
 
@@ -111,6 +123,20 @@ export class Connection {
     this.#watch(performance.now() + tickMs);
   }
 
+  /** Sends a ping, and returns whether any byte arrives in time. */
+  async responds(timeoutMs: number): Promise<boolean> {
+    if (this.#isClosed) return false;
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    // Read any data that arrived while this process was stalled before judging the peer.
+    const timer = setTimeout(() => setImmediate(() => resolve(false)), timeoutMs);
+    this.#probes.add(resolve);
+    this.check();
+    const hasResponded = await promise;
+    clearTimeout(timer);
+    this.#probes.delete(resolve);
+    return hasResponded;
+  }
+
   received(bytes: Uint8Array): void {
     if (this.#isClosed) return;
     this.receivedAtMs = performance.now();
@@ -119,6 +145,7 @@ export class Connection {
     this.#pingSent = false;
     const wasSilent = this.#quietTicks >= silentTicks;
     this.#quietTicks = 0;
+    for (const resolve of this.#probes) resolve(true);
     if (wasSilent) this.#events.awake();
     try {
       for (const message of this.#decoder.push(bytes)) {
@@ -153,6 +180,7 @@ export class Connection {
 
   /** Called when the socket has closed. */
   lost(reason: string): void {
+    this.#isClosedByPeer ||= !this.#isClosed;
     this.#end(reason);
   }
 
@@ -171,7 +199,7 @@ export class Connection {
       if (piece === undefined) return;
       const written = this.#socket.write(piece);
       if (written < 0) {
-        this.#end("the connection is gone");
+        this.lost("the connection is gone");
         return;
       }
       if (written < piece.byteLength) {
@@ -216,6 +244,7 @@ export class Connection {
     if (this.#isClosed) return;
     this.#isClosed = true;
     clearTimeout(this.#tick);
+    for (const resolve of this.#probes) resolve(false);
     this.#events.closed(reason);
   }
 }

@@ -14,6 +14,8 @@ export const frameTypes = {
   ping: 4,
   pong: 5,
   more: 6,
+  /** Swaps the roles of the two ends. Since protocol 4. */
+  reverse: 7,
   post: 10,
   call: 11,
   answer: 12,

@@ -6,14 +6,15 @@
  * detect when the machine is back. A pending TCP connect would notice that late, because SYN retransmissions
  * back off exponentially.
  */
-import { shortId, type NodeId } from "../../../model/ids.ts";
-import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { TransportError, type Address, type Duplex } from "../../../ports/transport.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Address, Duplex } from "../../../ports/transport.ts";
 import { ClientSession, postQueueBytesMax, type PendingResponse } from "./client-session.ts";
 import type { Connection } from "./connection.ts";
 import { DialRound } from "./dial-round.ts";
 import type { DialEvents, DialFailure } from "./dial.ts";
+import { brokenError, closedError, dialError } from "./errors.ts";
 import { frameTypes } from "./frames.ts";
+import { timedRequest } from "./timed-request.ts";
 
 export interface PeerLinkPorts {
   dial(address: Address, events: DialEvents): () => void;
@@ -29,12 +30,6 @@ const backoffMinMs = 50;
 const backoffMaxMs = 1_000;
 const idleMs = 60_000;
 const quietStreamMs = 4_000;
-/**
- * A timeout that fires this much too late means that this process stalled. The peer may have stalled too, if
- * both share a host.
- */
-const stallMs = 100;
-const catchUpMs = 1_000;
 
 interface Waiter {
   begin(session: ClientSession): void;
@@ -143,11 +138,7 @@ export class PeerLink {
         ? [...this.#unresponsiveSessions]
         : [this.#session, ...this.#unresponsiveSessions];
     for (const session of sessions) {
-      session.fail(
-        new TransportError("the transport is closed, because this agent is shutting down", {
-          code: "closed",
-        }),
-      );
+      session.fail(closedError());
       session.connection.close("the transport is closed, because this agent is shutting down");
     }
     this.#failWaiters({
@@ -167,45 +158,23 @@ export class PeerLink {
     request: (session: ClientSession, response: PendingResponse<T>) => () => void,
   ): Promise<T> {
     this.#use(addresses);
-    return new Promise<T>((resolve, reject) => {
-      let forget: () => void = () => undefined;
-      const cancel = stallAwareTimeout(timeoutMs, () => {
-        this.#waiters.delete(waiter);
-        forget();
-        reject(
-          new TransportError(
-            `node ${shortId(this.#peer)} did not respond within ${Math.round(timeoutMs)} ms`,
-            {
-              code: "timeout",
-              peer: this.#peer,
-              timeoutMs,
-            },
-          ),
-        );
-      });
-      const response: PendingResponse<T> = {
-        resolve: (value) => {
-          cancel();
-          resolve(value);
-        },
-        reject: (error) => {
-          cancel();
-          reject(error);
-        },
-      };
+    return timedRequest<T>(this.#peer, timeoutMs, (response) => {
+      if (this.#session !== undefined) return request(this.#session, response);
+      if (addresses.length === 0) {
+        response.reject(dialError(this.#peer, { kind: "unreachable", detail: "no address is known" }));
+        return () => undefined;
+      }
+      let forget: () => void = () => void this.#waiters.delete(waiter);
       const waiter: Waiter = {
         begin: (session) => {
           forget = request(session, response);
         },
-        fail: (failure) => response.reject(this.#errorOf(failure)),
+        fail: (failure) => response.reject(this.#isClosed ? closedError() : dialError(this.#peer, failure)),
       };
-      if (this.#session !== undefined) {
-        waiter.begin(this.#session);
-        return;
-      }
       this.#waiters.add(waiter);
       if (this.#isUnresponsive) this.#knockSoon();
       else this.#dial();
+      return () => forget();
     });
   }
 
@@ -273,12 +242,7 @@ export class PeerLink {
   #lost(session: ClientSession, reason: string): void {
     if (this.#session === session) this.#session = undefined;
     this.#unresponsiveSessions.delete(session);
-    session.fail(
-      new TransportError(`the connection to node ${shortId(this.#peer)} broke: ${reason}`, {
-        code: "unreachable",
-        peer: this.#peer,
-      }),
-    );
+    session.fail(brokenError(this.#peer, reason));
   }
 
   #roundFailed(round: DialRound, failure: DialFailure): void {
@@ -320,44 +284,4 @@ export class PeerLink {
     this.#waiters.clear();
     for (const waiter of waiters) waiter.fail(failure);
   }
-
-  #errorOf(failure: DialFailure): TransportError {
-    const peer = this.#peer;
-    if (this.#isClosed)
-      return new TransportError("the transport is closed, because this agent is shutting down", {
-        code: "closed",
-      });
-    switch (failure.kind) {
-      case "refused":
-        return new TransportError(
-          `node ${shortId(peer)} refused or closed the connection: ${failure.detail}`,
-          { code: "refused", peer },
-        );
-      case "stranger":
-        return new TransportError(`could not authenticate with node ${shortId(peer)}: ${failure.detail}`, {
-          code: "identity",
-          peer,
-          detail: failure.detail,
-          ...omitUndefined({ verdict: failure.verdict }),
-        });
-      case "unreachable":
-        return new TransportError(`node ${shortId(peer)} cannot be reached: ${failure.detail}`, {
-          code: "unreachable",
-          peer,
-        });
-    }
-  }
-}
-
-/**
- * Starts a timeout, and returns a function that cancels it. The timeout is extended if this process stalled,
- * because the response may have arrived unread.
- */
-function stallAwareTimeout(timeoutMs: number, expire: () => void): () => void {
-  const latestAtMs = performance.now() + timeoutMs + stallMs;
-  let timer = setTimeout(() => {
-    if (performance.now() < latestAtMs) expire();
-    else timer = setTimeout(expire, Math.min(timeoutMs, catchUpMs));
-  }, timeoutMs);
-  return () => clearTimeout(timer);
 }

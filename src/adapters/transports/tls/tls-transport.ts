@@ -8,13 +8,13 @@ import type { NodeId } from "../../../model/ids.ts";
 import { forgottenIn, isKnownTo, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import {
-  TransportError,
   datagramBytesMax,
   frameBytesMax,
   type Address,
   type Duplex,
   type PeerAddress,
   type ProbeOutcome,
+  type ReverseConnection,
   type Transport,
   type TransportHandlers,
 } from "../../../ports/transport.ts";
@@ -24,9 +24,12 @@ import { DatagramKeys } from "./datagram-keys.ts";
 import type { DatagramKind } from "./datagram-seal.ts";
 import { DatagramSockets } from "./datagram-sockets.ts";
 import { dial, type DialEvents } from "./dial.ts";
+import { brokenError, closedError, tooLarge } from "./errors.ts";
 import { reachableAt } from "./own-addresses.ts";
 import { FleetRoots, tlsOptions, type TlsIdentity } from "./peer-check.ts";
 import { PeerLink } from "./peer-link.ts";
+import { ReverseLink } from "./reverse-link.ts";
+import { ReverseListener } from "./reverse-listener.ts";
 
 export interface TlsTransportPorts {
   readonly logger: Logger;
@@ -71,6 +74,10 @@ export class TlsTransport implements Transport {
   readonly #seals: DatagramKeys;
   readonly #datagrams: DatagramSockets;
   readonly #links = new Map<NodeId, PeerLink>();
+  /** The newest reverse connection of each node that uses this node as its relay. */
+  readonly #reverseLinks = new Map<NodeId, ReverseLink>();
+  /** This node's reverse connections to its relays, oldest first. */
+  readonly #reverseListeners = new Set<ReverseListener>();
   #acceptor: Acceptor | undefined;
   #handlers: TransportHandlers | undefined;
   #bound: Address[] = [];
@@ -104,6 +111,10 @@ export class TlsTransport implements Transport {
         handlers,
         join: this.#ports.join,
         memberSeen: (id) => this.#links.get(id)?.markAlive(),
+        reversed: (id, connection) => {
+          this.#reverseLinks.get(id)?.close(brokenError(id, "the node opened a newer connection"));
+          this.#reverseLinks.set(id, new ReverseLink(connection, id));
+        },
       },
       this.#credentials(),
     );
@@ -135,6 +146,8 @@ export class TlsTransport implements Transport {
     this.#tls = tlsOptions(this.#options.identity, rootsOf(keys.chain));
     this.#seals.change(datagramKeyOf(keys.chain), performance.now());
     this.#acceptor?.change(this.#credentials(), (id) => isKnownTo(keys.chain, id));
+    for (const listener of this.#reverseListeners)
+      if (!isKnownTo(keys.chain, listener.relay)) listener.close();
     for (const [peer, link] of this.#links) {
       if (isKnownTo(keys.chain, peer)) continue;
       link.close();
@@ -174,7 +187,10 @@ export class TlsTransport implements Transport {
 
   post(to: PeerAddress, channel: string, payload: Uint8Array): void {
     if (payload.byteLength > frameBytesMax) throw tooLarge(payload.byteLength, frameBytesMax);
-    if (this.#handlers !== undefined) this.#link(to.id).post(to.addresses, channel, payload);
+    if (this.#handlers === undefined) return;
+    const reverse = this.#reverseLink(to);
+    if (reverse === undefined) this.#link(to.id).post(to.addresses, channel, payload);
+    else reverse.post(channel, payload);
   }
 
   async call(
@@ -184,7 +200,10 @@ export class TlsTransport implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Uint8Array> {
     this.#check(payload);
-    return this.#link(to.id).call(to.addresses, method, payload, options.timeoutMs);
+    return (
+      this.#reverseLink(to)?.call(method, payload, options.timeoutMs) ??
+      this.#link(to.id).call(to.addresses, method, payload, options.timeoutMs)
+    );
   }
 
   async open(
@@ -194,11 +213,16 @@ export class TlsTransport implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Duplex> {
     this.#check(header);
-    return this.#link(to.id).open(to.addresses, method, header, options.timeoutMs);
+    return (
+      this.#reverseLink(to)?.open(method, header, options.timeoutMs) ??
+      this.#link(to.id).open(to.addresses, method, header, options.timeoutMs)
+    );
   }
 
   /** Checks whether the peer responds. A different node at the peer's address counts as no response. */
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
+    if (to.addresses.length === 0)
+      return this.#reverseLinks.get(to.id)?.probe(options.timeoutMs) ?? Promise.resolve("timeout");
     return new Promise((resolve) => {
       let left = to.addresses.length;
       let isRefused = false;
@@ -253,11 +277,39 @@ export class TlsTransport implements Transport {
     });
   }
 
+  async listenThrough(
+    relay: PeerAddress,
+    options: { readonly timeoutMs: number },
+  ): Promise<ReverseConnection> {
+    if (this.#handlers === undefined) throw closedError();
+    const listener: ReverseListener = new ReverseListener(
+      {
+        logger: this.#ports.logger,
+        handlers: this.#handlers,
+        dial: (address, events) => this.#dial(address, (id) => identityMismatch(relay.id, id), events),
+        // Posts that are still in an older connection would arrive out of order.
+        adopted: () => {
+          for (const older of this.#reverseListeners) {
+            if (older === listener) break;
+            if (older.relay === relay.id) older.close();
+          }
+        },
+      },
+      relay,
+    );
+    this.#reverseListeners.add(listener);
+    void listener.closed.then(() => this.#reverseListeners.delete(listener));
+    await listener.start(options.timeoutMs);
+    return listener;
+  }
+
   async close(): Promise<void> {
     this.#handlers = undefined;
     clearInterval(this.#sweeping);
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
+    for (const link of this.#reverseLinks.values()) link.close(closedError());
+    for (const listener of this.#reverseListeners) listener.close();
     this.#acceptor?.close();
     this.#datagrams.close();
   }
@@ -301,6 +353,12 @@ export class TlsTransport implements Transport {
     );
   }
 
+  /** Returns the open reverse connection of a peer that is addressed by its ID alone. */
+  #reverseLink({ id, addresses }: PeerAddress): ReverseLink | undefined {
+    const link = addresses.length === 0 ? this.#reverseLinks.get(id) : undefined;
+    return link?.isOpen === true ? link : undefined;
+  }
+
   #link(peer: NodeId): PeerLink {
     const known = this.#links.get(peer);
     if (known !== undefined) return known;
@@ -341,6 +399,7 @@ export class TlsTransport implements Transport {
   #sweep(): void {
     const nowMs = performance.now();
     this.#acceptor?.sweep(nowMs);
+    for (const [peer, link] of this.#reverseLinks) if (link.sweep(nowMs)) this.#reverseLinks.delete(peer);
     for (const [peer, link] of this.#links) {
       if (!link.sweep(nowMs)) continue;
       link.close();
@@ -349,10 +408,7 @@ export class TlsTransport implements Transport {
   }
 
   #check(payload: Uint8Array): void {
-    if (this.#handlers === undefined)
-      throw new TransportError("the transport is closed, because this agent is shutting down", {
-        code: "closed",
-      });
+    if (this.#handlers === undefined) throw closedError();
     if (payload.byteLength > frameBytesMax) throw tooLarge(payload.byteLength, frameBytesMax);
   }
 }
@@ -364,15 +420,4 @@ function datagramKeyOf({ founding, changes }: KeyChain): Uint8Array {
 
 function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {
   return id === wanted ? undefined : `it is node ${id}`;
-}
-
-function tooLarge(bytes: number, bytesMax: number): TransportError {
-  return new TransportError(
-    `the payload is too large for one message to another node: ${bytes} bytes (limit: ${bytesMax})`,
-    {
-      code: "too-large",
-      bytes,
-      bytesMax,
-    },
-  );
 }
