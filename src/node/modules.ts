@@ -35,6 +35,7 @@ import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
 import { NodeImages } from "./containers/node-images.ts";
 import { openData, type RegisteredVolumes } from "./containers/registered-volumes.ts";
+import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces } from "./fleet/namespaces.ts";
 import { Quotas } from "./fleet/quotas.ts";
@@ -84,6 +85,7 @@ export class Modules {
   readonly metaGossip: MetaGossip;
   readonly twins: CloneDetector;
   readonly images: NodeImages;
+  readonly blobSharing: BlobSharing;
   readonly reporter: Reporter;
   readonly following: Following;
   readonly namespaces: Namespaces;
@@ -143,6 +145,7 @@ export class Modules {
     this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
+    this.blobSharing = new BlobSharing({ ...dependencies, peers, membership: this.membership });
     this.images = new NodeImages({
       ...ports,
       promiseTable: this.promiseTable,

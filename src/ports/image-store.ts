@@ -84,6 +84,43 @@ export interface ImageStore {
   remove(reference: string): Promise<PruneReport>;
   /** Removes untagged images, or with `all` every unused image. Images that are being pulled are kept. */
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
+  /**
+   * Gives the store access to the blobs of other nodes, and returns the blobs that this node serves. The node
+   * calls this once, before any pull. A store without blobs omits this method.
+   */
+  share?(peers: BlobPeers): LocalBlobs;
+}
+
+export interface BlobRange {
+  readonly digest: string;
+  readonly offset: number;
+  readonly length: number;
+}
+
+export interface LocalBlobs {
+  /** Yields as much of the range as this node has. The blob is not pruned during the read. */
+  read(range: BlobRange): AsyncIterable<Uint8Array>;
+}
+
+/** The other nodes, as a source of blobs. The store verifies everything that they send. */
+export interface BlobPeers {
+  /** Returns a reader for the blobs on `nodes`. `image` is the name for error messages. */
+  holders(image: string, nodes: readonly NodeId[]): BlobHolders;
+}
+
+/** The nodes that have an image. Both methods reject with ImageError `failed` if every node fails. */
+export interface BlobHolders {
+  has(digest: string, signal: AbortSignal): Promise<boolean>;
+  /**
+   * Calls `receive` with one node's copy of a blob. Tries the next node if the transfer breaks, or if `receive`
+   * rejects with ImageError `digest-mismatch`.
+   */
+  read<T>(
+    digest: string,
+    bytesMax: number,
+    signal: AbortSignal,
+    receive: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
+  ): Promise<T>;
 }
 
 /** Imports, exports and pushes images. All methods reject with ImageError. */

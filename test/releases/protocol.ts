@@ -41,6 +41,7 @@ const wholes = {
   attachHeaderSchema: "attach-header",
   copyHeaderSchema: "copy-header",
   movingVolumeSchema: "volume-copy-header",
+  blobRangeSchema: "image-blob-header",
   copyFrameSchema: "copy-frame",
   eventsHeaderSchema: "events-header",
   execHeaderSchema: "exec-header",

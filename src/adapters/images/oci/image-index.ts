@@ -26,6 +26,8 @@ const recordSchema = v.object({
    * deployments may be pinned to them.
    */
   earlierSources: v.optional(v.array(v.string()), []),
+  /** For the origin `node`: the indexes that lead to the manifest. Other nodes need them to verify a copy. */
+  indexes: v.exactOptional(v.array(v.string())),
   origin: v.optional(v.picklist(pinOrigins), "unknown"),
   /** The names of the image's layers in the layer store, lowest first. */
   layers: v.array(v.string()),
@@ -104,19 +106,22 @@ export class ImageIndex {
    * available by digest.
    */
   put(record: ImageRecord): Promise<void> {
+    return this.exclusively((write) => write(withRecord(this.all(), record)));
+  }
+
+  /** Moves `tag` to a local image, with the origin `node`. Returns false if the image is missing. */
+  tag(image: ImageReference, tag: ImageReference): Promise<boolean> {
     return this.exclusively(async (write) => {
-      const records = new Map(this.#records);
-      const before = records.get(record.canonical);
-      if (before !== undefined && before.digest !== record.digest) {
-        const canonical = byDigest(before);
-        const byDigestRecord = records.get(canonical) ?? { ...before, canonical, isReplaced: true };
-        records.set(canonical, {
-          ...byDigestRecord,
-          earlierSources: earlierSourcesOf(byDigestRecord, before),
-        });
-      }
-      records.set(record.canonical, { ...record, earlierSources: earlierSourcesOf(record, before) });
-      await write([...records.values()]);
+      const [found] = this.lookUp(image);
+      if (found === undefined) return false;
+      const canonical = formatReference(tag);
+      const current = this.get(canonical);
+      if (current?.origin === "node" && current.digest === found.digest) return true;
+      const others = this.all().filter((record) => record !== found || !found.isReplaced);
+      await write(
+        withRecord(others, { ...found, canonical, written: tag.written, origin: "node", isReplaced: false }),
+      );
+      return true;
     });
   }
 
@@ -156,8 +161,23 @@ export class ImageIndex {
   }
 }
 
+function withRecord(all: readonly ImageRecord[], record: ImageRecord): readonly ImageRecord[] {
+  const records = new Map(all.map((one) => [one.canonical, one]));
+  const before = records.get(record.canonical);
+  if (before !== undefined && before.digest !== record.digest) {
+    const canonical = byDigest(before);
+    const byDigestRecord = records.get(canonical) ?? { ...before, canonical, isReplaced: true };
+    records.set(canonical, {
+      ...byDigestRecord,
+      earlierSources: earlierSourcesOf(byDigestRecord, before),
+    });
+  }
+  records.set(record.canonical, { ...record, earlierSources: earlierSourcesOf(record, before) });
+  return [...records.values()];
+}
+
 function earlierSourcesOf(record: ImageRecord, before: ImageRecord | undefined): string[] {
-  if (before?.digest !== record.digest) return [];
+  if (before?.digest !== record.digest) return record.earlierSources;
   const all = new Set([...record.earlierSources, ...before.earlierSources, before.sourceDigest]);
   all.delete(record.sourceDigest);
   return [...all].slice(-earlierSourcesMax);

@@ -77,12 +77,15 @@ interface Resolved {
    * True if the manifest was selected from a multi-platform index that lists it for this machine's platform.
    */
   readonly isChosen: boolean;
+  /** The indexes that lead to the manifest. */
+  readonly indexes: readonly { readonly digest: string; readonly bytes: Uint8Array }[];
 }
 
 /** Maximum nesting depth of indexes. */
 const indexDepthMax = 3;
 /** Maximum number of index entries without a platform to inspect when no entry matches this machine. */
 const platformlessEntriesMax = 16;
+const parallelQueries = 16;
 
 export class ImagePull {
   readonly #ports: ImagePullPorts;
@@ -154,6 +157,8 @@ export class ImagePull {
     hold(blobs.map((blob) => blob.digest));
     await this.#requireSpace(blobs);
     const parsed = await this.#config(request, resolved, signal);
+    const indexes = request.origin === "node" ? resolved.indexes : [];
+    for (const index of indexes) await this.#keep(index.digest, index.bytes, hold);
     const wanted = layersOf(manifest, parsed);
     hold(wanted.flatMap(layerNames));
     const progress = new ProgressCount(manifest.layers, request.report);
@@ -179,6 +184,7 @@ export class ImagePull {
       digest,
       sourceDigest,
       earlierSources: [],
+      ...(indexes.length === 0 ? {} : { indexes: indexes.map((index) => index.digest) }),
       origin: request.origin,
       layers: await Promise.all(names),
       sizeBytes: blobs.reduce((sum, blob) => sum + blob.size, 0),
@@ -229,16 +235,18 @@ export class ImagePull {
     const { bytes, digest } = await source.manifest(reference, version, signal);
     const parsed = parseManifest(bytes, reference.written);
     if (parsed.kind === "manifest") {
-      hold([digest]);
-      await this.#keep({ mediaType: "", digest, size: bytes.length }, bytes);
-      return { manifest: parsed.manifest, digest, sourceDigest: digest, isChosen: false };
+      await this.#keep(digest, bytes, hold);
+      return { manifest: parsed.manifest, digest, sourceDigest: digest, isChosen: false, indexes: [] };
     }
     if (depth === indexDepthMax) throw badManifest(reference.written, "its indexes are nested too deeply");
     const follow = (entry: Descriptor) => this.#resolve(request, entry.digest, depth + 1, signal, hold);
-    const chosen = choosePlatform(parsed.index, await this.#ownPlatform());
-    if (chosen !== undefined) return { ...(await follow(chosen)), sourceDigest: digest, isChosen: true };
-    const found = await this.#findByConfig(request, parsed.index, follow, signal, hold);
-    return { ...found, sourceDigest: digest };
+    const index = await availablePart(parsed.index, source, signal);
+    const chosen = choosePlatform(index, await this.#ownPlatform());
+    const found =
+      chosen === undefined
+        ? await this.#findByConfig(request, index, follow, signal, hold)
+        : { ...(await follow(chosen)), isChosen: true };
+    return { ...found, sourceDigest: digest, indexes: [{ digest, bytes }, ...found.indexes] };
   }
 
   /**
@@ -330,8 +338,10 @@ export class ImagePull {
     });
   }
 
-  /** Stores the manifest as a blob, so that the image can be inspected, saved and pushed later. */
-  async #keep(descriptor: Descriptor, bytes: Uint8Array): Promise<void> {
+  /** Stores a manifest or index as a blob, so that the image can be inspected, saved and pushed later. */
+  async #keep(digest: string, bytes: Uint8Array, hold: Hold): Promise<void> {
+    hold([digest]);
+    const descriptor = { mediaType: "", digest, size: bytes.length };
     const { blobs } = this.#ports;
     if (await blobs.has(descriptor)) return;
     await blobs.add(descriptor.digest, (path) => writeBlob(path, descriptor, (sink) => sink.write(bytes)));
@@ -346,6 +356,17 @@ export class ImagePull {
       { cause: error },
     );
   }
+}
+
+/** Returns the index without the entries that the source lacks. A node stores only its own platform. */
+async function availablePart(index: Index, source: ImageFiles, signal: AbortSignal): Promise<Index> {
+  const queries = new Semaphore(parallelQueries);
+  const isAvailable = await Promise.all(
+    index.manifests.map(({ digest }) =>
+      queries.run(async () => source.hasManifest?.(digest, signal) ?? true),
+    ),
+  );
+  return { ...index, manifests: index.manifests.filter((_, at) => isAvailable[at]) };
 }
 
 interface WantedLayer extends LayerIdentity {

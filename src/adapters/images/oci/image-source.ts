@@ -28,6 +28,8 @@ export interface ImageSource {
  * Rejects with ImageError.
  */
 export interface ImageFiles {
+  /** Present if the source may have only some of the manifests that an index lists. */
+  hasManifest?(digest: string, signal: AbortSignal): Promise<boolean>;
   manifest(
     reference: ImageReference,
     version: string,

@@ -99,7 +99,8 @@ export class ImageSweep {
       const parsed = parseManifest(await blobs.read(record.digest), record.written);
       if (parsed.kind !== "manifest") return [record.digest];
       const { config, layers } = parsed.manifest;
-      return [record.digest, config.digest, ...layers.map(({ digest }) => digest)];
+      const indexes = [...(record.indexes ?? []), ...record.earlierSources];
+      return [...indexes, record.digest, config.digest, ...layers.map(({ digest }) => digest)];
     } catch (error) {
       log.warn("cannot read the manifest of an image; its blobs may be garbage-collected", {
         image: record.written,

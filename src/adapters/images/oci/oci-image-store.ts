@@ -23,12 +23,14 @@ import { join } from "node:path";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
-import type { PullPolicy } from "../../../model/deployment/spec.ts";
+import type { NodeId } from "../../../model/ids.ts";
 import {
   ImageError,
   type ImageExchange,
   type ImageStore,
   type ImageUse,
+  type BlobPeers,
+  type LocalBlobs,
 } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { type RegistryOptions, RegistryProcess } from "../registry/registry-process.ts";
@@ -44,6 +46,8 @@ import { LayerStore, sweepStaging, visibleLayers } from "./layers/layer-store.ts
 import type { Platform } from "./manifest.ts";
 import { formatReference, type ImageReference, parseReference } from "./reference.ts";
 import { OwnImage } from "./own/own-image.ts";
+import { fromHolders } from "./peer-source.ts";
+import { ServedBlobs } from "./served-blobs.ts";
 import { SharedTask } from "./shared-task.ts";
 
 export interface OciImageStorePorts {
@@ -96,6 +100,7 @@ export const ociImageStoreDefaults = {
 
 const exposedPortsKept = 256;
 
+type EnsureOptions = Parameters<ImageStore["ensure"]>[1];
 type Pull = SharedTask<ImageRecord, PullProgress>;
 
 export class OciImageStore implements ImageStore, ImageExchange {
@@ -108,6 +113,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #sweeper: ImageSweep;
   readonly #exchange: OciImageExchange;
   readonly #own: OwnImage;
+  readonly #served: ServedBlobs;
   readonly #pulls = new Map<string, Pull>();
   /**
    * Cache of exposed ports by image digest. Docker Hub counts each manifest download against its pull rate
@@ -116,6 +122,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
   readonly #exposedPorts = new Map<string, readonly string[]>();
   #use: () => ImageUse = () => ({ references: [], digests: [] });
   #emptiesDevices = (): boolean => false;
+  #peers: BlobPeers | undefined;
   #opening: Promise<void> | undefined;
 
   constructor(ports: OciImageStorePorts, options: OciImageStoreOptions) {
@@ -132,6 +139,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
     const disk = new DiskSpace(root, options);
     this.#index = new ImageIndex(ports, join(root, "index.json"));
     this.#blobs = new BlobStore(join(root, "blobs"), staging);
+    this.#served = new ServedBlobs(this.#blobs, holds);
     this.#layers = new LayerStore({
       directory: join(root, "layers"),
       staging,
@@ -141,7 +149,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       emptiesDevices: () => this.#emptiesDevices(),
       parallelUnpacks: options.parallelUnpacks,
     });
-    this.#registries = new RegistryProcess(ports, options.registryCommand, registryOptionsOf(options));
+    this.#registries = new RegistryProcess(ports, options.registryCommand, options);
     const stores = { index: this.#index, blobs: this.#blobs, layers: this.#layers, holds, disk, log };
     this.#sweeper = new ImageSweep({ ...ports, ...stores });
     const freeUpSpace = (bytes: number) =>
@@ -179,39 +187,48 @@ export class OciImageStore implements ImageStore, ImageExchange {
     return { ...stored, ...(await readDetails(this.#blobs, record)) };
   }
 
-  async ensure(
-    reference: string,
-    options: {
-      readonly signal: AbortSignal;
-      readonly pull?: PullPolicy;
-      readonly digest?: string;
-      readonly onProgress?: (progress: PullProgress) => void;
-    },
-  ): Promise<Image> {
+  async ensure(reference: string, options: EnsureOptions): Promise<Image> {
     if (reference === ownImage) return this.#own.get();
     const { pull: policy = "missing", digest } = options;
+    const from = digest === undefined ? undefined : options.from;
     const named = parseReference(reference);
-    const parsed = digest === undefined ? named : parseReference(`${reference}@${digest}`);
-    const canonical = formatReference(parsed);
+    const parsed =
+      digest === undefined || named.version === digest ? named : parseReference(`${reference}@${digest}`);
     await this.#open();
     const [known] = this.#index.lookUp(parsed);
+    const tag = from?.isTagged === true && !named.isDigest ? named : undefined;
     // A digest reference is immutable, so it never needs another pull.
-    if (known !== undefined && (policy !== "always" || parsed.isDigest)) return this.#image(known, reference);
-    if (policy === "never") throw notHere(reference);
-    let pull = this.#pulls.get(canonical);
+    if (known !== undefined && (policy !== "always" || parsed.isDigest)) {
+      if (tag === undefined || (await this.#index.tag(parsed, tag))) return this.#image(known, reference);
+    }
+    if (policy === "never" && from === undefined) throw notHere(reference);
+    const key = formatReference(parsed) + (from === undefined ? "" : ` from peers as ${tag?.version ?? ""}`);
+    let pull = this.#pulls.get(key);
     if (pull === undefined || pull.isAbandoned) {
       const started: Pull = new SharedTask(async (signal, report) => {
         try {
-          return await this.#pull(named, digest, signal, report);
+          if (from === undefined) return await this.#pull(named, digest, signal, report);
+          return await this.#copy(
+            tag ?? { ...parsed, written: named.written },
+            parsed.version,
+            from.nodes,
+            signal,
+            report,
+          );
         } finally {
-          if (this.#pulls.get(canonical) === started) this.#pulls.delete(canonical);
+          if (this.#pulls.get(key) === started) this.#pulls.delete(key);
         }
       });
       pull = started;
-      this.#pulls.set(canonical, started);
+      this.#pulls.set(key, started);
     }
     const record = await pull.join(options.signal, () => abandoned(reference), options.onProgress);
     return this.#image(record, reference);
+  }
+
+  share(peers: BlobPeers): LocalBlobs {
+    this.#peers = peers;
+    return this.#served;
   }
 
   async pinOf(tag: string, digest: string): Promise<Pin | undefined> {
@@ -326,6 +343,19 @@ export class OciImageStore implements ImageStore, ImageExchange {
     });
   }
 
+  async #copy(
+    reference: ImageReference,
+    digest: string,
+    nodes: readonly NodeId[],
+    signal: AbortSignal,
+    report: (progress: PullProgress) => void,
+  ): Promise<ImageRecord> {
+    if (this.#peers === undefined) throw notHere(reference.written);
+    const source = fromHolders(this.#peers.holders(reference.written, nodes));
+    const commit = (record: ImageRecord) => this.#index.put({ ...record, isReplaced: reference.isDigest });
+    return this.#puller.pull({ reference, digest, source, origin: "node", report, commit }, signal);
+  }
+
   async #record(reference: string): Promise<ImageRecord> {
     if (reference === ownImage) {
       const detail =
@@ -410,17 +440,6 @@ export class OciImageStore implements ImageStore, ImageExchange {
     await this.#layers.open();
     await this.#index.open((name) => this.#layers.has(name));
   }
-}
-
-/** Selects only the options that the registry process needs. */
-function registryOptionsOf(options: OciImageStoreOptions): RegistryOptions {
-  const { plainHttpRegistries, mirrors, credentialsPath, certificatesDirectory } = options;
-  const { parallelUploads, uploadChunkBytes, stallTimeoutMs, attemptsMax, backoffBaseMs, backoffMaxMs } =
-    options;
-  return {
-    ...{ plainHttpRegistries, mirrors, credentialsPath, certificatesDirectory },
-    ...{ parallelUploads, uploadChunkBytes, stallTimeoutMs, attemptsMax, backoffBaseMs, backoffMaxMs },
-  };
 }
 
 /**

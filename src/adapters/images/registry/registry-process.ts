@@ -15,7 +15,7 @@ import {
   type Failure,
   type RegistryCommand,
   type PushedImage,
-  type registryOptionsSchema,
+  registryOptionsSchema,
   type RegistryTask,
   type Report,
   reportSchema,
@@ -47,7 +47,8 @@ export class RegistryProcess {
   /** `command` is the command line that runs `registryMain`. */
   constructor(ports: { readonly log: Logger }, command: readonly string[], options: RegistryOptions) {
     this.#log = ports.log;
-    this.#command = [...command, JSON.stringify(options)];
+    // Parsing drops the options that the process does not need.
+    this.#command = [...command, JSON.stringify(v.parse(registryOptionsSchema, options))];
   }
 
   /**

@@ -1,0 +1,52 @@
+/** Reads this node's blobs for other nodes. */
+import { type FileHandle, open } from "node:fs/promises";
+import { isErrno } from "../../../linux/files.ts";
+import type { BlobRange, LocalBlobs } from "../../../ports/image-store.ts";
+import type { BlobStore } from "./blob-store.ts";
+import type { Holds } from "./holds.ts";
+import { isDigest } from "./reference.ts";
+
+const chunkBytes = 128 * 1024;
+
+export class ServedBlobs implements LocalBlobs {
+  readonly #blobs: BlobStore;
+  readonly #holds: Holds;
+
+  constructor(blobs: BlobStore, holds: Holds) {
+    this.#blobs = blobs;
+    this.#holds = holds;
+  }
+
+  async *read({ digest, offset, length }: BlobRange): AsyncGenerator<Uint8Array> {
+    const release = this.#holds.hold([digest]);
+    let file: FileHandle | undefined;
+    try {
+      file = await this.#open(digest);
+      if (file === undefined) return;
+      for (let done = 0; done < length;) {
+        const chunk = new Uint8Array(Math.min(chunkBytes, length - done));
+        const { bytesRead } = await file.read(chunk, 0, chunk.length, offset + done);
+        if (bytesRead === 0) return;
+        done += bytesRead;
+        yield chunk.subarray(0, bytesRead);
+      }
+    } finally {
+      release();
+      await file?.close();
+    }
+  }
+
+  async #open(digest: string): Promise<FileHandle | undefined> {
+    if (!isDigest(digest)) return undefined;
+    return openIfPresent(this.#blobs.path(digest));
+  }
+}
+
+async function openIfPresent(path: string): Promise<FileHandle | undefined> {
+  try {
+    return await open(path, "r");
+  } catch (error) {
+    if (isErrno(error, "ENOENT")) return undefined;
+    throw error;
+  }
+}
