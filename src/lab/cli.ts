@@ -51,6 +51,13 @@ function parseMachineProgram(text: string) {
     : ({ ok: false, error: "is not of the form MACHINE=PATH, as in n3=/opt/muster-0.1" } as const);
 }
 
+function parseMachines(text: string) {
+  const names = text.split(",").map((name) => name.trim().toLowerCase());
+  return names.every((name) => /^n\d+$/.test(name))
+    ? ({ ok: true, value: names } as const)
+    : ({ ok: false, error: "is not a list of machines such as n3,n4" } as const);
+}
+
 /** Returns a function that creates a `lab` subcommand with the options that select the lab. */
 function labCommands(program: Program) {
   const lab = program.command("lab");
@@ -92,7 +99,10 @@ export function registerLab(program: Program, context: CliContext): void {
   });
 
   command("exec", "run a command on a machine of the lab")
-    .argument("<machine>", `such as n1, or ${switchName} for the network between the machines`)
+    .argument(
+      "<machine>",
+      `such as n1, r3 for the router of n3, or ${switchName} for the network between the machines`,
+    )
     .argument(
       "<command...>",
       'the command to run; put -- before it. The command "muster" runs the machine\'s own binary',
@@ -125,6 +135,19 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
       flags(parseMirror),
       [],
     )
+    .option(
+      "--nat <machines>",
+      "put each of these machines behind its own NAT router",
+      flags(parseMachines),
+      [],
+    )
+    .option("--random-ports", "make the routers pick a random source port for each connection")
+    .option(
+      "--empty <machines>",
+      "boot these machines without an agent, such as n2,n3",
+      flags(parseMachines),
+      [],
+    )
     .option("--lossy-disks", "give each machine a disk that loses unsynced writes at a power cut")
     .option("--vm-dir <dir>", "guest from muster vm prepare, which all machines share", (path) =>
       resolve(path),
@@ -148,6 +171,8 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
     .action(async (machines, options, self) => {
       if (machines < 1 || machines > machinesMax)
         throw usageFailure(`the number of lab machines must be between 1 and ${machinesMax}`);
+      if (options.randomPorts === true && options.nat.length === 0)
+        throw usageFailure("--random-ports applies only to NAT routers", "add --nat, as in --nat n2,n3");
       if (process.getuid?.() !== 0)
         throw usageFailure("a lab needs root to create network namespaces and mounts");
       const globals = self.optsWithGlobals();
@@ -160,6 +185,9 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
           registryMirrors: options.registryMirror.map((pair) => pair.join("=")),
           metricsListen: options.metricsListen,
           hasLossyDisks: options.lossyDisks,
+          behindNat: options.nat.flat(),
+          hasRandomPorts: options.randomPorts,
+          empty: options.empty.flat(),
           vmDir: options.vmDir,
           failureTimeoutFactor: options.failureTimeoutFactor,
           programs: new Map(options.program),
@@ -187,14 +215,16 @@ function removeEmpty(directory: string): void {
 
 /** Registers the commands that break and repair machines and links. */
 function registerChanges(command: ReturnType<typeof labCommands>, context: CliContext): void {
-  /** Runs a change on the lab and prints `done`. */
+  /** Runs a change on the lab and prints its outcome. */
   const change = async (
     globals: LabFlags & { readonly json?: true },
-    done: string,
+    outcome: string | ((lab: Lab) => string),
     act: (lab: Lab) => Promise<void>,
   ) =>
     reportLabErrors(async () => {
-      await act(Lab.open(labLocationOf(globals, context.env)));
+      const lab = Lab.open(labLocationOf(globals, context.env));
+      await act(lab);
+      const done = typeof outcome === "string" ? outcome : outcome(lab);
       await show(context, globals, { done }, () => `${done}\n`);
     });
 
@@ -211,7 +241,11 @@ function registerChanges(command: ReturnType<typeof labCommands>, context: CliCo
   command("start", "power a machine on again, with its disk preserved")
     .argument("<machine>")
     .action(async (machine, _options, self) =>
-      change(self.optsWithGlobals(), `${machine} is on, and its agent is ready`, (lab) => lab.start(machine)),
+      change(
+        self.optsWithGlobals(),
+        (lab) => `${machine} is on, and ${lab.hasAgent(machine) ? "its agent is ready" : "has no agent"}`,
+        (lab) => lab.start(machine),
+      ),
     );
   command("kill-agent", "kill only a machine's agent; its containers keep running")
     .argument("<machine>")
@@ -255,7 +289,7 @@ function formatStatus(machines: readonly MachineStatus[]): string {
     ["MACHINE", "ADDRESS", "POWER", "AGENT", "CONTAINERS", "CUT FROM", "LOG"],
     machines.map((one) => [
       one.name,
-      one.address,
+      one.routerAddress === undefined ? one.address : `${one.address} behind ${one.routerAddress}`,
       one.power,
       one.agent,
       String(one.containers),

@@ -1,6 +1,8 @@
 /** A lab's state on disk: one file written by `up`, and a pid file for each powered machine. */
 import {
+  accessSync,
   chmodSync,
+  constants,
   existsSync,
   mkdirSync,
   readdirSync,
@@ -8,6 +10,7 @@ import {
   renameSync,
   rmdirSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from "node:fs";
 import { join } from "node:path";
@@ -28,6 +31,9 @@ const labSchema = v.object({
   binary: v.array(v.string()),
   plainHttpRegistries: v.array(v.string()),
   hasLossyDisks: v.exactOptional(v.boolean()),
+  behindNat: v.exactOptional(v.array(v.string())),
+  hasRandomPorts: v.exactOptional(v.boolean()),
+  empty: v.exactOptional(v.array(v.string())),
   vmDir: v.exactOptional(v.string()),
   metricsListen: v.exactOptional(v.string()),
   failureTimeoutFactor: v.optional(v.number()),
@@ -104,7 +110,22 @@ export function readProgram(directory: string, machine: string): string | undefi
 }
 
 export function writeProgram(directory: string, machine: string, program: string): void {
+  if (!isProgram(program))
+    throw new LabError(
+      `${program} is not an executable file`,
+      { code: "unsuitable", what: program },
+      { next: "specify a muster binary, such as dist/muster" },
+    );
   replaceFile(programPath(directory, machine), `${program}\n`);
+}
+
+function isProgram(path: string): boolean {
+  try {
+    accessSync(path, constants.X_OK);
+    return statSync(path).isFile();
+  } catch {
+    return false;
+  }
 }
 
 function programPath(directory: string, machine: string): string {

@@ -3,11 +3,13 @@
  * machines are connected to one switch. Machines outlive the process that created them, and later processes
  * find the lab by its directory.
  */
-import { accessSync, constants, existsSync, mkdirSync, rmSync, statSync, symlinkSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
+import { hasIdentity } from "../node/data-directory.ts";
 import { processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
+import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
 import { LabError } from "./errors.ts";
 import {
   readLabFile,
@@ -25,6 +27,7 @@ import { labExists, labPrefix, removeLeftovers } from "./leftovers.ts";
 import { LossyDisk } from "./lossy-disk.ts";
 import { agentPids, killAgent, startAgent, untilAllJoined, type AgentLocation } from "./machine-agent.ts";
 import { boot, inMachine, isMachine, machineMark, pathInMachine, powerOff, suspend } from "./machine.ts";
+import { createRouter, plugIntoRouter, unplugFromRouter } from "./router.ts";
 import {
   createSwitch,
   healAll,
@@ -38,40 +41,22 @@ import {
   type Cut,
   type SwitchOptions,
 } from "./switch.ts";
-import { omitUndefined } from "../model/omit-undefined.ts";
-
-export interface LabMachine {
-  readonly name: string;
-  /** Starts at 1. */
-  readonly index: number;
-}
-
-export interface LabUpOptions {
-  readonly machines: number;
-  readonly binary: readonly string[];
-  readonly plainHttpRegistries: readonly string[];
-  /** For example, `docker.io=10.99.255.254:5000`. */
-  readonly registryMirrors?: readonly string[];
-  /** The address on which each machine serves its metrics, such as `[::]:9440`. */
-  readonly metricsListen?: string | undefined;
-  /** The absolute path of a prepared guest that all machines share. */
-  readonly vmDir?: string | undefined;
-  /**
-   * Passed to every agent. If undefined, the flag is omitted, so that older releases without the flag can
-   * run.
-   */
-  readonly failureTimeoutFactor?: number | undefined;
-  /** Absolute paths of the binaries that override `binary`, by machine name. */
-  readonly programs?: ReadonlyMap<string, string>;
-  /** Gives each machine a disk that loses unsynced writes at a power cut. */
-  readonly hasLossyDisks?: boolean | undefined;
-  /** Aborts the setup and removes everything created so far. */
-  readonly signal?: AbortSignal;
-}
+import {
+  addressOf,
+  agentFlags,
+  agentSettings,
+  initialMembers,
+  labFileOf,
+  machinesOf,
+  type LabMachine,
+  type LabUpOptions,
+} from "./lab-config.ts";
 
 export interface MachineStatus {
   readonly name: string;
   readonly address: string;
+  /** The outside address of the router, for a machine behind NAT. */
+  readonly routerAddress?: string;
   readonly power: "on" | "off";
   readonly agent: "running" | "stopped";
   readonly containers: number;
@@ -125,28 +110,23 @@ export class Lab {
         { next: `choose another --name, or remove it with: muster lab down --name ${place.name}` },
       );
     }
-    const { machines, binary, plainHttpRegistries, registryMirrors = [], signal } = up;
-    const file = {
-      name: place.name,
-      machines,
-      binary: [...binary],
-      plainHttpRegistries: [...plainHttpRegistries],
-      registryMirrors: [...registryMirrors],
-      ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir, hasLossyDisks: up.hasLossyDisks }),
-      failureTimeoutFactor: up.failureTimeoutFactor,
-    };
-    writeLabFile(place.directory, file);
+    const { signal } = up;
+    const file = labFileOf(place.name, up);
     const lab = new Lab(place.directory, file);
+    for (const name of [...(up.behindNat ?? []), ...(up.empty ?? [])]) lab.machine(name);
+    const members = initialMembers(file);
+    writeLabFile(place.directory, file);
     try {
-      for (const [name, program] of up.programs ?? []) lab.#setProgram(name, program);
+      for (const [name, program] of up.programs ?? [])
+        writeProgram(place.directory, lab.machine(name).name, program);
       await createSwitch(lab.#switch);
-      for (const one of lab.machines) await lab.#lossyDiskOf(one)?.format();
+      for (const one of lab.machines) await lab.#prepare(one);
       const boots = lab.machines.map((one) => lab.#boot(one));
       // The cleanup after a failed boot must not race with the other boots.
       await Promise.allSettled(boots);
       await Promise.all(boots);
       signal?.throwIfAborted();
-      await lab.#formFleet();
+      await lab.#formFleet(members);
       signal?.throwIfAborted();
       return lab;
     } catch (error) {
@@ -175,12 +155,13 @@ export class Lab {
   }
 
   get machines(): readonly LabMachine[] {
-    return Array.from({ length: this.#file.machines }, (_, at) => ({ name: `n${at + 1}`, index: at + 1 }));
+    return machinesOf(this.#file);
   }
 
   /** Returns the command that runs a machine's agent and CLI. */
   binaryOf(name: string): readonly string[] {
-    const program = readProgram(this.#directory, this.machine(name).name);
+    const one = this.machine(name);
+    const program = readProgram(this.#directory, one.name) ?? installedProgram(this.#systemRootOf(one));
     return program === undefined ? this.#file.binary : [program];
   }
 
@@ -237,7 +218,8 @@ export class Lab {
       const peers = cuts.filter((cut) => cut.includes(one.index)).flat();
       return {
         name: one.name,
-        address: machineAddress4(one.index),
+        address: addressOf(one),
+        ...(one.isBehindNat ? { routerAddress: machineAddress4(one.index) } : {}),
         power: pid === undefined ? "off" : "on",
         agent: pid !== undefined && agentPids(this.#agentPlace(one, pid)).length > 0 ? "running" : "stopped",
         containers: this.containersOf(one.name).size,
@@ -249,14 +231,16 @@ export class Lab {
   }
 
   /**
-   * Returns the command line that runs `args` on a machine, or in the switch's namespace for `switch`. A
+   * Returns the command line that runs `args` on a machine, on the switch, or on a router such as `r3`. A
    * leading `muster` is replaced by the machine's own binary, which connects to that machine's agent.
    */
   commandFor(name: string, args: readonly string[], workingDirectory = "/"): readonly string[] {
     const [first = "sh", ...rest] = args;
-    const binary = name === switchName ? this.#file.binary : this.binaryOf(name);
+    const routed = this.machines.find((one) => one.isBehindNat && name === `r${one.index}`);
+    const binary = name === switchName || routed !== undefined ? this.#file.binary : this.binaryOf(name);
     const argv = first === "muster" ? [...binary, ...rest] : [first, ...rest];
     if (name === switchName) return inNamespace(this.#switch.namespace, argv);
+    if (routed !== undefined) return inNamespace(this.#routerOf(routed), argv);
     const pid = this.#mustBeOn(this.machine(name));
     const directory = existsSync(pathInMachine(pid, workingDirectory)) ? workingDirectory : "/";
     return inMachine(pid, [
@@ -284,7 +268,11 @@ export class Lab {
     // A disk must stop before its processes die, because unmounting syncs it. They must not see it fail.
     if (this.#file.hasLossyDisks === true)
       suspend(victims.map(({ one, pid }) => ({ pid, cgroup: this.#cgroupOf(one) })));
-    await Promise.all(victims.map(({ one }) => unplug(this.#switch, one.index)));
+    await Promise.all(
+      victims.map(({ one }) =>
+        one.isBehindNat ? unplugFromRouter(this.#routerOf(one)) : unplug(this.#switch, one.index),
+      ),
+    );
     await Promise.all(
       victims.map(async ({ one, pid, disk }) => {
         disk?.dropUnsyncedWrites(pid);
@@ -308,7 +296,12 @@ export class Lab {
       );
     }
     await this.#boot(one);
-    await this.#startAgent(one, []);
+    if (this.hasAgent(name)) await this.#startAgent(one, []);
+  }
+
+  /** Returns false for an empty machine that has not joined a fleet. The machine must be on. */
+  hasAgent(name: string): boolean {
+    return !this.machine(name).isEmpty || hasIdentity(this.pathOf(name, "/var/lib/muster"));
   }
 
   /** Kills only the agent, with SIGKILL. The machine's containers keep running. */
@@ -335,7 +328,13 @@ export class Lab {
         isRunning: true,
       });
     }
-    if (program !== undefined) this.#setProgram(name, program);
+    if (!this.hasAgent(name))
+      throw new LabError(
+        `machine ${name} is empty, and has not joined a fleet`,
+        { code: "agent-state", machine: name, isRunning: false },
+        { next: `start an agent with: muster lab exec ${name} -- muster up --detach` },
+      );
+    if (program !== undefined) writeProgram(this.#directory, one.name, program);
     await this.#startAgent(one, []);
   }
 
@@ -350,23 +349,20 @@ export class Lab {
     else await setCuts(this.#switch, this.#pairs(name, from), false);
   }
 
-  #setProgram(name: string, program: string): void {
-    const one = this.machine(name);
-    if (!isProgram(program))
-      throw new LabError(
-        `${program} is not an executable file`,
-        { code: "unsuitable", what: program },
-        { next: "specify a muster binary, such as dist/muster" },
-      );
-    writeProgram(this.#directory, one.name, program);
-  }
-
   get #switch(): SwitchOptions {
     return { namespace: `${labPrefix(this.name)}-sw` };
   }
 
   #namespaceOf(one: LabMachine): string {
     return `${labPrefix(this.name)}-${one.name}`;
+  }
+
+  #routerOf(one: LabMachine): string {
+    return `${labPrefix(this.name)}-r${one.index}`;
+  }
+
+  #systemRootOf(one: LabMachine): string {
+    return join(this.#directory, `${one.name}.root`);
   }
 
   #cgroupOf(one: LabMachine): string {
@@ -388,6 +384,7 @@ export class Lab {
       dataDirectory: this.#diskOf(one),
       socketPath: this.socketOf(one.name),
       logPath: this.logOf(one.name),
+      isEmpty: one.isEmpty,
       hasLossyDisk: this.#file.hasLossyDisks === true,
     };
   }
@@ -419,8 +416,8 @@ export class Lab {
     );
   }
 
-  async #formFleet(): Promise<void> {
-    const [first, ...rest] = this.machines;
+  async #formFleet(members: readonly LabMachine[]): Promise<void> {
+    const [first, ...rest] = members;
     if (first === undefined) return;
     await this.#startAgent(first, []);
     if (rest.length === 0) return;
@@ -428,7 +425,20 @@ export class Lab {
     const { token }: { token: string } = JSON.parse(invite);
     const join = ["--join", `${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
     await Promise.all(rest.map((one) => this.#startAgent(one, join)));
-    await untilAllJoined(this.machines.map((one) => this.#agentPlace(one, this.#mustBeOn(one))));
+    await untilAllJoined(members.map((one) => this.#agentPlace(one, this.#mustBeOn(one))));
+  }
+
+  /** Creates the parts of a machine that survive a power cut. */
+  async #prepare(one: LabMachine): Promise<void> {
+    const { hasRandomPorts = false } = this.#file;
+    await this.#lossyDiskOf(one)?.format();
+    if (one.isBehindNat)
+      await createRouter(this.#switch, { namespace: this.#routerOf(one), index: one.index, hasRandomPorts });
+    if (one.isEmpty)
+      await createSystemDirectories(this.#systemRootOf(one), {
+        cgroupParent: `/${this.#cgroupOf(one)}`,
+        ...agentSettings(this.#file),
+      });
   }
 
   async #boot(one: LabMachine): Promise<void> {
@@ -436,17 +446,21 @@ export class Lab {
     // Use a new network namespace on each boot, because a power loss discards all network state.
     await this.#removeNetwork(one);
     await command(["ip", "netns", "add", namespace]);
-    await plug(this.#switch, one.index, namespace);
+    if (one.isBehindNat) await plugIntoRouter(this.#routerOf(one), namespace);
+    else await plug(this.#switch, one.index, namespace);
     mkdirSync(this.#diskOf(one), { recursive: true, mode: 0o700 });
     const mark = machineMark(this.name, one.name);
     const pid = await boot({ name: one.name, mark, networkNamespace: namespace });
     writePid(this.#directory, one.name, pid);
     const disk = this.#lossyDiskOf(one);
-    if (disk === undefined) return;
-    await disk.mount(pid).catch(async (error: unknown) => {
+    try {
+      await disk?.mount(pid);
+      if (one.isEmpty) await mountSystemDirectories(pid, this.#systemRootOf(one), this.#diskOf(one));
+    } catch (error) {
       await powerOff(pid, this.#cgroupOf(one));
       throw error;
-    });
+    }
+    if (disk === undefined) return;
     // The host does not see the mount, so a symbolic link below the mount point leads to the socket.
     const socket = this.socketOf(one.name);
     rmSync(socket, { force: true });
@@ -454,13 +468,15 @@ export class Lab {
   }
 
   async #removeNetwork(one: LabMachine): Promise<void> {
-    await removeCable(this.#switch, one.index);
+    if (one.isBehindNat) await unplugFromRouter(this.#routerOf(one));
+    else await removeCable(this.#switch, one.index);
     await command(["ip", "netns", "del", this.#namespaceOf(one)], { mayFail: true });
   }
 
   async #startAgent(one: LabMachine, extra: readonly string[]): Promise<void> {
     const place = this.#agentPlace(one, this.#mustBeOn(one));
-    const factor = this.#file.failureTimeoutFactor;
+    // An empty machine has the lab's settings in its own settings file.
+    if (one.isEmpty) return startAgent(place, [...this.binaryOf(one.name), "up"]);
     await startAgent(place, [
       ...this.binaryOf(one.name),
       "up",
@@ -468,23 +484,10 @@ export class Lab {
       "--config",
       "/dev/null",
       ...["--data-dir", place.dataDirectory, "--name", one.name],
-      ...["--listen", `${machineAddress4(one.index)}:${agentPort}`],
+      ...["--listen", `${addressOf(one)}:${agentPort}`],
       ...["--cgroup-parent", `/${this.#cgroupOf(one)}`],
-      ...this.#file.plainHttpRegistries.flatMap((registry) => ["--plain-http-registry", registry]),
-      ...(this.#file.registryMirrors ?? []).flatMap((mirror) => ["--registry-mirror", mirror]),
-      ...(this.#file.metricsListen === undefined ? [] : ["--metrics-listen", this.#file.metricsListen]),
-      ...(this.#file.vmDir === undefined ? [] : ["--vm-dir", this.#file.vmDir]),
-      ...(factor === undefined ? [] : ["--failure-timeout-factor", String(factor)]),
+      ...agentFlags(this.#file),
       ...extra,
     ]);
-  }
-}
-
-function isProgram(path: string): boolean {
-  try {
-    accessSync(path, constants.X_OK);
-    return statSync(path).isFile();
-  } catch {
-    return false;
   }
 }

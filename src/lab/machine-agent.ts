@@ -13,6 +13,8 @@ export interface AgentLocation {
   readonly socketPath: string;
   readonly logPath: string;
   readonly hasLossyDisk: boolean;
+  /** On a machine that booted empty, the agent's command line need not name the data directory. */
+  readonly isEmpty: boolean;
 }
 
 const readyWaitMs = 20_000;
@@ -81,7 +83,10 @@ export function agentPids(place: AgentLocation): readonly number[] {
   if (namespace === undefined) return [];
   return allPids().filter((pid) => {
     const args = argumentsOf(pid) ?? [];
-    return args.includes("up") && args.includes(place.dataDirectory) && pidNamespace(pid) === namespace;
+    const isMuster =
+      args.includes(place.dataDirectory) ||
+      (place.isEmpty && args.some((word) => /(^|\/)(muster|main\.ts)$/.test(word)));
+    return args.includes("up") && isMuster && pidNamespace(pid) === namespace;
   });
 }
 

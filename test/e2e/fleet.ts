@@ -29,6 +29,11 @@ const stretchedTimers = ["--failure-timeout-factor", "3"];
 export interface FleetOptions {
   /** The binaries of machines that run another build. */
   readonly programs?: Readonly<Record<string, string>>;
+  /** The machines that each sit behind their own router. `lab("exec", "r3", ...)` runs on the router of n3. */
+  readonly nat?: readonly string[];
+  readonly randomPorts?: boolean;
+  /** The machines without an agent. Their own /etc/muster/muster.yaml holds the lab's settings. */
+  readonly empty?: readonly string[];
   /** Additional flags for `muster lab up`. */
   readonly flags?: readonly string[];
   /** Keeps the failure detector's default timers, as every lab of a long run does. */
@@ -38,6 +43,7 @@ export interface FleetOptions {
 interface MachineStatus {
   readonly name: string;
   readonly address: string;
+  readonly routerAddress?: string;
   readonly power: "on" | "off";
   readonly agent: "running" | "stopped";
   readonly cutFrom: readonly string[];
@@ -90,6 +96,9 @@ export class Fleet {
         ...["--registry-mirror", `docker.io=${registryHost}`],
         ...Object.entries(programs).map(([machine, program]) => `--program=${machine}=${program}`),
         ...(productionTimers ? [] : stretchedTimers),
+        ...(options.nat ?? []).map((machine) => `--nat=${machine}`),
+        ...(options.randomPorts === true ? ["--random-ports"] : []),
+        ...(options.empty ?? []).map((machine) => `--empty=${machine}`),
         ...flags,
       );
       await fleet.#findSockets();
