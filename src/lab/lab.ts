@@ -6,7 +6,6 @@
 import { existsSync, mkdirSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { nodeOptions } from "../cli/machine/agent/up-settings.ts";
-import { hasIdentity } from "../node/data-directory.ts";
 import { processesByContainer, removeCgroups, thawCgroups } from "./cgroups.ts";
 import { command } from "./command.ts";
 import { createSystemDirectories, installedProgram, mountSystemDirectories } from "./empty-machine.ts";
@@ -301,7 +300,7 @@ export class Lab {
 
   /** Returns false for an empty machine that has not joined a fleet. The machine must be on. */
   hasAgent(name: string): boolean {
-    return !this.machine(name).isEmpty || hasIdentity(this.pathOf(name, "/var/lib/muster"));
+    return !this.machine(name).isEmpty || existsSync(this.pathOf(name, "/var/lib/muster/identity"));
   }
 
   /** Kills only the agent, with SIGKILL. The machine's containers keep running. */
