@@ -1,4 +1,5 @@
 /** Both ends of the stream that carries a byte range of an image blob. */
+import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { BlobRange, LocalBlobs } from "../../ports/image-store.ts";
@@ -62,7 +63,7 @@ export class BlobStreams {
       }
     } catch (error) {
       signal.throwIfAborted();
-      throw new HolderError(error instanceof Error ? error.message : String(error), { cause: error });
+      throw new HolderError(errorMessage(error), { cause: error });
     } finally {
       signal.removeEventListener("abort", abort);
       abort();
