@@ -133,6 +133,10 @@ export function mortalTransport(transport: Transport, life: AgentRun, traffic: T
     open: async (to, method, header, options) => life.within(transport.open(to, method, header, options)),
     probe: async (to, options) => life.within(transport.probe(to, options)),
     whoIsAt: async (address, options) => life.within(transport.whoIsAt(address, options)),
+    listenThrough: async (relay, options) => {
+      const connection = await life.within(transport.listenThrough(relay, options));
+      return { closed: life.within(connection.closed), close: () => connection.close() };
+    },
     close: async () => transport.close(),
   };
 }

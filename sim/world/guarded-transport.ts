@@ -26,6 +26,10 @@ export function guardedTransport(transport: Transport, keyring: Keyring): Transp
     },
     probe: async (to, options) => (keyring.isForgotten(to.id) ? "timeout" : transport.probe(to, options)),
     whoIsAt: async (address, options) => transport.whoIsAt(address, options),
+    listenThrough: async (relay, options) => {
+      check(relay.id);
+      return transport.listenThrough(relay, options);
+    },
     close: async () => transport.close(),
     start: async (handlers) =>
       transport.start({

@@ -10,7 +10,7 @@ import { pause } from "../ports/clock.ts";
 import type { Address, PeerAddress, TransportHandlers } from "../ports/transport.ts";
 import { memberRecordSchema } from "../wire/membership/messages.ts";
 import { directoryChannel } from "./fleet/directory/directory.ts";
-import { pushPullMethod } from "./fleet/membership/membership.ts";
+import { datagramChannel, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Group } from "./cohorts/group.ts";
 import { prepareShutdown, type ShutdownOptions } from "./requests/shutdown/prepare-shutdown.ts";
 import type { Requests } from "./requests/requests.ts";
@@ -113,6 +113,7 @@ export class Agent implements NodeApi {
     modules.membership.start();
     this.#keysChanged();
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
+    await modules.reachability.start([...cached.values()]);
     await modules.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
     modules.network?.open();
     this.#fleetChanged();
@@ -148,6 +149,7 @@ export class Agent implements NodeApi {
     modules.directory.close();
     modules.promiseTable.close();
     modules.replication?.close();
+    modules.reachability.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
@@ -166,11 +168,11 @@ export class Agent implements NodeApi {
     return this.#stopped.promise;
   }
 
-  /** Returns other live members, as seeds for a joining node. */
+  /** Returns other live members that accept connections, as seeds for a joining node. */
   livePeers(): readonly PeerAddress[] {
     return this.#modules.membership
       .members()
-      .filter(({ id, status }) => status === "alive" && id !== this.#options.id)
+      .filter(({ id, status, meta }) => status === "alive" && meta.relays === undefined && id !== this.#options.id)
       .slice(0, seedsMax)
       .map(({ id, addresses }) => ({ id, addresses }));
   }
@@ -218,6 +220,7 @@ export class Agent implements NodeApi {
     this.#ports.disown(original);
     // Give the transport time to send its response to the original machine's identity check.
     await pause(this.#ports.clock, responseFlushMs);
+    this.#modules.reachability.close();
     membership.close();
     groups.close();
     await transport.close();
@@ -240,7 +243,8 @@ export class Agent implements NodeApi {
   }
 
   #receivePost(from: NodeId, channel: string, payload: Uint8Array): void {
-    const { directory, following, requests, turn } = this.#modules;
+    const { directory, following, membership, requests, turn } = this.#modules;
+    if (channel === datagramChannel) return membership.receiveDatagram(undefined, payload);
     if (turn.isFull) return;
     try {
       if (requests.mail.receive(from, channel, payload)) return;

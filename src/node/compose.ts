@@ -317,6 +317,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...omitUndefined({ replicaRange }),
       seeds,
       admittedBy: parts.admittedBy,
+      outboundOnly: options.outboundOnly,
       joinAt: options.join,
       log: logDefaults,
       awaitsEdge: true,

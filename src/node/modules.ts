@@ -11,12 +11,14 @@ import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/cohort/charter.ts";
-import { reportedProblemsSince, runtimeBitsSince } from "../model/fleet/protocol.ts";
+import { relaysSince, reportedProblemsSince, runtimeBitsSince } from "../model/fleet/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
 import type { PromiseTableDriverPorts } from "./promises/promise-table-ports.ts";
 import { Access } from "./fleet/trust/access.ts";
+import { Reachability } from "./fleet/reachability/reachability.ts";
+import { NatTransport } from "./peers/nat-transport.ts";
 import { RelayTransport } from "./peers/relay-transport.ts";
 import { indexRefOf } from "./fleet/directory/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
@@ -79,6 +81,7 @@ export class Modules {
   readonly membership: Membership;
   readonly transport: RelayTransport;
   readonly peers: Peers;
+  readonly reachability: Reachability;
   readonly directory: Directory;
   readonly enteredVolumes: RegisteredVolumes;
   readonly promiseTable: PromiseTableDriver;
@@ -111,23 +114,25 @@ export class Modules {
   constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
     this.#agent = agent;
     this.meters = new Meters(dependencies);
-    const ports = (this.ports = { ...dependencies, ...this.meters.ports });
     this.#options = options;
+    const transport = this.#createNatTransport(dependencies);
+    const ports = (this.ports = { ...dependencies, ...this.meters.ports, transport });
     const { clock, entropy } = ports;
     this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes({ ...ports, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
-    this.membership = new Membership(ports, {
+    this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
+    this.membership = new Membership({ ...ports, detours: this.transport }, {
       ...options,
       meta: gossipedMeta(options, options.capacity),
       seed: seed(),
       membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     });
-    this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
     const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
+    this.reachability = this.#createReachability(transport);
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
       member: (id) => withEffectiveStatus(this.membership.remembered(id), options.id),
@@ -228,6 +233,25 @@ export class Modules {
 
   #isSupportedByAll(version: number): boolean {
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
+  }
+
+  #createNatTransport(ports: AgentPorts): NatTransport {
+    return new NatTransport(
+      {
+        ...ports,
+        relaysOf: (node) => this.reachability.reachable.relaysOf(node),
+        isResponding: (id) => this.membership.record(id)?.status === "alive" && !this.membership.isCutOff(id),
+        received: (from) => this.reachability.received(from),
+      },
+      this.#options.id,
+    );
+  }
+
+  #createReachability(transport: NatTransport): Reachability {
+    const { peers, membership } = this;
+    const behind = (): readonly string[] => outdatedNodeNames(fleetOf(this.fleetSnapshot()), relaysSince);
+    const changed = this.#agent.scheduleFleetChanged;
+    return new Reachability({ ...this.ports, transport, peers, membership, behind, changed }, this.#options);
   }
 
   #createTable(

@@ -20,6 +20,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly name: string;
   readonly zone?: string;
   readonly labels: Readonly<Record<string, string>>;
+  /** Whether other members reach this node only through relays. Unless true, the node detects that. */
+  readonly outboundOnly?: boolean;
   /** Overrides the detected capacity of the machine. */
   readonly cpuMillis?: number;
   readonly memoryBytes?: number;
@@ -83,6 +85,8 @@ export interface AgentOptions {
   readonly fleetPrefix: string;
   /** The range from which the node takes its replica subnet. Undefined means the default range. */
   readonly replicaRange?: Ipv4Range;
+  /** Makes the node outbound-only without a dial-back. */
+  readonly outboundOnly?: boolean | undefined;
   readonly seeds: readonly PeerAddress[];
   /** The member that admitted this node to the fleet. Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter | undefined;

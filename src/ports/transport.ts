@@ -103,7 +103,7 @@ export interface Transport {
    * byte arrives in time, `refused` if this node's machine has recently closed the connection, and otherwise
    * `timeout`.
    */
-  listenThrough?(relay: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection>;
+  listenThrough(relay: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection>;
   close(): Promise<void>;
 }
 

@@ -50,6 +50,9 @@ export type HostState = "up" | "agent-down" | "off";
 /** Time until a stream notices that its other end has silently disappeared. */
 export const streamBreakMs = 1_000;
 
+/** Marks the address that a NAT router has mapped to a host. */
+const natPrefix = "nat-";
+
 export class Host {
   /**
    * The machine's name in this network, which keys its links and state. The name is the node ID, unless two
@@ -59,6 +62,8 @@ export class Host {
   readonly id: NodeId;
   addresses: readonly Address[];
   state: HostState = "off";
+  /** A host behind NAT receives only replies to its own traffic. */
+  isBehindNat = false;
   transport: MemoryTransport | undefined;
   readonly linksTo = new Map<NodeId, Link>();
   constructor(machine: string, id: NodeId, addresses: readonly Address[]) {
@@ -72,6 +77,8 @@ export class Host {
 export class Link {
   readonly #network: MemoryNetwork;
   isCut = false;
+  /** Extra latency, as from a full buffer in a router. */
+  queueingMs = 0;
   #lastArrival = 0;
   #inFlight: (() => void)[] = [];
   #delivered = 0;
@@ -86,7 +93,7 @@ export class Link {
 
   delayMs(): number {
     const { latencyMs, jitterMs } = this.conditions;
-    return jitterMs === 0 ? latencyMs : latencyMs + this.#network.ports.rng.next() * jitterMs;
+    return this.queueingMs + latencyMs + (jitterMs === 0 ? 0 : this.#network.ports.rng.next() * jitterMs);
   }
 
   roll(probability: number): boolean {
@@ -176,6 +183,11 @@ export class MemoryNetwork {
     this.#breakStreamsLater();
   }
 
+  /** Adds latency to one direction between two nodes. */
+  congest(from: NodeId, to: NodeId, queueingMs: number): void {
+    this.linkFrom(this.#hostOf(from), to).queueingMs = queueingMs;
+  }
+
   isCut(from: NodeId, to: NodeId): boolean {
     return this.#hosts.get(from)?.linksTo.get(to)?.isCut === true;
   }
@@ -237,8 +249,20 @@ export class MemoryNetwork {
     return link;
   }
 
+  /** Puts a machine behind a NAT router, or forwards its port. */
+  setNat({ id, machine = id }: Omit<MemoryHostOptions, "addresses">, isBehindNat: boolean): void {
+    this.#hostOf(machine, id).isBehindNat = isBehindNat;
+  }
+
+  /** Returns the source address of a host's datagrams, as their receivers see it. */
+  sourceOf(host: Host): Address {
+    return (host.isBehindNat ? natPrefix : "") + (host.addresses[0] ?? "");
+  }
+
   hostAt(address: Address): Host | undefined {
-    return this.#byAddress.get(address);
+    if (address.startsWith(natPrefix)) return this.#byAddress.get(address.slice(natPrefix.length));
+    const host = this.#byAddress.get(address);
+    return host?.isBehindNat === true ? undefined : host;
   }
 
   /**
@@ -248,7 +272,7 @@ export class MemoryNetwork {
   route(from: Host, to: PeerAddress): Route {
     let fallback: Route = { kind: "silent" };
     for (const address of to.addresses) {
-      const host = this.#byAddress.get(address);
+      const host = this.hostAt(address);
       if (host === undefined || host.state === "off") continue;
       const link = this.linkFrom(from, host.machine);
       if (link.isCut) continue;

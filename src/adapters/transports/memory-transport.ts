@@ -10,10 +10,11 @@ import {
   type Duplex,
   type PeerAddress,
   type ProbeOutcome,
+  type ReverseConnection,
   type Transport,
   type TransportHandlers,
 } from "../../ports/transport.ts";
-import type { Host, Link, MemoryHostOptions, MemoryNetwork } from "./memory-network.ts";
+import type { Host, Link, MemoryHostOptions, MemoryNetwork, Route } from "./memory-network.ts";
 import { StreamEnd, type StreamSignal } from "./stream-end.ts";
 
 /** A pending call, stream open or probe. */
@@ -23,6 +24,16 @@ interface Pending {
   remote?: MemoryTransport;
   fail(error: TransportError): void;
 }
+
+/** A reverse connection. Each end drops it from its own set when it notices the close. */
+interface Reverse {
+  readonly client: MemoryTransport;
+  readonly relay: MemoryTransport;
+  readonly closed: () => void;
+}
+
+/** How long a relay remembers that a client's machine closed its reverse connection. */
+const closeMemoryMs = 30_000;
 
 export class MemoryTransport implements Transport {
   readonly #network: MemoryNetwork;
@@ -34,6 +45,9 @@ export class MemoryTransport implements Transport {
   #handlers: TransportHandlers | undefined;
   readonly #pending = new Set<Pending>();
   readonly #streams = new Map<StreamEnd, { readonly peer: NodeId; readonly remote: MemoryTransport }>();
+  /** The reverse connections of which this transport is either end, oldest first. */
+  readonly #reverse = new Set<Reverse>();
+  readonly #reverseClosedAt = new Map<NodeId, number>();
 
   constructor(network: MemoryNetwork, options: MemoryHostOptions) {
     this.#network = network;
@@ -59,7 +73,7 @@ export class MemoryTransport implements Transport {
     if (host === undefined || target === undefined || target.state !== "up") return;
     const link = this.#network.linkFrom(host, target.machine);
     if (link.isCut) return;
-    const from = host.addresses[0] ?? "";
+    const from = this.#network.sourceOf(host);
     const copy = payload.slice();
     link.unordered(() => {
       if (!link.isCut) target.transport?.handlers?.datagram(from, copy);
@@ -70,7 +84,7 @@ export class MemoryTransport implements Transport {
     assertSize(payload, frameBytesMax);
     const host = this.#live();
     if (host === undefined) return;
-    const route = this.#network.route(host, to);
+    const route = this.#route(host, to);
     if (route.kind !== "up" || route.link.roll(route.link.conditions.loss)) return;
     const target = route.host.transport;
     const copy = payload.slice();
@@ -121,6 +135,10 @@ export class MemoryTransport implements Transport {
   }
 
   async probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
+    if (this.#lacksReverse(to)) {
+      const sinceMs = this.#network.ports.clock.now() - (this.#reverseClosedAt.get(to.id) ?? -Infinity);
+      return sinceMs < closeMemoryMs ? "refused" : "timeout";
+    }
     try {
       await this.#exchange<undefined>(to, undefined, options.timeoutMs, (_, back, settle) => {
         back.inOrder(() => {
@@ -129,6 +147,7 @@ export class MemoryTransport implements Transport {
       });
       return "answered";
     } catch (error) {
+      if (this.#lacksReverse(to)) return this.probe(to, options);
       return error instanceof TransportError && error.info.code === "refused" ? "refused" : "timeout";
     }
   }
@@ -138,6 +157,24 @@ export class MemoryTransport implements Transport {
     if (host === undefined) return undefined;
     const outcome = await this.probe({ id: host.id, addresses: [address] }, options);
     return outcome === "answered" ? host.id : undefined;
+  }
+
+  listenThrough(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection> {
+    return this.#exchange<ReverseConnection>(to, undefined, options.timeoutMs, (relay, back, settle) => {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const reverse: Reverse = { client: this, relay, closed: resolve };
+      const close = (): void => {
+        this.#dropReverse(reverse, "closed");
+        this.#linkTo(relay.#machine).inOrder(() => relay.#dropReverse(reverse, "closed"));
+      };
+      back.inOrder(() => {
+        if (back.isCut || this.#handlers === undefined || relay.#handlers === undefined) return;
+        this.#reverse.add(reverse);
+        relay.#reverse.add(reverse);
+        relay.#reverseClosedAt.delete(this.#id);
+        settle.resolve({ closed: promise, close });
+      });
+    });
   }
 
   async close(): Promise<void> {
@@ -155,10 +192,15 @@ export class MemoryTransport implements Transport {
     const closed = new TransportError("the transport is closed", { code: "closed" });
     for (const pending of [...this.#pending]) pending.fail(closed);
     for (const stream of [...this.#streams.keys()]) stream.fail(closed);
+    for (const reverse of this.#reverse) this.#dropReverse(reverse, "silent");
   }
 
   /** Called by `MemoryNetwork` when the peer's connections are reset. */
   peerReset(peer: NodeId): void {
+    for (const reverse of this.#reverse) {
+      const other = reverse.client === this ? reverse.relay : reverse.client;
+      if (other.#machine === peer && other.#handlers === undefined) this.#dropReverse(reverse, "closed");
+    }
     const error = new TransportError("the connection was reset", { code: "unreachable", peer });
     for (const pending of [...this.#pending]) if (wasSentToDeadPeer(pending, peer)) pending.fail(error);
     this.#breakStreams((stream) => stream.peer === peer && stream.remote.handlers === undefined, error);
@@ -166,9 +208,41 @@ export class MemoryTransport implements Transport {
 
   /** Called by `MemoryNetwork` to fail streams whose other end is unreachable. */
   breakDeadStreams(): void {
+    for (const reverse of this.#reverse) {
+      const { client, relay } = reverse;
+      const isUp = client.#handlers !== undefined && relay.#handlers !== undefined;
+      if (!isUp || !this.#network.isConnected(client.#machine, relay.#machine)) this.#dropReverse(reverse, "silent");
+    }
     this.#breakStreams(
       ({ peer, remote }) => remote.handlers === undefined || !this.#network.isConnected(this.#machine, peer),
     );
+  }
+
+  #dropReverse(reverse: Reverse, how: "closed" | "silent"): void {
+    if (!this.#reverse.delete(reverse)) return;
+    const { client } = reverse;
+    if (client === this) return reverse.closed();
+    if (this.#clientOf(client.#id) !== undefined) return;
+    if (how === "closed") this.#reverseClosedAt.set(client.#id, this.#network.ports.clock.now());
+    const error = noReverseConnection(client.#id);
+    for (const pending of [...this.#pending]) if (pending.remote === client) pending.fail(error);
+    this.#breakStreams(({ remote }) => remote === client, error);
+  }
+
+  /** Returns the other end of a node's newest reverse connection. */
+  #clientOf(id: NodeId): MemoryTransport | undefined {
+    return [...this.#reverse].findLast(({ relay, client }) => relay === this && client.#id === id)?.client;
+  }
+
+  #lacksReverse(to: PeerAddress): boolean {
+    return to.addresses.length === 0 && this.#clientOf(to.id) === undefined;
+  }
+
+  #route(from: Host, to: PeerAddress): Route {
+    if (to.addresses.length > 0) return this.#network.route(from, to);
+    const client = this.#clientOf(to.id);
+    const host = client === undefined ? undefined : client.#live();
+    return host === undefined ? { kind: "silent" } : { kind: "up", host, link: this.#linkTo(host.machine) };
   }
 
   #breakStreams(
@@ -198,6 +272,7 @@ export class MemoryTransport implements Transport {
       return Promise.reject(new TransportError("the transport is closed", { code: "closed" }));
     if (payload !== undefined && payload.byteLength > frameBytesMax)
       return Promise.reject(tooLarge(payload.byteLength, frameBytesMax));
+    if (this.#lacksReverse(to)) return Promise.reject(noReverseConnection(to.id));
     const { clock } = this.#network.ports;
     return new Promise<T>((resolve, reject) => {
       const pending: Pending = {
@@ -220,7 +295,7 @@ export class MemoryTransport implements Transport {
         return this.#pending.delete(pending);
       };
       this.#pending.add(pending);
-      const route = this.#network.route(host, to);
+      const route = this.#route(host, to);
       if (route.kind === "silent") return;
       if (route.kind !== "up") {
         const error = refusal(route.kind, to.id);
@@ -296,6 +371,10 @@ function remoteError(peer: NodeId, error: unknown): TransportError {
     peer,
     detail,
   });
+}
+
+function noReverseConnection(peer: NodeId): TransportError {
+  return new TransportError(`node ${shortId(peer)} has no reverse connection`, { code: "unreachable", peer });
 }
 
 function refusal(kind: "refused" | "stranger", peer: NodeId): TransportError {

@@ -15,6 +15,11 @@ import type { Update } from "./protocol.ts";
  * spread furthest, and push/pull repairs any gaps.
  */
 const QUEUE_MAX = 1024;
+/**
+ * With its relays and many labels, the record of an outbound-only node can outgrow a datagram. Such a record
+ * counts as this size, so that it is still gossiped. The driver sends an oversized message over TCP.
+ */
+const RELAYED_RECORD_BYTES_MAX = 800;
 
 interface Entry {
   readonly id: NodeId;
@@ -33,7 +38,9 @@ export function subjectOf(update: Update): NodeId {
 
 /** Returns an upper estimate of the encoded size. JSON is never shorter than the binary wire format. */
 export function updateBytes(update: Update): number {
-  return JSON.stringify(update).length;
+  const bytes = JSON.stringify(update).length;
+  const hasRelays = update.kind === "alive" && update.record.meta.relays !== undefined;
+  return hasRelays ? Math.min(bytes, RELAYED_RECORD_BYTES_MAX) : bytes;
 }
 
 export class BroadcastQueue {

@@ -82,7 +82,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#rng = rng;
     this.#awareness = new Awareness(options.awarenessMax);
     this.#view = new View(rng);
-    this.#roundTrips = new RoundTrips(this.#view, options.pingTimeoutMs);
+    this.#roundTrips = new RoundTrips(this.#view, options.pingTimeoutMs, () => this.self);
     const shared = {
       view: this.#view,
       queue: this.#queue,
@@ -214,7 +214,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       case "update-meta":
         return this.#roster.announceMeta(input.meta);
       case "update-addresses":
-        return this.#roster.announceAddresses(input.addresses);
+        return this.#roster.announceAddresses(input.addresses, input.meta);
       case "datagram":
         return this.#handleDatagram(input.from, input.message, now);
       case "push-pull-request":

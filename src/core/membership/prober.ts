@@ -13,7 +13,7 @@ import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, StreamProbeOutcome } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";
 import type { Roster } from "./roster.ts";
-import { isCutOff, type View } from "./view.ts";
+import { isCutOff, type Member, type View } from "./view.ts";
 
 /**
  * Maximum number of concurrent indirect pings on behalf of other members. Further requests are dropped
@@ -259,14 +259,15 @@ export class Prober {
   }
 
   #probeIndirectly(probe: Probe): void {
-    const { view, outbox, mailer, roundTrips } = this.#parts;
+    const { view, outbox, mailer, roundTrips, roster } = this.#parts;
     probe.stage = "indirect";
     const target = view.get(probe.id)?.record;
     if (target === undefined) return;
-    const relays = view.sample(
-      this.#options.indirectProbes,
-      ({ record }) => record.status === "alive" && record.id !== probe.id,
-    );
+    const canRelay = ({ record }: Member): boolean => record.status === "alive" && record.id !== probe.id;
+    // An outbound-only node always asks its own relays, because a firewall may block all other members.
+    const own = (roster.self.meta.relays ?? []).flatMap((id) => view.get(id) ?? []).filter(canRelay);
+    const wanted = Math.max(0, this.#options.indirectProbes - own.length);
+    const relays = [...own, ...view.sample(wanted, (member) => canRelay(member) && !own.includes(member))];
     probe.relays = relays.length;
     const spareMs = probe.endsAt - probe.pingEndsAt - probe.pingTimeoutMs * NACK_SHARE;
     probe.nacksDue = relays.filter(({ record }) => roundTrips.roundTripMs(record.id) < spareMs).length;
@@ -298,7 +299,10 @@ export class Prober {
     // relays, every failed probe counts against local health (Lifeguard 4.1).
     awareness.adjust(probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
     const isMachineUp = probe.stream === "refused" || probe.stream === "accepted";
-    roster.accuse({ id: probe.id, incarnation: probe.incarnation }, isMachineUp ? "refused" : "timeout", now);
+    // If an outbound-only node gets no nack, its own link is probably congested or down. The member then gets
+    // the grace period too.
+    const isInconclusive = roster.self.meta.relays !== undefined && probe.nacks === 0;
+    roster.accuse({ id: probe.id, incarnation: probe.incarnation }, isMachineUp || isInconclusive ? "refused" : "timeout", now);
   }
 
   #succeed(probe: Probe, from: NodeId): void {

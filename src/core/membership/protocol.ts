@@ -103,8 +103,8 @@ export type MembershipInput =
   | { readonly kind: "shut-out"; readonly ids: readonly NodeId[] }
   | { readonly kind: "leave" }
   | { readonly kind: "update-meta"; readonly meta: MemberMeta }
-  /** The local node's addresses changed. */
-  | { readonly kind: "update-addresses"; readonly addresses: readonly string[] };
+  /** The local node's addresses changed. `meta` changes in the same incarnation. */
+  | { readonly kind: "update-addresses"; readonly addresses: readonly string[]; readonly meta?: MemberMeta };
 
 export type MembershipEffect =
   /** One datagram, best effort. */

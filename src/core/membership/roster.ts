@@ -86,8 +86,8 @@ export class Roster {
     this.#bumpIncarnation({ meta });
   }
 
-  announceAddresses(addresses: readonly string[]): void {
-    this.#bumpIncarnation({ addresses });
+  announceAddresses(addresses: readonly string[], meta = this.#self.meta): void {
+    this.#bumpIncarnation({ addresses, meta });
   }
 
   /** Announces that this node is alive again after leaving. */
@@ -409,7 +409,9 @@ export class Roster {
     const { incarnation, status } = this.#self;
     if (status !== "alive" || record.incarnation < incarnation) return;
     const { addresses } = record;
-    if (addresses.every((address) => !this.#self.addresses.includes(address)))
+    // Two clones behind NAT may have the same relays, and therefore the same addresses.
+    const isOtherRun = record.meta.relays !== undefined && record.meta.life !== this.#self.meta.life;
+    if (isOtherRun || addresses.every((address) => !this.#self.addresses.includes(address)))
       this.#parts.outbox.event({ kind: "self-elsewhere", addresses });
     if (record.status === "alive") {
       if (record.incarnation > incarnation || !isSameContent(record, this.#self)) {

@@ -7,6 +7,7 @@
  * consecutive samples counts.
  */
 import type { NodeId } from "../../model/ids.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { Instant } from "../machine.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
@@ -20,12 +21,16 @@ const FIRST_GUESS_MS = 200;
  * may be long too.
  */
 const DECAY_FACTOR = 0.9;
+/** Extra leeway where datagrams travel over TCP, because one lost segment delays all that follow it. */
+const TCP_LEEWAY_MS = 300;
 
 export class RoundTrips {
   readonly #view: View;
   readonly #pingTimeoutMs: number;
+  readonly #self: () => MemberRecord;
 
-  constructor(view: View, pingTimeoutMs: number) {
+  constructor(view: View, pingTimeoutMs: number, self: () => MemberRecord) {
+this.#self = self;
     this.#view = view;
     this.#pingTimeoutMs = pingTimeoutMs;
   }
@@ -64,7 +69,10 @@ export class RoundTrips {
   /** Returns a member's leeway. Without `id`, returns the greatest leeway of all present members. */
   leewayMs(id?: NodeId): number {
     const roundTripMs = id === undefined ? this.#farthestMs() : this.roundTripMs(id);
-    return Math.max(0, Math.ceil(ROUND_TRIPS_PER_TIMEOUT * roundTripMs - this.#pingTimeoutMs));
+    const distanceMs = Math.max(0, Math.ceil(ROUND_TRIPS_PER_TIMEOUT * roundTripMs - this.#pingTimeoutMs));
+    const others = id === undefined ? [...this.#view.all()].filter(isPresent) : [this.#view.get(id)];
+    const isOverTcp = lacksUdp(this.#self()) || others.some((one) => one !== undefined && lacksUdp(one.record));
+    return distanceMs + (isOverTcp ? TCP_LEEWAY_MS : 0);
   }
 
   #farthestMs(): number {
@@ -72,6 +80,11 @@ export class RoundTrips {
     const measures = [...this.#view.all()].filter(isPresent).flatMap((member) => estimateOf(member) ?? []);
     return measures.length === 0 ? FIRST_GUESS_MS : Math.max(...measures);
   }
+}
+
+/** Returns true for an outbound-only member, and for one that has only WebSocket addresses. */
+function lacksUdp({ meta, addresses }: MemberRecord): boolean {
+  return meta.relays !== undefined || addresses[0]?.includes("://") === true;
 }
 
 function estimateOf(member: Member | undefined): number | undefined {

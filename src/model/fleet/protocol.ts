@@ -74,6 +74,9 @@ export const documentsSince = 4;
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 
+/** The protocol version that added outbound-only nodes and their relays. */
+export const relaysSince = 4;
+
 /** The protocol version that added the RPC `cohort.storage`, and the records that it changes. */
 export const slotStorageSince = 4;
 

@@ -2,9 +2,9 @@
  * A transport that relays around broken links. If this node cannot reach a node directly, it sends the
  * traffic through a third node that can.
  *
- * The membership protocol learns of such a relay from its indirect probes. There is at most one relay on a
- * path, because a relay always sends directly. The receiver believes the sender ID that the relay states,
- * since fleet members trust each other.
+ * The membership protocol learns of such a relay from its indirect probes. A relay forwards on the wrapped
+ * transport, so a path has no loops. The receiver believes the sender ID that the relay states, since fleet
+ * members trust each other.
  */
 import type { NodeId } from "../../model/ids.ts";
 import {
@@ -13,6 +13,7 @@ import {
   type Duplex,
   type PeerAddress,
   type ProbeOutcome,
+  type ReverseConnection,
   type Transport,
   type TransportHandlers,
 } from "../../ports/transport.ts";
@@ -20,21 +21,30 @@ import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import { relayResponseSchema, relayRequestSchema, relayedMessageSchema } from "../../wire/rpc/relay.ts";
 
-/** Method and channel names for a request to relay, and for the relayed message. */
-const relayName = "detour";
-const relayedName = "detour.passed-on";
+/** The destination as the last hop addresses it, and the relay if there is one. */
+export interface Route {
+  readonly to: PeerAddress;
+  readonly relay: PeerAddress | undefined;
+}
 
 export interface RelayTransportPorts {
   readonly transport: Transport;
   /** Returns the relay for `id`, or undefined if it is directly reachable. */
   readonly through: (id: NodeId) => PeerAddress | undefined;
   readonly keyring: Pick<Keyring, "isForgotten">;
+  /** Called for each call or post, with the member at the other end of the connection. */
+  readonly received?: (from: NodeId) => void;
 }
 
 export class RelayTransport implements Transport {
   readonly #ports: RelayTransportPorts;
+  /** Method and channel names for a request to relay, and for the relayed message. */
+  readonly #relayName: string;
+  readonly #relayedName: string;
 
-  constructor(ports: RelayTransportPorts) {
+  constructor(ports: RelayTransportPorts, name = "detour") {
+    this.#relayName = name;
+    this.#relayedName = `${name}.passed-on`;
     this.#ports = ports;
   }
 
@@ -42,22 +52,24 @@ export class RelayTransport implements Transport {
     await this.#ports.transport.start({
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => {
-        if (channel === relayName) this.#relayPost(from, payload);
-        else if (channel === relayedName) {
+this.#ports.received?.(from);
+        if (channel === this.#relayName) this.#relayPost(from, payload);
+        else if (channel === this.#relayedName) {
           const passed = decodeAs(relayedMessageSchema, payload);
           if (!this.#isForgotten(passed.from)) handlers.post(passed.from, passed.name, passed.payload);
         } else handlers.post(from, channel, payload);
       },
       call: async (from, method, payload) => {
-        if (method === relayName) return this.#relayCall(from, payload);
-        if (method !== relayedName) return handlers.call(from, method, payload);
+this.#ports.received?.(from);
+        if (method === this.#relayName) return this.#relayCall(from, payload);
+        if (method !== this.#relayedName) return handlers.call(from, method, payload);
         const passed = decodeAs(relayedMessageSchema, payload);
         if (this.#isForgotten(passed.from)) throw new Error("the caller has been removed from the fleet");
         return handlers.call(passed.from, passed.name, passed.payload);
       },
       open: (from, method, header, stream) => {
-        if (method === relayName) void this.#relayStream(from, header, stream);
-        else if (method === relayedName) {
+        if (method === this.#relayName) void this.#relayStream(from, header, stream);
+        else if (method === this.#relayedName) {
           const passed = decodeAs(relayedMessageSchema, header);
           if (this.#isForgotten(passed.from)) stream.abort();
           else handlers.open(passed.from, passed.name, passed.payload, stream);
@@ -74,42 +86,42 @@ export class RelayTransport implements Transport {
     this.#ports.transport.datagram(to, payload);
   }
 
-  post(to: PeerAddress, channel: string, payload: Uint8Array): void {
-    const { transport, through } = this.#ports;
-    const relay = through(to.id);
+  post(peer: PeerAddress, channel: string, payload: Uint8Array): void {
+    const { transport } = this.#ports;
+    const { to, relay } = this.route(peer);
     if (relay === undefined) transport.post(to, channel, payload);
-    else transport.post(relay, relayName, encode({ to, name: channel, payload, timeoutMs: 0 }));
+    else transport.post(relay, this.#relayName, encode({ to, name: channel, payload, timeoutMs: 0 }));
   }
 
   async call(
-    to: PeerAddress,
+    peer: PeerAddress,
     method: string,
     payload: Uint8Array,
     options: { readonly timeoutMs: number },
   ): Promise<Uint8Array> {
-    const { transport, through } = this.#ports;
-    const relay = through(to.id);
+    const { transport } = this.#ports;
+    const { to, relay } = this.route(peer);
     if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const response = decodeAs(relayResponseSchema, await transport.call(relay, relayName, request, options));
+    const response = decodeAs(relayResponseSchema, await transport.call(relay, this.#relayName, request, options));
     if (response.kind === "answer") return response.payload;
     const { code, detail } = response;
     throw new TransportError(detail, { code, peer: to.id, detail });
   }
 
   async open(
-    to: PeerAddress,
+    peer: PeerAddress,
     method: string,
     header: Uint8Array,
     options: { readonly timeoutMs: number },
   ): Promise<Duplex> {
-    const { transport, through } = this.#ports;
-    const relay = through(to.id);
+    const { transport } = this.#ports;
+    const { to, relay } = this.route(peer);
     if (relay === undefined) return transport.open(to, method, header, options);
     const timeoutMs = Math.ceil(options.timeoutMs);
     return transport.open(
       relay,
-      relayName,
+      this.#relayName,
       encode({ to, name: method, payload: header, timeoutMs }),
       options,
     );
@@ -123,8 +135,16 @@ export class RelayTransport implements Transport {
     return this.#ports.transport.whoIsAt(address, options);
   }
 
+  listenThrough(relay: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection> {
+    return this.#ports.transport.listenThrough(relay, options);
+  }
+
   async close(): Promise<void> {
     await this.#ports.transport.close();
+  }
+
+  protected route(to: PeerAddress): Route {
+    return { to, relay: this.#ports.through(to.id) };
   }
 
   /**
@@ -137,14 +157,14 @@ export class RelayTransport implements Transport {
 
   #relayPost(from: NodeId, encoded: Uint8Array): void {
     const { to, name, payload } = decodeAs(relayRequestSchema, encoded);
-    this.#ports.transport.post(to, relayedName, encode({ from, name, payload }));
+    this.#ports.transport.post(to, this.#relayedName, encode({ from, name, payload }));
   }
 
   async #relayCall(from: NodeId, encoded: Uint8Array): Promise<Uint8Array> {
     const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
     const passed = encode({ from, name, payload });
     try {
-      const response = await this.#ports.transport.call(to, relayedName, passed, { timeoutMs });
+      const response = await this.#ports.transport.call(to, this.#relayedName, passed, { timeoutMs });
       return encode({ kind: "answer", payload: response });
     } catch (error) {
       if (!(error instanceof TransportError)) throw error;
@@ -158,7 +178,7 @@ export class RelayTransport implements Transport {
     let far: Duplex | undefined;
     try {
       const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
-      far = await this.#ports.transport.open(to, relayedName, encode({ from, name, payload }), { timeoutMs });
+      far = await this.#ports.transport.open(to, this.#relayedName, encode({ from, name, payload }), { timeoutMs });
       await Promise.all([pipeStream(near, far), pipeStream(far, near)]);
     } catch {
       // Abort both streams, so that both ends see the failure.

@@ -1,6 +1,7 @@
 /** Request and response schemas of the RPCs between nodes. */
 import { lockMethods } from "../stores/locks.ts";
 import * as v from "valibot";
+import { relayMethods } from "./relay.ts";
 import {
   availabilitySchema,
   labelsSchema,
@@ -289,6 +290,7 @@ const keysResponseSchema = v.object({ chain: keyChainSchema });
 
 /** All RPCs between nodes, each with its wire name and its request and response schemas. */
 export const methods = {
+  ...relayMethods,
   call: { name: "placement.call", request: callRequestSchema, response: callResponseSchema },
   award: { name: "promise.award", request: awardRequestSchema, response: awardResponseSchema },
   release: { name: "promise.release", request: releaseRequestSchema, response: releaseResponseSchema },

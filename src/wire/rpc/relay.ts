@@ -23,3 +23,20 @@ export const relayResponseSchema = v.variant("kind", [
     detail: v.string(),
   }),
 ]);
+
+const probeOutcomes = ["answered", "accepted", "refused", "timeout"] as const;
+
+export const relayMethods = {
+  /** Asks a relay to probe an outbound-only node. `unknown`: the relay has only just started. */
+  relayProbe: {
+    name: "relay.probe",
+    request: v.object({ node: idSchema, timeoutMs: countSchema }),
+    response: v.object({ outcome: v.picklist([...probeOutcomes, "unknown"]) }),
+  },
+  /** Asks a member to connect to the caller. `behind` names the members whose release has no relays. */
+  dialBack: {
+    name: "relay.dial-back",
+    request: v.object({ addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),
+    response: v.object({ outcome: v.picklist(probeOutcomes), behind: v.array(textSchema) }),
+  },
+} as const;

@@ -39,7 +39,8 @@ export class CloneDetector {
   readonly #ports: CloneDetectorPorts;
   readonly #self: { readonly id: NodeId; readonly address: Address };
   readonly #startedAt: number;
-  #isChecking = false;
+  /** The request of the check in progress. */
+  #request: Uint8Array | undefined;
   #isCopy = false;
 
   constructor(
@@ -53,7 +54,7 @@ export class CloneDetector {
 
   /** True if this machine is the clone, or a check is still in progress. */
   get mayBeCopy(): boolean {
-    return this.#isCopy || this.#isChecking;
+    return this.#isCopy || this.#request !== undefined;
   }
 
   /**
@@ -61,11 +62,10 @@ export class CloneDetector {
    * this node's old addresses, where nothing or a different node responds. Never rejects.
    */
   async check(addresses: readonly Address[]): Promise<void> {
-    if (this.#isChecking) return;
-    this.#isChecking = true;
+    if (this.#request !== undefined) return;
+    const own = (this.#request = encode(this.#start()));
     const { transport, logger } = this.#ports;
     try {
-      const own = encode(this.#start());
       const response = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
         timeoutMs,
       });
@@ -73,7 +73,7 @@ export class CloneDetector {
     } catch (error) {
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {
-      this.#isChecking = false;
+      this.#request = undefined;
     }
   }
 
@@ -84,6 +84,8 @@ export class CloneDetector {
   respond(from: NodeId, payload: Uint8Array): Uint8Array {
     if (from !== this.#self.id)
       throw new Error("only a machine with this node's own identity may request a clone check");
+    // A relayed address may lead back to this agent.
+    if (this.#request?.toHex() === payload.toHex()) throw new Error("the clone check has reached its own sender");
     const other = decodeAs(startSchema, payload);
     const isCopy = isFirst(this.#start(), other);
     this.#settle(!isCopy, other.address);
@@ -113,5 +115,6 @@ export class CloneDetector {
 
 function isFirst(own: Start, other: Start): boolean {
   const earlierMs = own.upForMs - other.upForMs;
-  return Math.abs(earlierMs) > uptimeToleranceMs ? earlierMs > 0 : own.address < other.address;
+  // Machines behind different routers may have the same private address.
+  return Math.abs(earlierMs) > uptimeToleranceMs || own.address === other.address ? earlierMs > 0 : own.address < other.address;
 }

@@ -18,10 +18,12 @@ import type {
 import type { MembershipOptions } from "../../../core/membership/options.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
+import { isRelayed, relayedAddress } from "../../../model/fleet/relayed-address.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
-import { TransportError, type Address, type PeerAddress, type Transport } from "../../../ports/transport.ts";
+import { datagramBytesMax, TransportError, type Address, type PeerAddress, type Transport } from "../../../ports/transport.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { decodeMembership, encodeMembership } from "../../../wire/membership/datagram.ts";
 import { fullStateSchema } from "../../../wire/membership/messages.ts";
@@ -36,6 +38,8 @@ import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn, type Work } from "../../turn/turn.ts";
 
 export const pushPullMethod = "membership.push-pull";
+/** The channel for datagrams that travel as posts. */
+export const datagramChannel = "membership.datagram";
 const pushPullTimeoutMs = 1_000;
 /**
  * Interval at which a node checks its own addresses, which change when a DHCP lease expires or a cable is
@@ -52,6 +56,8 @@ const searchMs = 10_000;
 
 export interface MembershipPorts {
   readonly transport: Transport;
+  /** Like `transport`, but relays around broken links. */
+  readonly detours?: Pick<Transport, "post">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Store;
@@ -107,6 +113,9 @@ export class Membership {
   #refusal: string | undefined;
   /** The last logged reason why a member refused this node, so that each reason is logged only once. */
   #loggedRefusal: string | undefined;
+  /** This node's metadata, without `relays`. */
+  #meta: MemberMeta;
+  #relays: readonly NodeId[] | undefined;
   #startedAt = 0;
   #isJoining = false;
   #isResumed = false;
@@ -118,6 +127,7 @@ export class Membership {
   constructor(ports: MembershipPorts, options: MemberOptions) {
     this.#ports = ports;
     this.#options = options;
+this.#meta = options.meta;
     this.#machine = new MembershipMachine(
       {
         id: options.id,
@@ -169,7 +179,7 @@ export class Membership {
       const hasMoved = !isCutOff && now.join() !== known.join();
       if (hasMoved) {
         logger.info("this node's addresses have changed", { from: known.join(", "), to: now.join(", ") });
-        this.#lane.feed({ kind: "update-addresses", addresses: now });
+        if (this.#relays === undefined) this.#lane.feed({ kind: "update-addresses", addresses: now });
       }
       this.#watchAddresses(hasMoved ? now : known);
     });
@@ -367,21 +377,37 @@ export class Membership {
 
   /** Calls `done` once this node's own gossip record has the new metadata. */
   updateMeta(meta: MemberMeta, done: () => void): void {
-    this.#lane.feed({ kind: "update-meta", meta });
+    this.#meta = meta;
+    this.#lane.feed({ kind: "update-meta", meta: this.#gossipedMeta() });
     this.#turn.enqueue(done);
   }
 
-  receiveDatagram(from: Address, payload: Uint8Array): void {
+  /** Gossips this node as outbound-only, or as reachable if `relays` is undefined. Then calls `done`. */
+  setRelays(relays: readonly PeerAddress[] | undefined, done: () => void): void {
+    this.#relays = relays?.map(({ id }) => id);
+    const relayed = (relays ?? []).map(({ addresses: [at = ""] }) => relayedAddress(at, this.#options.id));
+    const addresses = relayed.length > 0 ? relayed : this.#ports.transport.addresses();
+    this.#lane.feed({ kind: "update-addresses", addresses, meta: this.#gossipedMeta() });
+    this.#turn.enqueue(done);
+  }
+
+  #gossipedMeta(): MemberMeta {
+    return { ...this.#meta, ...omitUndefined({ relays: this.#relays }) };
+  }
+
+  /** `source` is undefined for a datagram that arrived as a post. */
+  receiveDatagram(source: Address | undefined, payload: Uint8Array): void {
     // When the queue is full, drop the new datagram, as a full socket buffer would.
     if (this.#turn.isFull) return;
     let message: Message;
     try {
       message = decodeMembership(payload);
     } catch (error) {
-      this.#ports.logger.debug("datagram rejected", { from, reason: String(error) });
+      this.#ports.logger.debug("datagram rejected", { from: source ?? "a post", reason: String(error) });
       return;
     }
     this.#lastDatagramAt.set(message.from.id, this.#ports.clock.now());
+    const from = source ?? message.from.address;
     this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }
 
@@ -405,7 +431,7 @@ export class Membership {
   #runEffect(effect: MembershipEffect): void {
     switch (effect.kind) {
       case "send":
-        this.#ports.transport.datagram(effect.to, encodeMembership(effect.message));
+        this.#send(effect.to, effect.member, effect.message);
         return;
       case "push-pull":
         void this.#pushPull(effect.to, effect.member, effect.state);
@@ -423,13 +449,29 @@ export class Membership {
     }
   }
 
+  /** Sends a datagram, or a post if either end is outbound-only or the message is too large. */
+  #send(to: Address, id: NodeId | undefined, message: Message): void {
+    const { transport, detours = transport } = this.#ports;
+    const payload = encodeMembership(message);
+    const fitsUdp = this.#relays === undefined && payload.byteLength <= datagramBytesMax;
+    if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] }))) return transport.datagram(to, payload);
+    // A ping tests the direct path, so it never takes a detour.
+    (message.kind === "ping" ? transport : detours).post(this.#peerAt(to, id), datagramChannel, payload);
+  }
+
+  /** Returns all addresses of the member at `to`, because a firewall may block all but one of them. */
+  #peerAt(to: Address, id: NodeId): PeerAddress {
+    const known = this.#machine.member(id)?.addresses ?? [];
+    return { id, addresses: known.includes(to) ? known : [to] };
+  }
+
   async #pushPull(to: Address, member: NodeId | undefined, state: FullState): Promise<void> {
     const { transport } = this.#ports;
     const id =
       member ?? this.#seeds.get(to) ?? (await transport.whoIsAt(to, { timeoutMs: pushPullTimeoutMs }));
     if (id === undefined || id === this.#options.id) return;
     try {
-      const response = await transport.call({ id, addresses: [to] }, pushPullMethod, encode(state), {
+      const response = await transport.call(this.#peerAt(to, id), pushPullMethod, encode(state), {
         timeoutMs: pushPullTimeoutMs,
       });
       this.#hasMet = true;

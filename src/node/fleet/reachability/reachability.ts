@@ -1,0 +1,199 @@
+/**
+ * Decides whether this node is outbound-only, which means that other members cannot connect to it and must
+ * use its relays. See docs/internals/protocols/relays.md.
+ */
+import * as v from "valibot";
+import type { Instant } from "../../../core/machine.ts";
+import type { MembershipEvent } from "../../../core/membership/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { pause } from "../../../ports/clock.ts";
+import type { PeerAddress } from "../../../ports/transport.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { AgentOptions } from "../../options.ts";
+import type { NatTransport } from "../../peers/nat-transport.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import type { Membership } from "../membership/membership.ts";
+import { dialBackTimeoutMs, requestDialBack } from "./dial-back.ts";
+import { ReachableMembers } from "./reachable-members.ts";
+import { RelayConnections } from "./relay-connections.ts";
+
+/** Time between a reason for a dial-back and the dial-back, in which a member may connect unasked. */
+const checkDelayMs = 3_000;
+/** How long an incoming connection proves reachability, and how often an outbound-only node checks again. */
+const recheckMs = 60_000;
+/** Pause between the two dial-backs that must both fail. */
+const confirmPauseMs = 300;
+
+export interface ReachabilityPorts extends PersistedRecordPorts {
+  readonly transport: NatTransport;
+  readonly peers: Pick<Peers, "handle">;
+  readonly membership: Pick<Membership, "record" | "listen" | "setRelays">;
+  readonly keyring: Pick<Keyring, "isForgotten">;
+  /** Returns the names of the members whose release has no relays. */
+  readonly behind: () => readonly string[];
+  /** Called once this node's gossip record has changed. */
+  readonly changed: () => void;
+}
+
+type ReachabilityOptions = Pick<AgentOptions, "id" | "seeds" | "admittedBy" | "outboundOnly">;
+
+export class Reachability {
+  readonly reachable: ReachableMembers;
+  readonly #ports: ReachabilityPorts;
+  readonly #options: ReachabilityOptions;
+  readonly #relays: RelayConnections;
+  /** The IDs of the last relays. The record exists while the node is outbound-only. */
+  readonly #record: PersistedRecord<readonly NodeId[]>;
+  #reachedAt: Instant = -Infinity;
+  /** The outdated members in the last warning, so that the warning is not repeated. */
+  #warnedOf = "";
+  /** Set while a check is scheduled or running. */
+  #cancel: (() => void) | undefined;
+  #isClosed = false;
+
+  constructor(ports: ReachabilityPorts, options: ReachabilityOptions) {
+    this.#ports = ports;
+    this.#options = options;
+    const { membership, transport } = ports;
+    const reachable = (this.reachable = new ReachableMembers((id) => membership.record(id), options.id));
+    this.#relays = new RelayConnections({ ...ports, reachable, changed: (relays) => this.#announce(relays) });
+    this.#record = new PersistedRecord(ports, {
+      key: "relays",
+      schema: v.array(v.string()),
+      subject: "relays of this outbound-only node",
+    });
+    membership.listen((event) => this.#fleetEvent(event));
+    ports.peers.handle(methods.dialBack, async (id, { addresses }) => ({
+      outcome: addresses.length === 0 ? "refused" : await transport.probe({ id, addresses }, { timeoutMs: dialBackTimeoutMs }),
+      behind: ports.behind(),
+    }));
+  }
+
+  /** True if this node is outbound-only and has no connection to a relay. */
+  get lacksRelay(): boolean {
+    return this.#relays.isRunning && !this.#relays.isConnected;
+  }
+
+  /**
+   * Must run before the node contacts the fleet, so that no member probes an address that it cannot reach.
+   * Rejects with ProblemError.
+   */
+  async start(cached: readonly PeerAddress[]): Promise<void> {
+    const { seeds, admittedBy, outboundOnly } = this.#options;
+    for (const peer of [...seeds, ...cached])
+      if (!this.#ports.keyring.isForgotten(peer.id)) this.reachable.update(peer);
+    const former = await this.#record.read();
+    if (former !== undefined) this.#relays.start(former.flatMap((id) => this.reachable.get(id) ?? []));
+    else if (outboundOnly === true) await this.#startByRequest();
+    else if (admittedBy !== undefined) await this.#detect();
+    if (this.#relays.isRunning) this.#checkIn(checkDelayMs);
+  }
+
+  /** Notes that a member has sent something over a connection. */
+  received(from: NodeId): void {
+    if (this.reachable.get(from) !== undefined) this.#reachedAt = this.#ports.clock.now();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#cancel?.();
+    this.#relays.close();
+    this.#record.close();
+  }
+
+  async #startByRequest(): Promise<void> {
+    // Without addresses, the dial-back only shows which members respond, and whether any is outdated.
+    const { failed, behind } = await requestDialBack(this.#ports.transport, this.#membersToAsk(), [], "all");
+    if (behind.size > 0)
+      throw new ProblemError({
+        code: "unsupported",
+        message: `cannot start with --outbound-only: the earlier release on ${[...behind].join(", ")} cannot reach a node through relays`,
+        next: "upgrade every member, then run the command again",
+      });
+    this.#relays.start(failed);
+  }
+
+  #fleetEvent(event: MembershipEvent): void {
+    if (event.kind === "member-joined" || event.kind === "member-updated") this.reachable.update(event.member);
+    else if (event.kind === "member-left") this.reachable.remove(event.member.id);
+    else if (event.kind === "member-given-up") this.reachable.remove(event.id);
+    else if (event.kind === "member-forgotten") this.#ports.transport.forget(event.member.id);
+    else if (event.kind === "self-refuted" && !this.#wasReached()) this.#checkIn(checkDelayMs);
+  }
+
+  #wasReached(): boolean {
+    return this.#ports.clock.now() - this.#reachedAt < recheckMs;
+  }
+
+  #checkIn(ms: number): void {
+    const { clock } = this.#ports;
+    if (!this.#isClosed) this.#cancel ??= clock.at(clock.now() + ms, () => void this.#check());
+  }
+
+  async #check(): Promise<void> {
+    if (this.#relays.isRunning) await this.#recheck();
+    else if (!this.#wasReached() && !this.#warnOfOutdated(this.#ports.behind())) await this.#detect();
+    this.#cancel = undefined;
+    if (this.#relays.isRunning) this.#checkIn(recheckMs);
+  }
+
+  /** Makes this node outbound-only if members that it reaches fail twice to connect to it. */
+  async #detect(): Promise<void> {
+    const { transport, clock, logger } = this.#ports;
+    const addresses = transport.addresses();
+    const first = await requestDialBack(transport, this.#membersToAsk(), addresses, "connected");
+    if (first.connected.length > 0) this.#reachedAt = clock.now();
+    if (this.#wasReached() || first.failed.length === 0) return;
+    await pause(clock, confirmPauseMs);
+    const { failed } = await requestDialBack(transport, first.failed, addresses, "connected");
+    if (failed.length < first.failed.length || this.#wasReached() || this.#isClosed) return;
+    if (this.#warnOfOutdated([...first.behind])) return;
+    logger.info("other members cannot connect to this node, so it is now outbound-only and uses relays", {
+      addresses: addresses.join(", "),
+    });
+    this.#relays.start(failed);
+  }
+
+  /** Stops using relays once every member that responds can connect to this node. */
+  async #recheck(): Promise<void> {
+    const { transport, logger, behind } = this.#ports;
+    this.#warnOfOutdated(behind());
+    if (this.#options.outboundOnly === true) return;
+    const { connected, failed } = await requestDialBack(transport, this.#membersToAsk(), transport.addresses(), "all");
+    if (connected.length === 0 || failed.length > 0 || this.#isClosed) return;
+    logger.info("other members can connect to this node, so it is no longer outbound-only");
+    this.#relays.stop();
+    this.#announce(undefined);
+  }
+
+  /** Returns true if there are outdated members. */
+  #warnOfOutdated(names: readonly string[]): boolean {
+    const members = names.join(", ");
+    if (members !== "" && members !== this.#warnedOf)
+      this.#ports.logger.warn(
+        "no member connects to this node directly, and members on an earlier release cannot use relays; upgrade them, or open this node's port",
+        { members },
+      );
+    this.#warnedOf = members;
+    return members !== "";
+  }
+
+  /** Returns live members. One that this node is known to reach is among the first three. */
+  #membersToAsk(): readonly PeerAddress[] {
+    const { membership } = this.#ports;
+    const { id: self, seeds } = this.#options;
+    const all = this.reachable.others();
+    const alive = all.filter(({ id }) => membership.record(id)?.status === "alive");
+    const known = membership.record(self)?.meta.relays?.[0] ?? seeds[0]?.id;
+    const asked = alive.length > 0 ? alive : all;
+    return [...new Set([...asked.slice(0, 2), ...asked.filter(({ id }) => id === known), ...asked])];
+  }
+
+  #announce(relays: readonly PeerAddress[] | undefined): void {
+    this.#ports.membership.setRelays(relays, this.#ports.changed);
+    this.#record.saveInBackground(() => relays?.map(({ id }) => id));
+  }
+}

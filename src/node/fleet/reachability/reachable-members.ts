@@ -1,0 +1,51 @@
+/**
+ * The members that accept connections, and can therefore be relays. The list includes seeds, cached members
+ * and dead members, because an outbound-only node needs a relay before it can receive any gossip.
+ */
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import { isRelayed, relayAddressIn } from "../../../model/fleet/relayed-address.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { PeerAddress } from "../../../ports/transport.ts";
+
+export class ReachableMembers {
+  readonly #record: (id: NodeId) => MemberRecord | undefined;
+  readonly #self: NodeId;
+  readonly #others = new Map<NodeId, PeerAddress>();
+
+  constructor(record: (id: NodeId) => MemberRecord | undefined, self: NodeId) {
+    this.#record = record;
+    this.#self = self;
+  }
+
+  update({ id, addresses }: PeerAddress): void {
+    if (id === this.#self || isRelayed({ id, addresses })) this.remove(id);
+    else this.#others.set(id, { id, addresses });
+  }
+
+  remove(id: NodeId): void {
+    this.#others.delete(id);
+  }
+
+  get(id: NodeId): PeerAddress | undefined {
+    return this.#others.get(id);
+  }
+
+  /** Returns the other members in an order that differs between nodes (rendezvous hashing). */
+  others(): readonly PeerAddress[] {
+    return [...this.#others.values()]
+      .map((peer) => ({ peer, weight: Bun.hash.murmur32v3(this.#self + peer.id) }))
+      .sort((a, b) => a.weight - b.weight)
+      .map(({ peer }) => peer);
+  }
+
+  /** Returns the relays behind a node's relayed addresses. This node may be one of them. */
+  relaysOf({ id, addresses }: PeerAddress): readonly PeerAddress[] {
+    const self = { id: this.#self, addresses: this.#record(this.#self)?.addresses ?? [] };
+    const record = this.#record(id);
+    if (record?.meta.relays !== undefined && record.addresses.includes(addresses[0] ?? ""))
+      return record.meta.relays.flatMap((relay) => (relay === self.id ? self : (this.get(relay) ?? [])));
+    // Gossip has not yet delivered the record that goes with these addresses.
+    const wanted = addresses.map((address) => relayAddressIn(address, id));
+    return [self, ...this.#others.values()].filter((peer) => peer.addresses.some((at) => wanted.includes(at)));
+  }
+}
