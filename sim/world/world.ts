@@ -112,6 +112,8 @@ export interface WorldOptions {
   readonly clockRates?: readonly number[];
   /** Zones, in node order. Nodes without an entry have no zone. */
   readonly zones?: readonly string[];
+  /** The indexes of the nodes that are behind NAT. The first node cannot be one of them. */
+  readonly behindNat?: readonly number[] | undefined;
 }
 
 export const lanLink: LinkConditions = {
@@ -179,6 +181,8 @@ export interface SimulatedNode {
   /** The installed runtimes. If undefined at its start, the agent advertises none and tries any. */
   runtimes?: readonly RuntimeLabel[];
   policy?: NodePolicy;
+  /** Whether the next agent starts with `--outbound-only`. */
+  outboundOnly?: boolean;
   /** Counts of the messages sent since the node was created. */
   readonly traffic: Traffic;
 }
@@ -239,6 +243,12 @@ export class World {
         user: "",
       });
     for (let index = 1; index <= options.nodes; index++) this.nodes.push(this.#makeNode(index));
+    for (const index of options.behindNat ?? []) this.setNat(this.node(index), true);
+  }
+
+  /** Puts the machine behind a NAT router, or forwards its port. */
+  setNat(node: SimulatedNode, isBehindNat: boolean): void {
+    this.net.setNat({ id: node.id, machine: node.host }, isBehindNat);
   }
 
   node(index: number): SimulatedNode {
@@ -394,6 +404,12 @@ export class World {
         fleetPrefix: "fd000001",
         seeds: this.#seedsOf(node),
         joinAt: [],
+        outboundOnly: node.outboundOnly,
+        // Only fleets with NAT simulate the dial-back of a join, which would change every recorded seed.
+        admittedBy:
+          this.options.behindNat !== undefined && node.index > 1 && node.traffic.calls === 0
+            ? { address: this.node(1).address }
+            : undefined,
         log: this.options.log,
         pid: node.index,
         failureTimeoutFactor: this.options.failureTimeoutFactor,
@@ -556,7 +572,9 @@ export class World {
   #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
     if (node.index === 1 || node.isApart === true) return [];
     const others = this.nodes.filter((other) => other !== node && !other.isGone && other.isApart !== true);
-    return others.map(({ id, address }) => ({ id, addresses: [address] }));
+    return others
+      .filter(({ index }) => this.options.behindNat?.includes(index) !== true)
+      .map(({ id, address }) => ({ id, addresses: [address] }));
   }
 
   #endAgentRun(node: SimulatedNode): void {

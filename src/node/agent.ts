@@ -172,7 +172,9 @@ export class Agent implements NodeApi {
   livePeers(): readonly PeerAddress[] {
     return this.#modules.membership
       .members()
-      .filter(({ id, status, meta }) => status === "alive" && meta.relays === undefined && id !== this.#options.id)
+      .filter(
+        ({ id, status, meta }) => status === "alive" && meta.relays === undefined && id !== this.#options.id,
+      )
       .slice(0, seedsMax)
       .map(({ id, addresses }) => ({ id, addresses }));
   }

@@ -124,12 +124,15 @@ export class Modules {
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
-    this.membership = new Membership({ ...ports, detours: this.transport }, {
-      ...options,
-      meta: gossipedMeta(options, options.capacity),
-      seed: seed(),
-      membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
-    });
+    this.membership = new Membership(
+      { ...ports, detours: this.transport },
+      {
+        ...options,
+        meta: gossipedMeta(options, options.capacity),
+        seed: seed(),
+        membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
+      },
+    );
     const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
     this.reachability = this.#createReachability(transport);

@@ -1,6 +1,5 @@
 /** Contract tests for `Transport.listenThrough`. */
 import { afterEach, describe, expect, test } from "bun:test";
-import { defined } from "../../src/model/assert.ts";
 import type { PeerAddress, ReverseConnection } from "../../src/ports/transport.ts";
 import { waitFor } from "../wait-for.ts";
 import { longTimeout } from "./long-timeout.ts";
@@ -14,7 +13,7 @@ function listen(
   relay: PeerAddress,
   options: { readonly timeoutMs: number } = longTimeout,
 ): Promise<ReverseConnection> {
-  return defined(node.transport.listenThrough?.(relay, options), "a transport with reverse connections");
+  return node.transport.listenThrough(relay, options);
 }
 
 export function reverseConnectionSuite(name: string, createHarness: () => Promise<TransportHarness>): void {

@@ -68,6 +68,7 @@ async function memoryHarness(): Promise<TransportHarness> {
 }
 
 transportSuite("memory transport", memoryHarness);
+reverseConnectionSuite("memory transport", memoryHarness);
 
 const fleets = new Map<string, Promise<Identity>>();
 /** Creating a fleet is slow, so both fleets are cached. */

@@ -211,7 +211,8 @@ export class MemoryTransport implements Transport {
     for (const reverse of this.#reverse) {
       const { client, relay } = reverse;
       const isUp = client.#handlers !== undefined && relay.#handlers !== undefined;
-      if (!isUp || !this.#network.isConnected(client.#machine, relay.#machine)) this.#dropReverse(reverse, "silent");
+      if (!isUp || !this.#network.isConnected(client.#machine, relay.#machine))
+        this.#dropReverse(reverse, "silent");
     }
     this.#breakStreams(
       ({ peer, remote }) => remote.handlers === undefined || !this.#network.isConnected(this.#machine, peer),

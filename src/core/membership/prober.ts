@@ -302,7 +302,11 @@ export class Prober {
     // If an outbound-only node gets no nack, its own link is probably congested or down. The member then gets
     // the grace period too.
     const isInconclusive = roster.self.meta.relays !== undefined && probe.nacks === 0;
-    roster.accuse({ id: probe.id, incarnation: probe.incarnation }, isMachineUp || isInconclusive ? "refused" : "timeout", now);
+    roster.accuse(
+      { id: probe.id, incarnation: probe.incarnation },
+      isMachineUp || isInconclusive ? "refused" : "timeout",
+      now,
+    );
   }
 
   #succeed(probe: Probe, from: NodeId): void {

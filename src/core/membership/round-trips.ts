@@ -30,7 +30,7 @@ export class RoundTrips {
   readonly #self: () => MemberRecord;
 
   constructor(view: View, pingTimeoutMs: number, self: () => MemberRecord) {
-this.#self = self;
+    this.#self = self;
     this.#view = view;
     this.#pingTimeoutMs = pingTimeoutMs;
   }
@@ -71,7 +71,8 @@ this.#self = self;
     const roundTripMs = id === undefined ? this.#farthestMs() : this.roundTripMs(id);
     const distanceMs = Math.max(0, Math.ceil(ROUND_TRIPS_PER_TIMEOUT * roundTripMs - this.#pingTimeoutMs));
     const others = id === undefined ? [...this.#view.all()].filter(isPresent) : [this.#view.get(id)];
-    const isOverTcp = lacksUdp(this.#self()) || others.some((one) => one !== undefined && lacksUdp(one.record));
+    const isOverTcp =
+      lacksUdp(this.#self()) || others.some((one) => one !== undefined && lacksUdp(one.record));
     return distanceMs + (isOverTcp ? TCP_LEEWAY_MS : 0);
   }
 

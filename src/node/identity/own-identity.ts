@@ -41,7 +41,7 @@ export interface OwnIdentityPorts {
  */
 export async function identityFor(
   { dial, logger }: OwnIdentityPorts,
-  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join">,
+  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly">,
   fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
   const { dataDirectory, invite } = options;
@@ -56,6 +56,12 @@ export async function identityFor(
         ...advise`run \`${{ kind: "invite" }}\` on any node of the fleet and pass the token with --invite`,
       });
     }
+    if (options.outboundOnly === true)
+      throw new ProblemError({
+        code: "invalid-request",
+        message: "the first machine of a fleet cannot be outbound-only, because no machine could join it",
+        next: "start the fleet on a machine that others can connect to, and join this one with an invite",
+      });
     if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
     else await fleet.save(dataDirectory);
     const identity = defined(await loadIdentity(dataDirectory), "the identity that was just saved");

@@ -52,7 +52,7 @@ export class RelayTransport implements Transport {
     await this.#ports.transport.start({
       datagram: (from, payload) => handlers.datagram(from, payload),
       post: (from, channel, payload) => {
-this.#ports.received?.(from);
+        this.#ports.received?.(from);
         if (channel === this.#relayName) this.#relayPost(from, payload);
         else if (channel === this.#relayedName) {
           const passed = decodeAs(relayedMessageSchema, payload);
@@ -60,7 +60,7 @@ this.#ports.received?.(from);
         } else handlers.post(from, channel, payload);
       },
       call: async (from, method, payload) => {
-this.#ports.received?.(from);
+        this.#ports.received?.(from);
         if (method === this.#relayName) return this.#relayCall(from, payload);
         if (method !== this.#relayedName) return handlers.call(from, method, payload);
         const passed = decodeAs(relayedMessageSchema, payload);
@@ -103,7 +103,10 @@ this.#ports.received?.(from);
     const { to, relay } = this.route(peer);
     if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const response = decodeAs(relayResponseSchema, await transport.call(relay, this.#relayName, request, options));
+    const response = decodeAs(
+      relayResponseSchema,
+      await transport.call(relay, this.#relayName, request, options),
+    );
     if (response.kind === "answer") return response.payload;
     const { code, detail } = response;
     throw new TransportError(detail, { code, peer: to.id, detail });
@@ -178,7 +181,9 @@ this.#ports.received?.(from);
     let far: Duplex | undefined;
     try {
       const { to, name, payload, timeoutMs } = decodeAs(relayRequestSchema, encoded);
-      far = await this.#ports.transport.open(to, this.#relayedName, encode({ from, name, payload }), { timeoutMs });
+      far = await this.#ports.transport.open(to, this.#relayedName, encode({ from, name, payload }), {
+        timeoutMs,
+      });
       await Promise.all([pipeStream(near, far), pipeStream(far, near)]);
     } catch {
       // Abort both streams, so that both ends see the failure.

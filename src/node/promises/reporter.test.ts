@@ -59,6 +59,7 @@ class Rig {
       },
       open: async () => Promise.reject(new Error("no streams")),
       probe: async () => "answered",
+      listenThrough: () => Promise.reject(new Error("not used")),
       whoIsAt: async () => undefined,
       close: async () => {},
     };

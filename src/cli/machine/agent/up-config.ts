@@ -94,6 +94,12 @@ function parseRefusedRuntime(text: string): Outcome<RefusableRuntime, string> {
   return name === undefined ? refused(`is not one of ${refusableRuntimes.join(", ")}`) : ok(name);
 }
 
+function parseSwitch(text: string): Outcome<boolean, string> {
+  return /^(true|false)$/i.test(text)
+    ? ok(text.toLowerCase() === "true")
+    : refused("is neither true nor false");
+}
+
 function parseAbsolutePath(text: string): Outcome<string, string> {
   return isAbsolute(text) ? ok(resolve(text)) : refused("is not an absolute path");
 }
@@ -123,6 +129,10 @@ const entries = {
   advertise: scalarSetting("an address such as 10.0.0.1:7440", parseAddress, {
     flag: "--advertise <address>",
     help: "address that other nodes use to reach this one, if it differs from the bound address",
+  }),
+  outboundOnly: scalarSetting("true or false", parseSwitch, {
+    flag: "--outbound-only",
+    help: "other nodes cannot connect to this one, as behind NAT, and must use relays (default: detected)",
   }),
   join: listSetting("addresses", parseAddress, {
     flag: "--join <addresses>",

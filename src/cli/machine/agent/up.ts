@@ -97,7 +97,9 @@ function optionOf(name: SettingName, texts: Map<string, string | readonly string
   const option = new Option(flag, help);
   if (choices !== undefined) option.choices(choices);
   if (conflicts !== undefined) option.conflicts(conflicts);
-  return option.argParser((text: string) => {
+  return option.argParser((value: string | undefined) => {
+    // A flag without a value is a switch.
+    const text = value ?? "true";
     const items = isList ? text.split(",").map((item) => item.trim()) : [text];
     for (const item of items) {
       const fault = validate(item);

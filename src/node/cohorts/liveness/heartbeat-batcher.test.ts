@@ -54,6 +54,7 @@ function rig() {
     call: async () => Promise.reject(new Error("no calls")),
     open: async () => Promise.reject(new Error("no streams")),
     probe: async () => "answered",
+    listenThrough: () => Promise.reject(new Error("not used")),
     whoIsAt: async () => undefined,
     close: async () => {},
   };

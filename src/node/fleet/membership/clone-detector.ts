@@ -85,7 +85,8 @@ export class CloneDetector {
     if (from !== this.#self.id)
       throw new Error("only a machine with this node's own identity may request a clone check");
     // A relayed address may lead back to this agent.
-    if (this.#request?.toHex() === payload.toHex()) throw new Error("the clone check has reached its own sender");
+    if (this.#request?.toHex() === payload.toHex())
+      throw new Error("the clone check has reached its own sender");
     const other = decodeAs(startSchema, payload);
     const isCopy = isFirst(this.#start(), other);
     this.#settle(!isCopy, other.address);
@@ -116,5 +117,7 @@ export class CloneDetector {
 function isFirst(own: Start, other: Start): boolean {
   const earlierMs = own.upForMs - other.upForMs;
   // Machines behind different routers may have the same private address.
-  return Math.abs(earlierMs) > uptimeToleranceMs || own.address === other.address ? earlierMs > 0 : own.address < other.address;
+  return Math.abs(earlierMs) > uptimeToleranceMs || own.address === other.address
+    ? earlierMs > 0
+    : own.address < other.address;
 }

@@ -23,7 +23,13 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
-import { datagramBytesMax, TransportError, type Address, type PeerAddress, type Transport } from "../../../ports/transport.ts";
+import {
+  datagramBytesMax,
+  TransportError,
+  type Address,
+  type PeerAddress,
+  type Transport,
+} from "../../../ports/transport.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { decodeMembership, encodeMembership } from "../../../wire/membership/datagram.ts";
 import { fullStateSchema } from "../../../wire/membership/messages.ts";
@@ -127,7 +133,7 @@ export class Membership {
   constructor(ports: MembershipPorts, options: MemberOptions) {
     this.#ports = ports;
     this.#options = options;
-this.#meta = options.meta;
+    this.#meta = options.meta;
     this.#machine = new MembershipMachine(
       {
         id: options.id,
@@ -454,7 +460,8 @@ this.#meta = options.meta;
     const { transport, detours = transport } = this.#ports;
     const payload = encodeMembership(message);
     const fitsUdp = this.#relays === undefined && payload.byteLength <= datagramBytesMax;
-    if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] }))) return transport.datagram(to, payload);
+    if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] })))
+      return transport.datagram(to, payload);
     // A ping tests the direct path, so it never takes a detour.
     (message.kind === "ping" ? transport : detours).post(this.#peerAt(to, id), datagramChannel, payload);
   }

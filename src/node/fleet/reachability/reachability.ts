@@ -38,7 +38,7 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly changed: () => void;
 }
 
-type ReachabilityOptions = Pick<AgentOptions, "id" | "seeds" | "admittedBy" | "outboundOnly">;
+type ReachabilityOptions = Pick<AgentOptions, "id" | "seeds" | "joinAt" | "admittedBy" | "outboundOnly">;
 
 export class Reachability {
   readonly reachable: ReachableMembers;
@@ -67,7 +67,10 @@ export class Reachability {
     });
     membership.listen((event) => this.#fleetEvent(event));
     ports.peers.handle(methods.dialBack, async (id, { addresses }) => ({
-      outcome: addresses.length === 0 ? "refused" : await transport.probe({ id, addresses }, { timeoutMs: dialBackTimeoutMs }),
+      outcome:
+        addresses.length === 0
+          ? "refused"
+          : await transport.probe({ id, addresses }, { timeoutMs: dialBackTimeoutMs }),
       behind: ports.behind(),
     }));
   }
@@ -105,6 +108,10 @@ export class Reachability {
   }
 
   async #startByRequest(): Promise<void> {
+    for (const address of this.reachable.others().length === 0 ? this.#options.joinAt : []) {
+      const id = await this.#ports.transport.whoIsAt(address, { timeoutMs: dialBackTimeoutMs });
+      if (id !== undefined) this.reachable.update({ id, addresses: [address] });
+    }
     // Without addresses, the dial-back only shows which members respond, and whether any is outdated.
     const { failed, behind } = await requestDialBack(this.#ports.transport, this.#membersToAsk(), [], "all");
     if (behind.size > 0)
@@ -117,7 +124,8 @@ export class Reachability {
   }
 
   #fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "member-joined" || event.kind === "member-updated") this.reachable.update(event.member);
+    if (event.kind === "member-joined" || event.kind === "member-updated")
+      this.reachable.update(event.member);
     else if (event.kind === "member-left") this.reachable.remove(event.member.id);
     else if (event.kind === "member-given-up") this.reachable.remove(event.id);
     else if (event.kind === "member-forgotten") this.#ports.transport.forget(event.member.id);
@@ -162,7 +170,12 @@ export class Reachability {
     const { transport, logger, behind } = this.#ports;
     this.#warnOfOutdated(behind());
     if (this.#options.outboundOnly === true) return;
-    const { connected, failed } = await requestDialBack(transport, this.#membersToAsk(), transport.addresses(), "all");
+    const { connected, failed } = await requestDialBack(
+      transport,
+      this.#membersToAsk(),
+      transport.addresses(),
+      "all",
+    );
     if (connected.length === 0 || failed.length > 0 || this.#isClosed) return;
     logger.info("other members can connect to this node, so it is no longer outbound-only");
     this.#relays.stop();

@@ -18,7 +18,8 @@ export class ReachableMembers {
   }
 
   update({ id, addresses }: PeerAddress): void {
-    if (id === this.#self || isRelayed({ id, addresses })) this.remove(id);
+    const isOutboundOnly = isRelayed({ id, addresses }) || this.#record(id)?.meta.relays !== undefined;
+    if (id === this.#self || isOutboundOnly) this.remove(id);
     else this.#others.set(id, { id, addresses });
   }
 
@@ -46,6 +47,8 @@ export class ReachableMembers {
       return record.meta.relays.flatMap((relay) => (relay === self.id ? self : (this.get(relay) ?? [])));
     // Gossip has not yet delivered the record that goes with these addresses.
     const wanted = addresses.map((address) => relayAddressIn(address, id));
-    return [self, ...this.#others.values()].filter((peer) => peer.addresses.some((at) => wanted.includes(at)));
+    return [self, ...this.#others.values()].filter((peer) =>
+      peer.addresses.some((at) => wanted.includes(at)),
+    );
   }
 }

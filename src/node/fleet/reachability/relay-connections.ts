@@ -52,7 +52,10 @@ export class RelayConnections {
 
   /** Announces the first of the `expected` relays, or any members if there are none, and connects to them. */
   start(expected: readonly PeerAddress[]): void {
-    this.#announced = (expected.length > 0 ? expected : this.#ports.reachable.others()).slice(0, relaysWanted);
+    this.#announced = (expected.length > 0 ? expected : this.#ports.reachable.others()).slice(
+      0,
+      relaysWanted,
+    );
     this.#ports.changed(this.#announced);
     for (const relay of this.#announced) void this.#dial(relay);
     this.#tick();
@@ -105,7 +108,8 @@ export class RelayConnections {
       const version = membership.record(id)?.meta.protocolVersions[1] ?? relaysSince;
       return version >= relaysSince && !this.#open.has(id) && !this.#dialing.has(id);
     });
-    const isFormer = (id: NodeId): boolean => !this.isConnected && this.#announced.some((one) => one.id === id);
+    const isFormer = (id: NodeId): boolean =>
+      !this.isConnected && this.#announced.some((one) => one.id === id);
     const dialing = [...this.#dialing].filter((id) => !isFormer(id) || !this.#failures.has(id));
     const vacancies = Math.max(1, relaysWanted - ranks.length) - dialing.length;
     const best = idle
