@@ -124,15 +124,7 @@ export class Modules {
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
-    this.membership = new Membership(
-      { ...ports, detours: this.transport },
-      {
-        ...options,
-        meta: gossipedMeta(options, options.capacity),
-        seed: seed(),
-        membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
-      },
-    );
+    this.membership = this.#createMembership(seed());
     const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
     this.reachability = this.#createReachability(transport);
@@ -236,6 +228,13 @@ export class Modules {
 
   #isSupportedByAll(version: number): boolean {
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
+  }
+
+  #createMembership(seed: number): Membership {
+    const options = this.#options;
+    const meta = gossipedMeta(options, options.capacity);
+    const membership = stretchedDefaults(options.failureTimeoutFactor ?? 1);
+    return new Membership({ ...this.ports, detours: this.transport }, { ...options, meta, seed, membership });
   }
 
   #createNatTransport(ports: AgentPorts): NatTransport {
@@ -351,7 +350,7 @@ export class Modules {
         },
         // Membership emits no event for this node's own metadata changes, so notify the agent explicitly: the
         // local cohorts also depend on this node's load.
-        gossip: (meta) => this.membership.updateMeta(meta, this.#agent.scheduleFleetChanged),
+        gossip: (meta) => this.membership.own.updateMeta(meta, this.#agent.scheduleFleetChanged),
         membership: this.membership,
       },
       this.#options,

@@ -18,8 +18,7 @@ import type {
 import type { MembershipOptions } from "../../../core/membership/options.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
-import { isRelayed, relayedAddress } from "../../../model/fleet/relayed-address.ts";
-import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { isRelayed } from "../../../model/fleet/relayed-address.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
@@ -40,6 +39,7 @@ import { MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
+import { OwnRecord } from "./own-record.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn, type Work } from "../../turn/turn.ts";
 
@@ -47,11 +47,6 @@ export const pushPullMethod = "membership.push-pull";
 /** The channel for datagrams that travel as posts. */
 export const datagramChannel = "membership.datagram";
 const pushPullTimeoutMs = 1_000;
-/**
- * Interval at which a node checks its own addresses, which change when a DHCP lease expires or a cable is
- * moved.
- */
-const addressesPauseMs = 5_000;
 /**
  * Maximum number of remembered nodes. It equals the most nodes that a full-state exchange or a key rotation
  * can list.
@@ -95,6 +90,7 @@ export class Membership {
   readonly deaths: Deaths;
   readonly former: FormerAddresses;
   readonly outdated: Outdated;
+  readonly own: OwnRecord;
   readonly #ports: MembershipPorts;
   readonly #options: MemberOptions;
   readonly #machine: MembershipMachine;
@@ -119,21 +115,16 @@ export class Membership {
   #refusal: string | undefined;
   /** The last logged reason why a member refused this node, so that each reason is logged only once. */
   #loggedRefusal: string | undefined;
-  /** This node's metadata, without `relays`. */
-  #meta: MemberMeta;
-  #relays: readonly NodeId[] | undefined;
   #startedAt = 0;
   #isJoining = false;
   #isResumed = false;
   #hasMet = false;
   #leftWaiters: (() => void)[] = [];
   #cancelWarning = (): void => {};
-  #cancelWatch = (): void => {};
 
   constructor(ports: MembershipPorts, options: MemberOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#meta = options.meta;
     this.#machine = new MembershipMachine(
       {
         id: options.id,
@@ -165,30 +156,16 @@ export class Membership {
         work: (effect) => this.#work(effect),
       },
     );
+    this.own = new OwnRecord(
+      { ...ports, turn: this.#turn, feed: (input) => this.#lane.feed(input) },
+      options,
+    );
   }
 
   start(): void {
     this.#startedAt = this.#ports.clock.now();
     this.#lane.feed({ kind: "start" });
-    this.#watchAddresses(this.#ports.transport.addresses());
-  }
-
-  /**
-   * Polls the local addresses and gossips changes. Other nodes use the old addresses until that gossip
-   * arrives.
-   */
-  #watchAddresses(known: readonly Address[]): void {
-    const { clock, transport, logger } = this.#ports;
-    this.#cancelWatch = clock.at(clock.now() + addressesPauseMs, () => {
-      const now = transport.addresses();
-      const isCutOff = now.every((address) => /^(127\.|\[::1\])/.test(address));
-      const hasMoved = !isCutOff && now.join() !== known.join();
-      if (hasMoved) {
-        logger.info("this node's addresses have changed", { from: known.join(", "), to: now.join(", ") });
-        if (this.#relays === undefined) this.#lane.feed({ kind: "update-addresses", addresses: now });
-      }
-      this.#watchAddresses(hasMoved ? now : known);
-    });
+    this.own.start();
   }
 
   /**
@@ -323,7 +300,7 @@ export class Membership {
 
   close(): void {
     this.#cancelWarning();
-    this.#cancelWatch();
+    this.own.close();
     this.#cache.close();
     this.#newcomer.close();
     this.former.close();
@@ -379,26 +356,6 @@ export class Membership {
   /** Returns true if other nodes reach the member but this node does not. */
   isCutOff(id: NodeId): boolean {
     return this.#machine.isCutOff(id);
-  }
-
-  /** Calls `done` once this node's own gossip record has the new metadata. */
-  updateMeta(meta: MemberMeta, done: () => void): void {
-    this.#meta = meta;
-    this.#lane.feed({ kind: "update-meta", meta: this.#gossipedMeta() });
-    this.#turn.enqueue(done);
-  }
-
-  /** Gossips this node as outbound-only, or as reachable if `relays` is undefined. Then calls `done`. */
-  setRelays(relays: readonly PeerAddress[] | undefined, done: () => void): void {
-    this.#relays = relays?.map(({ id }) => id);
-    const relayed = (relays ?? []).map(({ addresses: [at = ""] }) => relayedAddress(at, this.#options.id));
-    const addresses = relayed.length > 0 ? relayed : this.#ports.transport.addresses();
-    this.#lane.feed({ kind: "update-addresses", addresses, meta: this.#gossipedMeta() });
-    this.#turn.enqueue(done);
-  }
-
-  #gossipedMeta(): MemberMeta {
-    return { ...this.#meta, ...omitUndefined({ relays: this.#relays }) };
   }
 
   /** `source` is undefined for a datagram that arrived as a post. */
@@ -459,7 +416,7 @@ export class Membership {
   #send(to: Address, id: NodeId | undefined, message: Message): void {
     const { transport, detours = transport } = this.#ports;
     const payload = encodeMembership(message);
-    const fitsUdp = this.#relays === undefined && payload.byteLength <= datagramBytesMax;
+    const fitsUdp = !this.own.isOutboundOnly && payload.byteLength <= datagramBytesMax;
     if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] })))
       return transport.datagram(to, payload);
     // A ping tests the direct path, so it never takes a detour.

@@ -30,7 +30,7 @@ const confirmPauseMs = 300;
 export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly transport: NatTransport;
   readonly peers: Pick<Peers, "handle">;
-  readonly membership: Pick<Membership, "record" | "listen" | "setRelays">;
+  readonly membership: Pick<Membership, "record" | "listen" | "own">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   /** Returns the names of the members whose release has no relays. */
   readonly behind: () => readonly string[];
@@ -206,7 +206,7 @@ export class Reachability {
   }
 
   #announce(relays: readonly PeerAddress[] | undefined): void {
-    this.#ports.membership.setRelays(relays, this.#ports.changed);
+    this.#ports.membership.own.setRelays(relays, this.#ports.changed);
     this.#record.saveInBackground(() => relays?.map(({ id }) => id));
   }
 }
