@@ -15,7 +15,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, usageFailure } from "../../terminal/failure.ts";
 import { copyLogs } from "./logged-output.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { exitCodeOf, progressOf } from "./progress.ts";
+import { exitCodeOf, progressOf } from "../../../client/one-off/progress.ts";
 import { waitForSourceVolumes } from "./source-volumes.ts";
 import type { OneOffRun } from "./spec.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";

@@ -4,15 +4,9 @@
  */
 import { imageAsWritten } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { constraintParts, type Place } from "../../../model/scheduling/constraints.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import {
-  localVolumeMountsOf,
-  boundPathsOf,
-  keepsData,
-  mainContainer,
-} from "../../../model/deployment/template.ts";
-import type { DeploymentView } from "../../../model/views.ts";
+import { localVolumeMountsOf, mainContainer } from "../../../model/deployment/template.ts";
+import { oneOffFrom, randomRunName } from "../../../client/one-off/source-spec.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { deploymentFields } from "../../../manifest/tables/deployment-fields.ts";
 import type { WrittenFields } from "../../../manifest/tables/field.ts";
@@ -22,7 +16,6 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { replicaTarget } from "../../terminal/target.ts";
 import { ownFlags } from "../run/flags.ts";
 import { checked, manifestOf, specOfRun, type RunLine } from "../run/flags-to-spec.ts";
-import { isGuest } from "../../../model/storage/guest.ts";
 import { escapeReferences } from "../../../model/container/expansion.ts";
 
 interface FromLine extends Omit<RunLine, "image"> {
@@ -59,10 +52,6 @@ function isNamed({ typed }: Pick<RunLine, "typed">): boolean {
   return deploymentFields.name.flags.some((flag) => typed(flag).length > 0);
 }
 
-function randomRunName(stem: string): string {
-  return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;
-}
-
 async function specFromFlags(line: RunLine, signal: AbortSignal): Promise<DeploymentSpec> {
   const spec = await specOfRun(line, signal);
   const own = localVolumeMountsOf(spec.template).find(({ shared }) => shared !== true);
@@ -88,17 +77,7 @@ async function specFromDeployment(
       `the deployment ${key.name} cannot run without ${missing}`,
       "apply what is missing first",
     );
-  const {
-    initContainers: _init,
-    containers,
-    restartLimit: _limit,
-    warm: _warm,
-    subdomain: _subdomain,
-    copies: _copies,
-    csi: _csi,
-    ...shared
-  } = view.spec.template;
-  const all = [...containers, ...view.spec.template.initContainers];
+  const all = [...view.spec.template.containers, ...view.spec.template.initContainers];
   const chosen =
     line.container === undefined
       ? mainContainer(view.spec.template)
@@ -123,48 +102,24 @@ async function specFromDeployment(
     ).template,
   );
   const taken = new Set([...mounts.map(({ target }) => target), ...files.map(({ path }) => path)]);
-  const { preStop: _hook, sidecar: _sidecar, stdin: _stdin, terminal: _terminal, command, ...kept } = chosen;
-  const container = {
-    ...kept,
-    // As in Docker, overriding the entrypoint drops the command.
-    ...(command === undefined || flags["entrypoint"] !== undefined ? {} : { command }),
-    ports: [],
-    probes: {},
-    mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
-    // Omit the content of secret files. The agent copies the content from the source deployment and encrypts
-    // it for the one-off run.
-    files: chosen.files
-      .filter(({ path }) => !taken.has(path))
-      .map(({ content, ...file }) =>
-        file.secret === true || content === undefined ? file : { ...file, content },
-      ),
-  };
-  const oneOff = { from: shared.oneOff?.from ?? key.name, replica: slot };
-  const template = {
-    ...shared,
-    labels: {},
-    restart: "never",
-    oneOff,
-    initContainers: [],
-    containers: [container],
-  } as const;
-  const needsSourceNode =
-    replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
-  const place = placeOf(view, {
-    hasHome: keepsData(template) || isGuest(template),
-    node: needsSourceNode ? holder?.node : undefined,
-  });
-  const privacy = view.spec.private === true ? { private: true as const } : {};
-  const {
-    containers: _containers,
-    initContainers: _none,
-    ...top
-  } = writtenSpec({ ...key, replicas: 1, template, place, ...privacy });
-  const name = isNamed(line) ? flags["name"] : randomRunName(key.name);
+  const { command, ...kept } = chosen;
+  const copied = oneOffFrom(
+    view,
+    {
+      ...kept,
+      // As in Docker, overriding the entrypoint drops the command.
+      ...(command === undefined || flags["entrypoint"] !== undefined ? {} : { command }),
+      mounts: chosen.mounts.filter(({ target }) => !taken.has(target)),
+      files: chosen.files.filter(({ path }) => !taken.has(path)),
+    },
+    replica,
+  );
+  const { containers: _containers, initContainers: _none, ...top } = writtenSpec(copied);
+  const name = isNamed(line) ? flags["name"] : copied.name;
   const spec = checked(
     {
       ...mergeFlags(
-        { ...top, ...writtenContainer(container) },
+        { ...top, ...writtenContainer(mainContainer(copied.template)) },
         chosen.expand === true ? withoutReferences(flags) : flags,
       ),
       name,
@@ -178,22 +133,6 @@ async function specFromDeployment(
     spec: { ...spec, template: { ...spec.template, containers: named } },
     pins: shouldPull ? [] : (view.pins ?? []),
   };
-}
-
-/**
- * Returns the placement rules of the one-off run. A run that mounts volumes (`hasHome`) is placed on the node
- * that has the volumes. Otherwise `node`, if given, is required. Otherwise a node that runs the source
- * deployment is preferred, because that node has the image.
- */
-function placeOf(
-  source: DeploymentView,
-  { hasHome, node }: { readonly hasHome: boolean; readonly node: string | undefined },
-): Place {
-  const { on = [], tolerate = [] } = source.spec.place ?? {};
-  if (hasHome) return { tolerate };
-  if (node !== undefined) return { on: [`node=${node}`], tolerate };
-  const name = deploymentName(source);
-  return { on: on.filter((one) => constraintParts(one)?.value !== name), prefer: [`runs=${name}`], tolerate };
 }
 
 /** Merges the flags into `base`. A flag replaces a string or a command line, and adds to a list or a map. */

@@ -1,0 +1,74 @@
+/** The settings that a one-off run copies from its source deployment, for `run --from` and for hooks. */
+import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { boundPathsOf, keepsData, localVolumeMountsOf } from "../../model/deployment/template.ts";
+import { constraintParts, type Place } from "../../model/scheduling/constraints.ts";
+import type { DeploymentView } from "../../model/views.ts";
+import { isGuest } from "../../model/storage/guest.ts";
+
+export function randomRunName(stem: string): string {
+  return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;
+}
+
+/** Returns the spec of a run of `chosen`, which is a container of `view`. The run has a random name. */
+export function oneOffFrom(
+  view: DeploymentView,
+  chosen: ContainerTemplate,
+  replica?: number,
+): DeploymentSpec {
+  const {
+    initContainers: _init,
+    containers: _containers,
+    restartLimit: _limit,
+    warm: _warm,
+    subdomain: _subdomain,
+    copies: _copies,
+    csi: _csi,
+    ...shared
+  } = view.spec.template;
+  const { preStop: _hook, sidecar: _sidecar, stdin: _stdin, terminal: _terminal, ...kept } = chosen;
+  // Omit the content of secret files. The agent copies the content from the source deployment and encrypts
+  // it for the one-off run.
+  const files = chosen.files.map(({ content, ...file }) =>
+    file.secret === true || content === undefined ? file : { ...file, content },
+  );
+  const slot = replica ?? 0;
+  const template = {
+    ...shared,
+    labels: {},
+    restart: "never",
+    oneOff: { from: shared.oneOff?.from ?? view.name, replica: slot },
+    initContainers: [],
+    containers: [{ ...kept, ports: [], probes: {}, files }],
+  } as const;
+  const needsSourceNode =
+    replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
+  const place = placeOf(view, {
+    hasHome: keepsData(template) || isGuest(template),
+    node: needsSourceNode ? view.replicas.find((one) => one.replica === slot)?.node : undefined,
+  });
+  const privacy = view.spec.private === true ? { private: true as const } : {};
+  return {
+    namespace: view.namespace,
+    name: randomRunName(view.name),
+    replicas: 1,
+    template,
+    place,
+    ...privacy,
+  };
+}
+
+/**
+ * Returns the placement rules of the one-off run. A run that mounts volumes (`hasHome`) is placed on the node
+ * that has the volumes. Otherwise `node`, if given, is required. Otherwise a node that runs the source
+ * deployment is preferred, because that node has the image.
+ */
+function placeOf(
+  source: DeploymentView,
+  { hasHome, node }: { readonly hasHome: boolean; readonly node: string | undefined },
+): Place {
+  const { on = [], tolerate = [] } = source.spec.place ?? {};
+  if (hasHome) return { tolerate };
+  if (node !== undefined) return { on: [`node=${node}`], tolerate };
+  const name = deploymentName(source);
+  return { on: on.filter((one) => constraintParts(one)?.value !== name), prefer: [`runs=${name}`], tolerate };
+}
