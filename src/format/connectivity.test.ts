@@ -58,3 +58,15 @@ test("a long list of nodes is truncated, and a healthy fleet produces no lines",
   ]);
   expect(formatConnectivityProblems([reported(1), { node: "2", nodeName: "n2", problems: [] }])).toEqual([]);
 });
+
+test("a broken path through NAT is reported once, with the port of the reachable side", () => {
+  const silent = [{ node: "2", nodeName: "n2", address: "", port: 51_821, isHeard: false }];
+  expect(
+    formatConnectivityProblems([
+      { ...reported(1), silent },
+      { ...reported(2, { of: 1, port: 51_820 }), paths: [] },
+    ]),
+  ).toEqual([
+    "no route to n1 from n2: no reply. A path through NAT needs WireGuard on both machines, and an open UDP port 51820 on n1 (10.0.0.1)",
+  ]);
+});

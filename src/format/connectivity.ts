@@ -16,18 +16,24 @@ interface Pair {
  * nodes can only be determined by comparing the status of both.
  */
 export function formatConnectivityProblems(
-  nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems">[],
+  nodes: readonly Pick<NodeNetworkView, "node" | "nodeName" | "silent" | "problems" | "paths">[],
 ): readonly string[] {
   const byNode = new Map(nodes.map((one) => [one.node, one]));
   const closed = new Map<string, { readonly peer: UnresponsivePeerView; readonly senders: string[] }>();
   const unclear = new Map<string, Pair>();
-  for (const { node, nodeName, silent = [] } of nodes)
+  const throughNat = new Map<string, string>();
+  for (const { node, nodeName, silent = [], paths } of nodes)
     for (const peer of silent) {
       const other = byNode.get(peer.node);
       const back = other?.silent?.find((one) => one.node === node);
       // Skip a peer that is not in the overlay network: that peer reports the reason in its own `problems`.
       if (back === undefined && (other?.problems.length ?? 0) > 0) continue;
-      if (peer.isHeard) {
+      if (paths !== undefined || peer.address === "") {
+        // Prefer the report of the outbound-only side, which knows the port that must be open.
+        const key = [node, peer.node].toSorted().join(" ");
+        if (paths !== undefined || !throughNat.has(key))
+          throughNat.set(key, formatNatProblem(nodeName, peer));
+      } else if (peer.isHeard) {
         const key = `${peer.node} ${peer.port}`;
         const known = closed.get(key) ?? { peer, senders: [] };
         known.senders.push(nodeName);
@@ -49,7 +55,30 @@ export function formatConnectivityProblems(
       ({ name, others, ports }) =>
         `no route to ${name} from ${listed(others)}: no reply. Open UDP port ${ports.join(" and ")} on both sides, and in any firewall between them`,
     ),
+    ...throughNat.values(),
   ];
+}
+
+function formatNatProblem(from: string, { nodeName, address, port }: UnresponsivePeerView): string {
+  const needs =
+    address === ""
+      ? `outbound UDP from ${nodeName} to the WireGuard port of the reachable machines`
+      : `an open UDP port ${port} on ${nodeName} (${address})`;
+  return `no route to ${nodeName} from ${from}: no reply. A path through NAT needs WireGuard on both machines, and ${needs}`;
+}
+
+/** Returns one line with the paths of an outbound-only node, or nothing if the node has no such paths. */
+export function formatNatPaths({
+  nodeName,
+  paths = [],
+}: Pick<NodeNetworkView, "nodeName" | "paths">): readonly string[] {
+  const groups = Map.groupBy(paths, ({ kind, relayName }) =>
+    relayName === undefined ? kind : `through ${relayName}`,
+  );
+  const parts = [...groups].map(
+    ([how, peers]) => `${how} to ${peers.map((peer) => peer.nodeName).join(", ")}`,
+  );
+  return parts.length === 0 ? [] : [`paths from ${nodeName}: ${parts.join("; ")}`];
 }
 
 /** Groups the pairs around the nodes that appear most often, so that an isolated node is named once. */

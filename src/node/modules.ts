@@ -252,7 +252,10 @@ export class Modules {
   #createReachability(transport: NatTransport): Reachability {
     const { peers, membership } = this;
     const behind = (): readonly string[] => outdatedNodeNames(fleetOf(this.fleetSnapshot()), relaysSince);
-    const changed = this.#agent.scheduleFleetChanged;
+    const changed = (): void => {
+      this.network?.fleetChanged();
+      this.#agent.scheduleFleetChanged();
+    };
     return new Reachability({ ...this.ports, transport, peers, membership, behind, changed }, this.#options);
   }
 
@@ -366,6 +369,8 @@ export class Modules {
       promiseTable: this.promiseTable,
       namespaces: this.namespaces,
       gossip: this.metaGossip,
+      peers: this.peers,
+      setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
       deploymentsOf: async (namespace: string) =>
         (await this.directory.get(indexRefOf(namespace))).entries.flatMap(({ id, isPresent }) =>
           isPresent ? [id] : [],

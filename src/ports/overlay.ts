@@ -33,7 +33,7 @@ export interface OverlayPeer {
   readonly node: NodeId;
   /** The node's name, for display. */
   readonly name: string;
-  /** The IP address at which the node receives overlay packets. */
+  /** The IP address at which the node receives overlay packets. Empty if the node is outbound-only. */
   readonly address: string;
   /** Other source addresses that the peer's packets may have, as on a host with several interfaces. */
   readonly otherAddresses?: readonly string[];
@@ -43,6 +43,32 @@ export interface OverlayPeer {
    * encrypted.
    */
   readonly key?: string;
+  /**
+   * The ends of the path that are outbound-only: this node (`local`), the peer (`remote`) or `both`. Such a
+   * path works only with WireGuard.
+   */
+  readonly nat?: "local" | "remote" | "both";
+  /** If both ends are outbound-only, the relays that the peer prefers. */
+  readonly relays?: readonly NodeId[];
+  /** If both ends are outbound-only, the endpoints to try for a direct path, best first. */
+  readonly endpoints?: readonly UdpEndpoint[];
+}
+
+export function isOutboundOnly({ nat }: Pick<OverlayPeer, "nat">): boolean {
+  return nat === "remote" || nat === "both";
+}
+
+export interface UdpEndpoint {
+  /** An IP address. */
+  readonly address: string;
+  readonly port: number;
+}
+
+export interface WireguardEndpoints {
+  /** This node's WireGuard port, or undefined if the node has no WireGuard. */
+  readonly port: number | undefined;
+  /** The source of the latest packet from each outbound-only peer. */
+  readonly learned: ReadonlyMap<NodeId, UdpEndpoint>;
 }
 
 /** The blocks of other nodes that need special routing. */
@@ -143,9 +169,9 @@ export interface ServicePlace {
 }
 
 /** The state of the path to another node, according to the latest probes through the tunnel. */
-export interface OverlayPath {
-  readonly node: NodeId;
-  readonly address: string;
+export interface OverlayPath extends Pick<OverlayPeer, "node" | "address" | "nat"> {
+  /** The node that forwards this node's packets to the peer. Absent on a direct path. */
+  readonly relay?: Pick<OverlayPeer, "node" | "name">;
   /** The peer's UDP port to which packets are sent. */
   readonly port: number;
   /** The round-trip time, or undefined if probes get no reply. */
@@ -284,9 +310,10 @@ export interface Overlay {
    */
   leave(): Promise<void>;
   view(): Promise<OverlayView>;
+  wireguardEndpoints(): Promise<WireguardEndpoints>;
   /**
-   * Calls `changed` whenever a peer stops or resumes responding through the overlay. `paths` in the view
-   * already reflects the change.
+   * Calls `changed` whenever a peer stops or resumes responding through the overlay, a path through NAT
+   * first responds or moves, or this node's key changes. The view already reflects the change.
    */
   watchPaths(changed: () => void): void;
   /** Probes all peers through the tunnel, so that the next view is current. Takes at most two seconds. */

@@ -45,6 +45,8 @@ export interface TunnelRig {
   readonly nodes: readonly [RigNode, RigNode, RigNode];
   /** The namespace of the switch. */
   readonly kernel: string;
+  /** Creates a namespace with these sysctls, which `dispose` removes, and returns its name. */
+  addNamespace(name: string, settings: Readonly<Record<string, string>>): Promise<string>;
   /** Gives every node all peers and replicas. */
   connect(): Promise<void>;
   /**
@@ -188,6 +190,7 @@ export async function makeTunnelRig(family: 4 | 6 = 6, clock: Clock = new System
   return {
     nodes,
     kernel: switchNamespace,
+    addNamespace: add,
     connect: async () => {
       await Promise.all(
         nodes.map(async ({ tunnel }) => {

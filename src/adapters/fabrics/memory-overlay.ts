@@ -8,6 +8,7 @@ import type {
   OverlayService,
   OverlayView,
   ServicePlace,
+  WireguardEndpoints,
 } from "../../ports/overlay.ts";
 import type { PacketTraceRequest, PacketStep } from "../../ports/overlay.ts";
 
@@ -108,11 +109,16 @@ export class MemoryOverlay implements Overlay {
   }
 
   async view(): Promise<OverlayView> {
-    const paths = this.#routes.peers.map(({ node, address }) => ({
+    const paths = this.#routes.peers.map(({ node, address, nat }) => ({
+      ...(nat === undefined ? {} : { nat }),
       ...{ node, address, port: 7_441 },
       ...{ roundTripMs: this.#routes.silent.has(node) ? undefined : 0.25, isHeard: true },
     }));
     return { encryption: "none", mtuBytes: 1_430, repairs: [], paths };
+  }
+
+  async wireguardEndpoints(): Promise<WireguardEndpoints> {
+    return { port: undefined, learned: new Map() };
   }
 
   watchPaths(changed: () => void): void {

@@ -2,7 +2,7 @@ import { formatHostPort } from "../../model/network/host-port.ts";
 import type { NetworkView, NodeNetworkView } from "../../model/network/network-views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatAge } from "../../format/duration.ts";
-import { formatConnectivityProblems } from "../../format/connectivity.ts";
+import { formatConnectivityProblems, formatNatPaths } from "../../format/connectivity.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
 import { parsePacketPort, showTrace } from "./trace.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -37,7 +37,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
     ["NODE", "ADDRESS", "REPLICAS", "ROUND TRIP", "PACKETS", "ENCRYPTION", "REPAIRED"],
     nodes.map((node) => [
       node.nodeName,
-      node.address ?? "",
+      node.paths === undefined ? (node.address ?? "") : "outbound-only",
       node.block ?? "",
       node.roundTripMs === undefined ? "" : formatRoundTrip(node.roundTripMs),
       node.mtuBytes === 0 ? "" : `${node.mtuBytes}`,
@@ -56,6 +56,7 @@ function formatNetwork({ nodes, unreachable, openNamespaces = [], absentPorts = 
   );
   return [
     table,
+    ...nodes.flatMap(formatNatPaths).map((line) => `${line}\n`),
     ...formatConnectivityProblems(nodes).map((line) => `${line}\n`),
     ...problems,
     ...nodes.flatMap(formatFirewall),

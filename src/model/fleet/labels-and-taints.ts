@@ -19,6 +19,9 @@ export const noChange: LabelsAndTaintsChange = { labels: {}, taints: {} };
 /** The size limit is small because labels and taints are gossiped in datagrams. */
 export const labelsAndTaintsBytesMax = 400;
 
+/** The taint that an outbound-only node sets on itself while it is outside the overlay network. */
+export const noOverlayTaint = "no-overlay";
+
 /** Built-in labels that every node has. */
 export const ownLabels = ["node", "zone", "arch", "runs"] as const;
 

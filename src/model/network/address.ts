@@ -52,6 +52,16 @@ export function nodeAddress(prefix: string, node: NodeId, part: keyof typeof nod
   return grouped(prefix + nodeParts[part] + node.slice(0, 20));
 }
 
+/** Returns the address inside WireGuard at which `relay` forwards packets to an outbound-only node. */
+export function addressViaRelay(prefix: string, relay: NodeId, node: NodeId): string {
+  return grouped(`${prefix}0003${relay.slice(0, 10)}${node.slice(0, 10)}`);
+}
+
+/** Returns the subnet of all addresses that `addressViaRelay` returns for one relay. */
+export function relaySubnet(prefix: string, relay: NodeId): string {
+  return `${addressViaRelay(prefix, relay, "0".repeat(10))}/88`;
+}
+
 function grouped(digits: string): string {
   return (digits.match(/.{4}/g) ?? []).map((group) => group.replace(/^0{1,3}/, "")).join(":");
 }

@@ -22,11 +22,22 @@ export interface HeldPortView {
 export interface UnresponsivePeerView {
   readonly node: NodeId;
   readonly nodeName: string;
+  /** Empty if the peer is outbound-only. */
   readonly address: string;
   /** The peer's UDP port to which packets are sent. */
   readonly port: number;
   /** Whether the peer's own packets arrive, in which case only the outbound direction is blocked. */
   readonly isHeard: boolean;
+}
+
+/** The path of an outbound-only node's replica traffic to a peer. */
+export interface NatPathView {
+  readonly node: NodeId;
+  readonly nodeName: string;
+  /** `direct` leads to a reachable node. `punched` and `relayed` lead to another outbound-only node. */
+  readonly kind: OpenEnum<"direct" | "punched" | "relayed">;
+  /** The name of the relay of a `relayed` path. */
+  readonly relayName?: string;
 }
 
 /** A host firewall chain that drops or rejects traffic that is forwarded for replicas. */
@@ -42,7 +53,7 @@ export interface BlockingChain {
 export interface NodeNetworkView {
   readonly node: NodeId;
   readonly nodeName: string;
-  /** The address at which the node receives tunnel packets. Absent in a single-node fleet. */
+  /** The address at which the node receives tunnel packets. Absent if outbound-only or a single node. */
   readonly address?: string;
   /**
    * The IPv4 block of the node's replicas, such as `10.208.4.0/23`. Absent while the node is not in the
@@ -60,6 +71,8 @@ export interface NodeNetworkView {
    * this node does not reply, or if it serves the request itself.
    */
   readonly roundTripMs?: number;
+  /** Present only on an outbound-only node: its working paths. All paths of other nodes are direct. */
+  readonly paths?: readonly NatPathView[];
   /** Peers that do not respond to this node through the tunnel. */
   readonly silent?: readonly UnresponsivePeerView[];
   /** Human-readable problems: why the node is not in the network, or which peers it cannot reach and why. */

@@ -48,13 +48,16 @@ import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
 import { ServiceTable } from "./services/service-table.ts";
 import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
+import { NatTraversal, type NatTraversalPorts } from "./nat/nat-traversal.ts";
+import { StartupCleanup } from "./startup-cleanup.ts";
 import type { MachineNetwork } from "./machine-network.ts";
 
-export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules"> {
+export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules">, NatTraversalPorts {
   readonly machineNetwork: MachineNetwork;
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
-  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled" | "isCutOff" | "cachedMembersDeadAt">;
+  readonly membership: NatTraversalPorts["membership"] &
+    Pick<Membership, "allKnownMembers" | "isCutOff" | "cachedMembersDeadAt">;
   readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
@@ -75,19 +78,10 @@ export interface NetworkOptions {
 const retryMs = 5_000;
 /** Poll interval while the node waits for its first contact with the fleet. */
 const firstContactPollMs = 250;
-/**
- * Minimum time after startup before leftover network configuration from the previous agent run is removed. In
- * a healthy fleet, all leaders have sent their endpoints within this time.
- */
-const settleMs = 15_000;
-/**
- * After this time, leftover network configuration is removed even if the leader of a followed deployment has
- * never sent its endpoints.
- */
-const settleMaxMs = 600_000;
 
 export class Network {
   readonly names: FollowedNames;
+  readonly nat: NatTraversal;
   readonly #ports: NetworkPorts;
   readonly #options: NetworkOptions;
   readonly #nameService: NameService;
@@ -126,8 +120,7 @@ export class Network {
   /** Resolves once the network configuration from before the restart has been restored. */
   readonly #resumed = Promise.withResolvers<void>();
   readonly #passes: ReconcileLoop;
-  #startedAt: Instant;
-  #isSettled = false;
+  readonly #cleanup: StartupCleanup;
   #stopListening = (): void => {};
   /**
    * The time at which to re-evaluate the fleet even without an event. This is either the next poll for first
@@ -142,7 +135,7 @@ export class Network {
     const { id, fleetPrefix } = options;
     this.#ports = ports;
     this.#options = options;
-    this.#startedAt = clock.now();
+    this.#cleanup = new StartupCleanup(ports);
     this.#passes = new ReconcileLoop({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
     this.#openNamespaces = new OpenNamespaces(ports);
     this.#own = new OverlayMembership({ ...ports, syncRules: () => this.#syncRules() }, options);
@@ -159,6 +152,10 @@ export class Network {
       changed: () => this.fleetChanged(),
     });
     this.#peers = new PeerTable({ hosts: this.#hosts, learned: (blocks) => this.#blocks.write(blocks) }, id);
+    this.nat = new NatTraversal(ports, () => {
+      this.#arePeersSynced = false;
+      this.fleetChanged();
+    });
     this.#clientWaits = new ClientWaits({
       clock,
       expired: (deployment) => {
@@ -215,9 +212,10 @@ export class Network {
    * (`dnsServerAddress`).
    */
   async start(): Promise<void> {
-    const { clock, following, namespaces, overlay } = this.#ports;
-    this.#startedAt = clock.now();
+    const { following, namespaces, overlay } = this.#ports;
+    this.#cleanup.start();
     await this.#own.start();
+    await this.nat.start();
     if (this.#own.block === undefined) this.#resumed.resolve();
     this.#peers.remember(await this.#blocks.read());
     overlay.watchPaths(() => void this.#pathsChanged());
@@ -241,6 +239,7 @@ export class Network {
   async close(): Promise<void> {
     this.#stopListening();
     this.#own.close();
+    this.nat.close();
     this.#surroundings.close();
     this.#listened.close();
     this.#blocks.close();
@@ -271,6 +270,7 @@ export class Network {
   }
 
   fleetChanged(): void {
+    this.nat.readReachability();
     this.#isFleetDirty = true;
     void this.#passes.changed();
   }
@@ -402,7 +402,8 @@ export class Network {
       await attempt(() => this.#own.gossipKey());
       await attempt(() => this.#syncRules());
       if (this.#hasBegun) await attempt(() => this.#services.sync());
-      if (failure === "") await attempt(() => this.#settle());
+      if (this.#hasBegun) await attempt(() => this.nat.observe());
+      if (failure === "") await attempt(() => this.#cleanup.runIfDue());
     }
     if (failure !== "" && failure !== this.#failure)
       logger.warn("failed to configure the overlay network; retrying", { error: failure });
@@ -482,7 +483,7 @@ export class Network {
    */
   async #syncPeers(): Promise<void> {
     const { overlay } = this.#ports;
-    const { peers } = this.#peers;
+    const peers = this.nat.setPeers(this.#peers.peers);
     const gone = this.#syncedPeers.filter(({ node }) => !this.#peers.has(node));
     if (gone.length > 0) {
       await overlay.setPeers([...gone, ...peers], this.#otherBlocks);
@@ -494,26 +495,8 @@ export class Network {
     this.#syncedPeers = peers;
   }
 
-  /**
-   * Allows the overlay to remove the leftovers of the previous agent run, once the desired state is known.
-   */
-  async #settle(): Promise<void> {
-    if (this.#isSettled) return;
-    const forMs = this.#ports.clock.now() - this.#startedAt;
-    const isFresh = (): boolean => this.#ports.following.all().every((followed) => followed.isFresh);
-    if (forMs < settleMaxMs && !(forMs >= settleMs && isFresh())) return;
-    await this.#ports.overlay.settled();
-    this.#isSettled = true;
-  }
-
   #deadline(): Instant {
-    const now = this.#ports.clock.now();
-    const untilSettled = this.#isSettled ? Infinity : Math.max(this.#startedAt + settleMs, now + retryMs);
-    return Math.min(
-      this.#own.deadline ?? Infinity,
-      this.#hosts.deadline ?? Infinity,
-      this.#recheckAt,
-      untilSettled,
-    );
+    const parts = [this.#own, this.#hosts, this.#cleanup, this.nat];
+    return Math.min(this.#recheckAt, ...parts.map(({ deadline }) => deadline ?? Infinity));
   }
 }

@@ -16,6 +16,7 @@ import {
   bySchema,
   userChangeSchema,
 } from "../cohort/log-entries.ts";
+import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
 import {
   offerResponseSchema,
@@ -333,6 +334,7 @@ export const methods = {
     request: namespacesRequestSchema,
     response: namespacesResponseSchema,
   },
+  wireguardEndpoints,
   packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
   volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
   usesCsiVolume: {

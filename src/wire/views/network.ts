@@ -45,6 +45,19 @@ export function nodeNetworkViewOf(is: ViewRules): Checked<NodeNetworkView> {
     roundTripMs: v.exactOptional(
       described(v.number(), "Round-trip time through the tunnel, measured from the responding node."),
     ),
+    paths: v.exactOptional(
+      described(
+        v.array(
+          is.object({
+            node: text,
+            nodeName: text,
+            kind: is.word(["direct", "punched", "relayed"]),
+            relayName: v.exactOptional(text),
+          }),
+        ),
+        "Present only on an outbound-only node: the working paths of its replica traffic to other nodes.",
+      ),
+    ),
     silent: v.exactOptional(
       described(
         v.array(

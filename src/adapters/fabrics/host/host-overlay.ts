@@ -24,6 +24,7 @@ import type {
   OverlayService,
   OverlayView,
   ServicePlace,
+  WireguardEndpoints,
 } from "../../../ports/overlay.ts";
 import type { PacketTraceRequest, PacketStep } from "../../../ports/overlay.ts";
 import { OffloadWorkaround } from "./offload-workaround.ts";
@@ -57,7 +58,7 @@ export interface HostOverlayOptions {
   readonly port: number;
   /**
    * WireGuard encryption. `auto` encrypts only if the kernel supports WireGuard. `on` falls back to
-   * wireguard-go otherwise.
+   * wireguard-go otherwise, as `auto` does in a fleet with an outbound-only node.
    */
   readonly encryption: "auto" | "on" | "off";
   /** IPv4 range for service addresses. If undefined, the node chooses one. */
@@ -210,6 +211,10 @@ export class HostOverlay implements Overlay {
     };
   }
 
+  async wireguardEndpoints(): Promise<WireguardEndpoints> {
+    return (await this.#parts?.tunnel.wireguardEndpoints()) ?? { port: undefined, learned: new Map() };
+  }
+
   watchPaths(changed: () => void): void {
     this.#pathsChanged = changed;
   }
@@ -250,10 +255,11 @@ export class HostOverlay implements Overlay {
 
   /**
    * Called when the agent stops. The overlay's kernel state stays in place, unless the node has no replicas
-   * (`isLast`) and no services.
+   * (`isLast`) and no services, and cannot be a relay.
    */
   async #close(isLast: boolean): Promise<void> {
-    if (isLast && this.#services.size === 0) await this.leave();
+    const mayRelay = this.#peers.filter(({ nat }) => nat === "remote").length > 1;
+    if (isLast && this.#services.size === 0 && !mayRelay) await this.leave();
     await this.#release();
   }
 

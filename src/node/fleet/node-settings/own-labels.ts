@@ -8,10 +8,12 @@ import {
   joinedChanges,
   labelsAndTaintsBytesMax,
   noChange,
+  noOverlayTaint,
   type LabelsAndTaintsChange,
   type LabelsAndTaints,
 } from "../../../model/fleet/labels-and-taints.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { labelsAndTaintsChangeSchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
@@ -28,6 +30,8 @@ export class OwnLabels {
   readonly #record: PersistedRecord<{ readonly change: LabelsAndTaintsChange }>;
   readonly #settings: LabelsAndTaints["labels"];
   #change = noChange;
+  #hasNoOverlay = false;
+  #isStarted = false;
   #current: LabelsAndTaints;
   /** Serializes changes, because each builds on the previous one. */
   #lastChange: Promise<unknown> = Promise.resolve();
@@ -44,12 +48,23 @@ export class OwnLabels {
   }
 
   get current(): LabelsAndTaints {
-    return this.#current;
+    if (!this.#hasNoOverlay) return this.#current;
+    return { ...this.#current, taints: [...new Set([...this.#current.taints, noOverlayTaint])].toSorted() };
+  }
+
+  /** Adds or removes the automatic taint, which is separate from the changes by users. */
+  setNoOverlay(isTainted: boolean): void {
+    if (isTainted === this.#hasNoOverlay) return;
+    this.#hasNoOverlay = isTainted;
+    if (!this.#isStarted) return;
+    this.#ports.logger.info(`${isTainted ? "added" : "removed"} this node's taint ${noOverlayTaint}`);
+    this.#ports.changed();
   }
 
   async start(): Promise<void> {
     this.#change = (await this.#record.read())?.change ?? noChange;
     this.#current = changedLabelsAndTaints(this.#settings, this.#change);
+    this.#isStarted = true;
     const bytes = bytesOf(this.#current);
     if (bytes > labelsAndTaintsBytesMax)
       this.#ports.logger.warn("this node's labels are too large to gossip: the scheduler ignores them", {
@@ -66,6 +81,12 @@ export class OwnLabels {
   }
 
   async #changeNow(wanted: LabelsAndTaintsChange): Promise<Outcome<LabelsAndTaints, Problem>> {
+    if (this.#hasNoOverlay && wanted.taints[noOverlayTaint] === false)
+      return refused({
+        code: "invalid-request",
+        message: `the taint ${noOverlayTaint} stays until the node is in the overlay network`,
+        ...advise`${{ kind: "look-at-network" }} shows what the node lacks`,
+      });
     const change = normalizeChange(this.#settings, joinedChanges(this.#change, wanted));
     const labelsAndTaints = changedLabelsAndTaints(this.#settings, change);
     const bytes = bytesOf(labelsAndTaints);
@@ -80,7 +101,7 @@ export class OwnLabels {
     this.#current = labelsAndTaints;
     this.#ports.logger.info("labels of this node have changed", { marks: JSON.stringify(labelsAndTaints) });
     this.#ports.changed();
-    return ok(labelsAndTaints);
+    return ok(this.current);
   }
 }
 

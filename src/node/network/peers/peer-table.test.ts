@@ -100,3 +100,37 @@ test("a node that advertises a host name is reached at the resolved address", ()
   table.update([member("1", 2, "alive", ["one.lan:7440", "[fd77::1]:7440"])], 1, false);
   expect(table.peers).toMatchObject([{ address: "192.168.1.7", otherAddresses: ["fd77::1"] }]);
 });
+
+test("an outbound-only peer has no address, and each path names its outbound-only ends", () => {
+  const relays = ["1".repeat(32)];
+  const atHome = (one: MemberRecord): MemberRecord => ({
+    ...one,
+    addresses: [`10.0.0.1:7440/${one.id}`],
+    meta: { ...one.meta, relays },
+  });
+  const table = tableOf();
+  const others = [member("1", 2), atHome(member("2", 3))];
+  table.update([member("0", 1), ...others], 1, false);
+  expect(table.peers.map(({ address, nat }) => [address, nat])).toEqual([
+    ["10.0.0.1", undefined],
+    ["", "remote"],
+  ]);
+  expect(table.update([atHome(member("0", 1)), ...others], 1, false)).toHaveLength(2);
+  expect(table.peers).toMatchObject([{ nat: "local" }, { nat: "both", relays }]);
+});
+
+test("a URL's host is used only if the member has no other address", () => {
+  const table = tableOf((host) => (host === "fleet.example.com" ? "10.0.0.9" : undefined));
+  table.update(
+    [
+      member("1", 2, "alive", ["10.0.0.1:7440", "wss://fleet.example.com"]),
+      member("2", 3, "alive", ["wss://fleet.example.com/muster", "ws://[fd00::2]:7442"]),
+    ],
+    1,
+    false,
+  );
+  expect(table.peers).toMatchObject([
+    { address: "10.0.0.1", otherAddresses: [] },
+    { address: "10.0.0.9", otherAddresses: ["fd00::2"] },
+  ]);
+});

@@ -67,7 +67,8 @@ export class PeerTable {
     const presentIds = new Set(present.map(({ id }) => id));
     this.#claims = [...this.#places].map(([id, { block }]) => ({ id, block, isPresent: presentIds.has(id) }));
     const before = this.#peers;
-    this.#peers = this.#reached(present, presentIds, own);
+    const isOutboundOnly = members.some(({ id, meta }) => id === this.#self && meta.relays !== undefined);
+    this.#peers = this.#reached(present, presentIds, own, isOutboundOnly);
     const changed = [...this.#peers.values()].filter((peer) => !isSame(before.get(peer.node), peer));
     const gone = [...before.keys()].filter((id) => !this.#peers.has(id));
     return [...changed.map(({ node }) => node), ...gone];
@@ -98,20 +99,23 @@ export class PeerTable {
     present: readonly MemberRecord[],
     ids: ReadonlySet<NodeId>,
     own: number | undefined,
+    isOutboundOnly: boolean,
   ): Map<NodeId, OverlayPeer> {
     const owners = new Map<string, NodeId>(own === undefined ? [] : [[formatBlock(own), this.#self]]);
     for (const { node, block } of this.#peers.values())
       if (ids.has(node) && this.#textOf(node) === block && !owners.has(block)) owners.set(block, node);
     const reached = new Map<NodeId, OverlayPeer>();
     const hostNames = new Set<string>();
-    for (const { id, name, addresses } of present) {
+    for (const { id, name, addresses, meta } of present) {
       const block = this.#textOf(id);
-      const [address, ...otherAddresses] = this.#machineAddresses(addresses, hostNames);
+      // An outbound-only node gossips the addresses of its relays, at which it receives no overlay packets.
+      const [address, ...otherAddresses] =
+        meta.relays !== undefined ? [""] : this.#machineAddresses(addresses, hostNames);
       if (block === undefined || address === undefined) continue;
       if (!owners.has(block)) owners.set(block, id);
       if (owners.get(block) !== id) continue;
       const key = this.#places.get(id)?.key;
-      const peer = { node: id, name, address, otherAddresses, block };
+      const peer = { node: id, name, address, otherAddresses, block, ...natOf(isOutboundOnly, meta.relays) };
       reached.set(id, key === undefined ? peer : { ...peer, key });
     }
     this.#ports.hosts.keep(hostNames);
@@ -123,9 +127,13 @@ export class PeerTable {
     return block === undefined ? undefined : formatBlock(block);
   }
 
-  /** Resolves a member's advertised addresses to IP addresses, preserving their order. */
+  /**
+   * Resolves a member's advertised addresses to IP addresses, preserving their order. URLs count only if the
+   * member has no other address, because their host may be a reverse proxy.
+   */
   #machineAddresses(addresses: readonly Address[], hostNames: Set<string>): readonly string[] {
-    const found = addresses.map(hostOf).flatMap((host) => {
+    const plain = addresses.filter((address) => !address.includes("://"));
+    const found = (plain.length > 0 ? plain : addresses).map(hostOf).flatMap((host) => {
       if (isIP(host) !== 0) return host;
       hostNames.add(host);
       return this.#ports.hosts.of(host) ?? [];
@@ -134,19 +142,30 @@ export class PeerTable {
   }
 }
 
-/** Returns the host of `host:port` or `[v6]:port`. */
+function natOf(
+  isOutboundOnly: boolean,
+  relays: readonly NodeId[] | undefined,
+): Pick<OverlayPeer, "nat" | "relays"> {
+  if (relays === undefined) return isOutboundOnly ? { nat: "local" } : {};
+  return isOutboundOnly ? { nat: "both", relays } : { nat: "remote" };
+}
+
+/** Returns the host of `host:port`, `[v6]:port` or a URL. */
 export function hostOf(address: Address): string {
-  return address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
+  return address
+    .replace(/^\w+:\/\/([^/]*).*$/, "$1")
+    .replace(/:\d+$/, "")
+    .replace(/^\[(.*)\]$/, "$1");
 }
 
 function isSame(a: OverlayPeer | undefined, b: OverlayPeer): boolean {
   if (a === undefined || a.address !== b.address || a.block !== b.block || a.name !== b.name) return false;
-  if (a.key !== b.key) return false;
+  if (a.key !== b.key || a.nat !== b.nat || a.relays?.join() !== b.relays?.join()) return false;
   return a.otherAddresses?.join() === b.otherAddresses?.join();
 }
 
 /** Returns a text that changes whenever one of the member's network-related fields changes. */
 export function networkFingerprint({ name, addresses, meta }: MemberRecord): string {
-  const { block, farBlock, networks, wireguard, condition } = meta;
-  return JSON.stringify([name, addresses, block, farBlock, networks, wireguard, condition]);
+  const { block, farBlock, networks, wireguard, condition, relays } = meta;
+  return JSON.stringify([name, addresses, block, farBlock, networks, wireguard, condition, relays]);
 }

@@ -2,11 +2,13 @@
 import type { TraceRequest, NetworkApi } from "../../../api/network.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
+import { noOverlayTaint } from "../../../model/fleet/labels-and-taints.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type {
   AbsentPortView,
   HeldPortView,
   NameView,
+  NatPathView,
   NetworkView,
   NodeNetworkView,
   UnresponsivePeerView,
@@ -34,7 +36,7 @@ export interface NetworkRequestsPorts extends TracesPorts {
   /** Undefined if this machine is not part of the fleet network. */
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
-  readonly membership: Pick<Membership, "allKnownMembers" | "remembered" | "through">;
+  readonly membership: Pick<Membership, "allKnownMembers" | "record" | "remembered" | "through">;
   readonly following: Pick<Following, "current">;
   readonly peers: Peers;
 }
@@ -69,8 +71,9 @@ export class NetworkRequests implements NetworkApi {
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
     const { responses, unreachable } = await queryMembers(
       membership.allKnownMembers(),
-      async ({ id, name, addresses }) => {
-        const address = addresses[0] === undefined ? {} : { address: addresses[0] };
+      async ({ id, name, addresses, meta }) => {
+        const address =
+          addresses[0] === undefined || meta.relays !== undefined ? {} : { address: addresses[0] };
         if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
         const { json } = await peers.call(id, methods.network, {}, queryTimeoutMs);
         return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
@@ -132,7 +135,9 @@ export class NetworkRequests implements NetworkApi {
       firewall = [],
     } = view;
     const { block } = network;
-    const why = problem ?? network.problem;
+    // The cause of the taint also explains why no peer replies.
+    const tainted = network.nat.problem(view);
+    const why = tainted ?? problem ?? network.problem;
     const overlaps = network.overlaps();
     return {
       node: id,
@@ -141,10 +146,11 @@ export class NetworkRequests implements NetworkApi {
       encryption,
       plain,
       mtuBytes,
-      silent: this.#unresponsivePeers(paths),
+      ...this.#natPaths(paths),
+      silent: tainted === undefined ? this.#unresponsivePeers(paths) : [],
       problems: [
         ...(why === undefined ? [] : [why]),
-        ...problems,
+        ...(tainted === undefined ? problems : []),
         ...overlaps.map(({ next }) => next),
         ...this.#relayProblems(),
       ],
@@ -156,12 +162,28 @@ export class NetworkRequests implements NetworkApi {
     };
   }
 
+  #natPaths(paths: readonly OverlayPath[]): Pick<NodeNetworkView, "paths"> {
+    const { membership } = this.#ports;
+    if (membership.record(this.#self.id)?.meta.relays === undefined) return {};
+    const views = paths
+      .filter(({ roundTripMs }) => roundTripMs !== undefined)
+      .map(({ node, nat, relay }): NatPathView => {
+        const peer = { node, nodeName: membership.record(node)?.name ?? node };
+        if (relay !== undefined) return { ...peer, kind: "relayed", relayName: relay.name };
+        return { ...peer, kind: nat === "both" ? "punched" : "direct" };
+      });
+    return { paths: views.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)) };
+  }
+
   #unresponsivePeers(paths: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
     const unresponsivePeers = paths.filter(({ roundTripMs }) => roundTripMs === undefined);
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;
-    return unresponsivePeers.map(({ node, address, port, isHeard }) => {
-      return { node, nodeName: membership.remembered(node)?.name ?? node, address, port, isHeard };
+    return unresponsivePeers.flatMap(({ node, address, port, isHeard }) => {
+      const { name = node, meta } = membership.remembered(node) ?? {};
+      // A node outside the overlay is not expected to reply, and reports the cause itself.
+      if (meta?.relays !== undefined && meta.taints?.includes(noOverlayTaint) === true) return [];
+      return { node, nodeName: name, address, port, isHeard };
     });
   }
 

@@ -13,6 +13,7 @@ import { pause, type Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
 import type { OverlayPeer } from "../../../../ports/overlay.ts";
 import { EchoSocket } from "./echo-socket.ts";
+import { formatPeer } from "./peer-address.ts";
 import type { PeerTable } from "./peer-table.ts";
 import { PeerEcho, smallestBytes, type PeerEchoPorts } from "./peer-echo.ts";
 import { fabricAddress } from "../tunnel/tunnel-entries.ts";
@@ -165,9 +166,7 @@ export class PeerLiveness {
   /** Logs each outage once, including an outage that `PeerDiscovery` detected first. */
   #logOutages(): void {
     const { clock, log, peers } = this.#ports;
-    const silent = peers
-      .takeOutages(clock.now() - startupGraceMs)
-      .map(({ name, address }) => `${name} (${address})`);
+    const silent = peers.takeOutages(clock.now() - startupGraceMs).map(formatPeer);
     if (silent.length === 0) return;
     const others = silent.length > namedMax ? `, and ${silent.length - namedMax} more` : "";
     log.warn(

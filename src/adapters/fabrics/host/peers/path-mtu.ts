@@ -1,6 +1,6 @@
 /** Path MTU discovery for each peer, from the local routes and links and from echo probes. */
 import { nodeAddress } from "../../../../model/network/address.ts";
-import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
+import { isOutboundOnly, type OverlayPeer, type OverlayPlace } from "../../../../ports/overlay.ts";
 import type { NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import { PeerEcho, smallestBytes, type Echo, type PeerEchoPorts } from "./peer-echo.ts";
 import { addressBytes, familyOf, isWithin, securedAddress } from "../tunnel/tunnel-entries.ts";
@@ -44,6 +44,10 @@ export class PeerPaths {
     // two will choose another block.
     if (peer.block === block)
       return { problem: `${name} has claimed the same IPv4 block as this node, ${block}` };
+    if (peer.nat !== undefined && peer.key === undefined)
+      return { problem: `the path to ${name} crosses NAT, and needs WireGuard on both machines` };
+    // A path through NAT may move to another relay or line at any time, so it gets the smallest MTU.
+    if (isOutboundOnly(peer)) return { mtuBytes: mtuMinBytes };
     const bytes = addressBytes(address);
     if (bytes === undefined)
       return { problem: `${name} has the address ${address}, which is not an IP address` };
@@ -56,6 +60,7 @@ export class PeerPaths {
     const path = pathTo(this.#ports.machine, bytes);
     if (path === undefined) return { mtuBytes: undefined };
     if (path.isLocal) return { problem: `${name} advertises ${address}, which is this machine` };
+    if (peer.nat !== undefined) return { mtuBytes: mtuMinBytes, source: path.source };
     const family = familyOf(bytes);
     const overhead = overheadBytes[family];
     if (path.mtuBytes - overhead < mtuMinBytes)

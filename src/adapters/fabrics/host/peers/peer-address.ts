@@ -19,3 +19,8 @@ export function atNextAddress(
   const found = rotated.map((address) => ({ ...advertised, address })).find(isUsable);
   return found === undefined || found.address === advertised.address ? advertised : found;
 }
+
+/** Returns the peer's name, with its address if it has one. */
+export function formatPeer({ name, address }: OverlayPeer): string {
+  return address === "" ? name : `${name} (${address})`;
+}

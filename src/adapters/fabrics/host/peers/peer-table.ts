@@ -1,10 +1,16 @@
 /** The table of tunnel peers, with the state of the path to each. */
 import type { Instant } from "../../../../core/machine.ts";
 import type { NodeId } from "../../../../model/ids.ts";
-import type { OverlayPeer, OverlayPlace, OverlayPath } from "../../../../ports/overlay.ts";
-import { atNextAddress } from "./peer-address.ts";
+import {
+  isOutboundOnly,
+  type OverlayPeer,
+  type OverlayPlace,
+  type OverlayPath,
+} from "../../../../ports/overlay.ts";
+import { atNextAddress, formatPeer } from "./peer-address.ts";
 import { mtuMinBytes, type PathCheck, type PeerPaths } from "./path-mtu.ts";
 import { parseAdvertisedKey } from "../wireguard/wireguard-key.ts";
+import { defaultWireguardPort } from "../wireguard/wireguard-port.ts";
 import { addressBytes, macOf, type ReachedPeer } from "../tunnel/tunnel-entries.ts";
 
 interface KnownPeer {
@@ -77,7 +83,7 @@ export class PeerTable {
     place: OverlayPlace,
     now: Instant,
     /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
-    earlier: ReadonlySet<string>,
+    earlier: Pick<ReadonlySet<string>, "has">,
   ): { readonly gone: readonly NodeId[]; readonly fresh: readonly OverlayPeer[] } {
     const unresponsive = this.unresponsive().length;
     const gone = [...this.#peers.keys()].filter((node) => !wanted.has(node));
@@ -88,12 +94,15 @@ export class PeerTable {
     const fresh = changed.map((advertised) => {
       const known = this.#peers.get(advertised.node);
       const peer = atNextAddress(advertised, undefined, (one) => this.#isUsable(one, place));
-      const sources = [advertised.address, ...(advertised.otherAddresses ?? [])]
+      // A path through NAT never carries unencrypted packets.
+      const crossesNat = peer.nat !== undefined;
+      const sources = (crossesNat ? [] : [advertised.address, ...(advertised.otherAddresses ?? [])])
         .map(addressBytes)
         .filter((address) => address !== undefined);
       const path = this.#paths.check(peer, place);
       const before = known?.peer.key === peer.key ? known?.securedAt : undefined;
-      const securedAt = before ?? (peer.key !== undefined && earlier.has(macOf(peer.node)) ? now : undefined);
+      const startsSecured = peer.key !== undefined && (crossesNat || earlier.has(macOf(peer.node)));
+      const securedAt = before ?? (startsSecured ? now : undefined);
       this.#peers.set(peer.node, {
         advertised,
         peer,
@@ -135,7 +144,7 @@ export class PeerTable {
   /** Returns the peers whose traffic is unencrypted, with the reason. */
   plain(): readonly { readonly peer: string; readonly reason: string }[] {
     return [...this.#peers.values()]
-      .filter(({ securedAt }) => securedAt === undefined)
+      .filter(({ peer, securedAt }) => securedAt === undefined && peer.nat === undefined)
       .map(({ peer: { name, key } }) => ({ peer: name, reason: plainReason(key) }));
   }
 
@@ -173,10 +182,12 @@ export class PeerTable {
   recordReply(peer: OverlayPeer, requestedAt: Instant, roundTripMs: number): void {
     const known = this.#peers.get(peer.node);
     if (known?.peer !== peer) return;
+    const isFirst = known.roundTripMs === undefined;
     known.probedAt = requestedAt;
     known.roundTripMs = roundTripMs;
     known.hasReplied = true;
     this.#setUnresponsive(known, undefined);
+    if (isFirst && peer.nat !== undefined) this.#pathsChanged();
   }
 
   recordTimeout(peer: OverlayPeer, requestedAt: Instant): void {
@@ -205,7 +216,11 @@ export class PeerTable {
       .map(({ peer, roundTripMs, unresponsiveSince, receivedAt, securedAt }) => ({
         node: peer.node,
         address: peer.address,
-        port: securedAt === undefined ? port : (parseAdvertisedKey(peer.key ?? "")?.port ?? port),
+        ...(peer.nat === undefined ? {} : { nat: peer.nat }),
+        port:
+          securedAt === undefined && peer.nat === undefined
+            ? port
+            : (parseAdvertisedKey(peer.key ?? "")?.port ?? defaultWireguardPort),
         ...(unresponsiveSince === undefined
           ? { roundTripMs, isHeard: true }
           : { roundTripMs: undefined, isHeard: receivedAt > unresponsiveSince }),
@@ -296,6 +311,7 @@ function isSame(one: OverlayPeer | undefined, other: OverlayPeer): boolean {
   return (
     one.name === other.name &&
     one.key === other.key &&
+    one.nat === other.nat &&
     String(one.otherAddresses) === String(other.otherAddresses)
   );
 }
@@ -307,7 +323,9 @@ function plainReason(key: string | undefined): string {
 }
 
 function problemOf({ peer, path, pathMtuBytes }: KnownPeer): string | undefined {
-  const who = `${peer.name} (${peer.address})`;
+  // An outbound-only node reports missing WireGuard itself, so that not every peer repeats the problem.
+  if (isOutboundOnly(peer) && peer.key === undefined) return undefined;
+  const who = formatPeer(peer);
   if ("problem" in path) return path.problem;
   if (path.mtuBytes === undefined) return `this machine has no route to ${who}`;
   if (pathMtuBytes === 0) return `the path to ${who} drops packets of normal size: only small ones arrive`;

@@ -6,7 +6,13 @@ import { advise } from "../../../../model/problems/advice-text.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import { stepAdvice } from "../../../../model/network/network-views.ts";
 import type { Clock } from "../../../../ports/clock.ts";
-import type { PacketTraceRequest, PacketStep, PacketTarget } from "../../../../ports/overlay.ts";
+import {
+  isOutboundOnly,
+  type OverlayPath,
+  type PacketTraceRequest,
+  type PacketStep,
+  type PacketTarget,
+} from "../../../../ports/overlay.ts";
 import { ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 import { interfacePrefix } from "../kernel-names.ts";
@@ -189,14 +195,17 @@ export class PacketTrace {
         ...stepAdvice(advise`${{ kind: "list-nodes" }} and ${{ kind: "look-at-network" }} show its state`),
       };
     const { address, port, roundTripMs } = route;
-    const where = `UDP port ${port} of ${address}`;
+    const where = isOutboundOnly(route) ? formatNatPath(route) : `UDP port ${port} of ${address}`;
     if (roundTripMs !== undefined)
       return { at: "tunnel", passes: true, detail: `${where} replied in ${inMilliseconds(roundTripMs)}` };
     return {
       at: "tunnel",
       passes: false,
       detail: `no reply from ${where}`,
-      advice: `allow UDP port ${port} on that machine, and in any firewall in between`,
+      advice:
+        route.nat === undefined
+          ? `allow UDP port ${port} on that machine, and in any firewall in between`
+          : natAdvice,
     };
   }
 
@@ -206,7 +215,9 @@ export class PacketTrace {
       return { at: "tunnel", passes: false, detail: "no packets from the other machine arrive here" };
     const route = tunnel.paths().find(({ node }) => node === from);
     const advice =
-      route && `allow UDP port ${route.port} on ${route.address}, and in any firewall in between`;
+      route?.nat === undefined
+        ? route && `allow UDP port ${route.port} on ${route.address}, and in any firewall in between`
+        : natAdvice;
     return {
       at: "tunnel",
       passes: true,
@@ -224,6 +235,14 @@ export class PacketTrace {
       port?.protocol === "tcp" ? await connectionTo(source, to, port.number) : await echoFrom(source, to);
     return { at: "way", passes, detail, ...(passes ? {} : { advice: dropped }) };
   }
+}
+
+const natAdvice =
+  "a path through NAT needs WireGuard on both machines, outbound UDP behind the NAT, and an open WireGuard port on the reachable machines";
+
+function formatNatPath({ nat, relay }: OverlayPath): string {
+  const path = relay === undefined ? (nat === "both" ? "punched" : "direct") : `through ${relay.name}`;
+  return `the outbound-only machine (${path})`;
 }
 
 interface Arrival {

@@ -77,6 +77,10 @@ export function fabricTunnelTable(options: TunnelTableOptions): string {
       "reject with icmpx type port-unreachable",
       "}",
       "chain forward { type filter hook forward priority filter; policy accept;",
+      // A relay forwards only VXLAN packets and path probes, from one WireGuard peer to another.
+      `iifname "${securedLink}" oifname "${securedLink}" ${ours} accept`,
+      `iifname "${securedLink}" oifname "${securedLink}" icmpv6 type { echo-request, echo-reply } accept`,
+      `iifname "${securedLink}" drop`,
       `oifname ${links} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu`,
       // Reject packets to unused fleet addresses, which would loop between fabric and host until their TTL
       // expires. Replies are exempt, because the host may have to reverse its NAT for them.

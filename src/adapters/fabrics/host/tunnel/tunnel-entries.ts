@@ -12,7 +12,7 @@
  * tables form a tree, so a packet passes only a few rules.
  */
 import { isIP } from "node:net";
-import { nodeAddress } from "../../../../model/network/address.ts";
+import { nodeAddress, addressViaRelay } from "../../../../model/network/address.ts";
 import { defined } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayPeer, OverlayPlace, OverlayReplica } from "../../../../ports/overlay.ts";
@@ -66,6 +66,8 @@ const replicaMetric = 2_048;
 export interface ReachedPeer extends OverlayPeer {
   /** True if traffic to the peer uses WireGuard. */
   readonly isSecured: boolean;
+  /** The node whose WireGuard device forwards the traffic to the peer. */
+  readonly relay?: NodeId | undefined;
 }
 
 /**
@@ -127,7 +129,7 @@ export function peerEntries(fleetPrefix: string, peer: ReachedPeer, number: numb
   const group = groupOf(number);
   const anchor = peerPreference + group * (groupSize + 1);
   const member = anchor + 1 + (number % groupSize);
-  const machine = peer.isSecured ? addressOf(fleetPrefix, peer.node, "tunnel") : peer.address;
+  const machine = peer.isSecured ? pathAddress(fleetPrefix, peer.node, peer.relay) : peer.address;
   return [
     { kind: "forwarding", link, mac, address: isIpv6(machine) ? canonicalIpv6(machine) : machine },
     { kind: "neighbour", link, address: ipv6, mac },
@@ -188,6 +190,13 @@ export function isReplicaRoute(entry: KernelEntry): boolean {
 /** Returns a node's IPv6 address in the canonical form that entries use. */
 export function addressOf(fleetPrefix: string, node: NodeId, part: "fabric" | "machine" | "tunnel"): string {
   return canonicalIpv6(nodeAddress(fleetPrefix, node, part));
+}
+
+/** Returns a node's address inside WireGuard on the path through `relay`, or else on the direct path. */
+export function pathAddress(fleetPrefix: string, node: NodeId, relay: NodeId | undefined): string {
+  return relay === undefined
+    ? addressOf(fleetPrefix, node, "tunnel")
+    : canonicalIpv6(addressViaRelay(fleetPrefix, relay, node));
 }
 
 /** Returns the IP version of a hexadecimal address. */

@@ -10,12 +10,14 @@ import { assert } from "../../../../model/assert.ts";
 import type { NodeId } from "../../../../model/ids.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import type {
-  OverlayPeer,
-  OverlayPlace,
-  OverlayReplica,
-  OverlayView,
-  OverlayPath,
+import {
+  isOutboundOnly,
+  type OverlayPeer,
+  type OverlayPlace,
+  type OverlayReplica,
+  type OverlayView,
+  type OverlayPath,
+  type WireguardEndpoints,
 } from "../../../../ports/overlay.ts";
 import { netlinkFamily, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { NetfilterAccess } from "../services/managed-table.ts";
@@ -24,6 +26,7 @@ import { tunnelLinks, type KernelEntry, type TunnelLink } from "./kernel-entry.t
 import { KernelTables } from "./kernel-tables.ts";
 import { MemberFilter } from "./member-filter.ts";
 import { OwnedEntries } from "./owned-entries.ts";
+import { NatPaths } from "../nat/nat-paths.ts";
 import { PeerTable } from "../peers/peer-table.ts";
 import { PeerDiscovery } from "../peers/discovery.ts";
 import { PeerNumbers } from "../peers/peer-numbers.ts";
@@ -118,10 +121,12 @@ export class Tunnel {
   readonly #peers: PeerTable;
   readonly #discovery: PeerDiscovery;
   readonly #liveness: PeerLiveness;
+  readonly #nat: NatPaths;
+  readonly #pathsChanged: () => void;
   readonly #replicas = new Map<string, readonly OverlayReplica[]>();
   readonly #encryption: Encryption | undefined;
-  /** MAC addresses of the nodes that the previous agent run reached over WireGuard. */
-  #earlierSecured: ReadonlySet<string> = new Set();
+  /** The destinations that the previous agent run used inside WireGuard, by the MAC address of their node. */
+  #earlierSecured: ReadonlyMap<string, string> = new Map();
   #advertised: readonly OverlayPeer[] = [];
   #absent: readonly string[] = [];
   #place: OverlayPlace | undefined;
@@ -161,6 +166,17 @@ export class Tunnel {
       log,
       peers: this.#peers,
       within: (open) => fabric.within(open),
+    });
+    this.#pathsChanged = pathsChanged;
+    this.#nat = new NatPaths({
+      clock,
+      log,
+      peers: this.#peers,
+      within: (open) => fabric.within(open),
+      moved: (nodes) => {
+        this.#watch.ignoring(() => this.#routeThrough(nodes));
+        pathsChanged();
+      },
     });
     const wireguardPorts = {
       clock,
@@ -202,15 +218,22 @@ export class Tunnel {
    * `absent` lists the IPv4 blocks of the fleet's nodes that are not peers (`OtherBlocks.absent`).
    */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
-    const { node } = this.#joined();
+    const { node, fleetPrefix } = this.#joined();
     this.#advertised = peers;
     this.#absent = absent;
+    const crossesNat = peers.some(({ nat }) => nat !== undefined);
+    if (crossesNat && this.#encryption?.require() === true) {
+      await this.#encryption.ensure(this.#mtuBytes);
+      this.#watch.ignoring(() => this.#ensureDevices(this.#joined()));
+    }
     const canEncrypt = this.#encryption?.key !== undefined;
-    const others = peers.filter((peer) => peer.node !== node);
+    const others = this.#advertised.filter((peer) => peer.node !== node);
     const wanted = new Map(others.map((peer) => [peer.node, withUsableKey(peer, canEncrypt)]));
     const fresh = this.#watch.ignoring(() => this.#replacePeers(wanted));
     await this.#admitPeers();
     void this.#discovery.discover(fresh);
+    // An outbound-only node takes no replicas until a peer has replied, so do not wait for the next round.
+    if (crossesNat) void this.#liveness.beat(fleetPrefix);
   }
 
   /** Replaces the replicas of one deployment. An empty list removes the deployment. */
@@ -236,14 +259,19 @@ export class Tunnel {
       ...(isRemade && hadKey ? ["the WireGuard link was gone"] : []),
       ...this.#watch.ignoring(() => this.#ensureDevices(place)),
     ];
-    if (hadKey !== (this.#encryption?.key !== undefined)) await this.setPeers(this.#advertised, this.#absent);
+    if (hadKey !== (this.#encryption?.key !== undefined)) {
+      await this.setPeers(this.#advertised, this.#absent);
+      this.#pathsChanged();
+    }
     const isDue = this.#watch.isTouched() || devices.length > 0 || this.#entries.failures().length > 0;
     const entries = isDue ? this.#sweep() : [];
     const elements = await this.#filter.repair();
+    this.#nat.retryHandshakes();
     if (this.#arePeersSet) await this.#admitPeers();
     this.#watch.ignoring(() => this.#recheckPaths(place));
     void this.#discovery.reprobe();
     void this.#liveness.beat(place.fleetPrefix);
+    void this.#nat.probe(place.fleetPrefix);
     // Losing a device also loses all its entries, so report only the device.
     return [...(devices.length > 0 ? devices : shortened(entries)), ...elements];
   }
@@ -263,7 +291,15 @@ export class Tunnel {
 
   /** Returns the paths to all peers that have been probed. */
   paths(): readonly OverlayPath[] {
-    return this.#peers.paths(this.#options.port);
+    return this.#peers.paths(this.#options.port).map((path) => {
+      const relay = this.#peers.reached(this.#nat.relayOf(path.node) ?? "");
+      return relay === undefined ? path : { ...path, relay: { node: relay.node, name: relay.name } };
+    });
+  }
+
+  async wireguardEndpoints(): Promise<WireguardEndpoints> {
+    const learned = await this.#encryption?.endpoints(this.#peers.all().filter(isOutboundOnly));
+    return { port: parseAdvertisedKey(this.#encryption?.key ?? "")?.port, learned: learned ?? new Map() };
   }
 
   /**
@@ -299,6 +335,7 @@ export class Tunnel {
     this.#isClosed = true;
     this.#discovery.close();
     this.#liveness.close();
+    this.#nat.close();
     this.#paths.close();
     this.#filter.close();
     this.#watch.close();
@@ -331,15 +368,16 @@ export class Tunnel {
   #learn(): void {
     const found = [...this.#tables.list().values()];
     this.#numbers.learn(found);
-    const secured = found.filter(
-      (entry) => entry.kind === "forwarding" && entry.link === tunnelLinks.secured,
+    this.#earlierSecured = new Map(
+      found.flatMap((entry) =>
+        entry.kind === "forwarding" && entry.link === tunnelLinks.secured ? [[entry.mac, entry.address]] : [],
+      ),
     );
-    this.#earlierSecured = new Set(secured.map((entry) => ("mac" in entry ? entry.mac : "")));
   }
 
   /** Allows traffic from the current peers, with or without WireGuard. */
   async #admitPeers(): Promise<void> {
-    await this.#encryption?.setPeers(this.#joined(), this.#peers.all());
+    await this.#encryption?.setPeers(this.#joined(), this.#peers.all(), this.#nat);
     const blocks = [...this.#advertised.map(({ block }) => block), ...this.#absent];
     await this.#filter.setMembers(this.#peers.sources(this.#clock.now()), this.#numbers.all(), blocks);
   }
@@ -373,7 +411,9 @@ export class Tunnel {
     const place = this.#joined();
     const { gone, fresh } = this.#peers.set(wanted, place, this.#clock.now(), this.#earlierSecured);
     this.#entries.set("encryption", this.#encryption?.entries(place, this.#peers.all()) ?? []);
-    this.#routeThrough([...gone, ...fresh.map((peer) => peer.node)]);
+    const earlier = this.#arePeersSet ? undefined : this.#earlierSecured;
+    const moved = this.#nat.set(place.fleetPrefix, [...wanted.values()], earlier);
+    this.#routeThrough([...new Set([...gone, ...fresh.map((peer) => peer.node), ...moved])]);
     this.#numbers.keepOnly(wanted);
     this.#setGroups();
     this.#resize();
@@ -393,7 +433,9 @@ export class Tunnel {
     const ofPeers = nodes.map((node) => {
       const peer = this.#peers.reached(node);
       const number = peer && this.#numbers.take(fleetPrefix, node);
-      const entries = peer && number !== undefined ? peerEntries(fleetPrefix, peer, number) : [];
+      const relay = this.#nat.relayOf(node);
+      const entries =
+        peer && number !== undefined ? peerEntries(fleetPrefix, { ...peer, relay }, number) : [];
       return [`peer ${node}`, entries] as const;
     });
     const changed = new Set(nodes);
@@ -438,7 +480,7 @@ export class Tunnel {
 
 /**
  * Drops a peer's WireGuard key if the key is invalid or this node cannot encrypt. Without a key, traffic to
- * the peer is unencrypted.
+ * the peer is unencrypted, or impossible if the path crosses NAT.
  */
 function withUsableKey(peer: OverlayPeer, canEncrypt: boolean): OverlayPeer {
   const { key, ...plain } = peer;

@@ -4,12 +4,20 @@
  * machine at a time, without packet loss.
  */
 import { errorMessage } from "../../../../model/error-message.ts";
+import type { NodeId } from "../../../../model/ids.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
-import type { OverlayPeer, OverlayPlace } from "../../../../ports/overlay.ts";
+import {
+  isOutboundOnly,
+  type OverlayPeer,
+  type OverlayPlace,
+  type UdpEndpoint,
+} from "../../../../ports/overlay.ts";
+import type { NatPaths } from "../nat/nat-paths.ts";
+import { allowedIps, ownAddresses } from "../nat/relay-addresses.ts";
 import { tableMain } from "../../../../linux/network/routing.ts";
 import type { KernelEntry } from "../tunnel/kernel-entry.ts";
-import { addressBytes, addressOf } from "../tunnel/tunnel-entries.ts";
+import { addressBytes } from "../tunnel/tunnel-entries.ts";
 import { overheadBytes } from "../tunnel/underlay.ts";
 import { Wireguard, type WireguardOptions, type WireguardPorts } from "./wireguard.ts";
 import { loadOrCreateWireguardKey, parseAdvertisedKey, formatAdvertisedKey } from "./wireguard-key.ts";
@@ -29,6 +37,8 @@ const metric = 1_024;
  * module.
  */
 const retryMs = 60_000;
+/** Shorter than the 30 s after which some routers drop an idle UDP mapping. */
+const keepaliveSeconds = 25;
 
 export class Encryption {
   readonly #clock: Clock;
@@ -40,6 +50,8 @@ export class Encryption {
   #index: number | undefined;
   #nextTry = -Infinity;
   #reason = "";
+  #isRequired: boolean;
+  #ensuring: Promise<unknown> = Promise.resolve();
 
   constructor(ports: EncryptionPorts, options: EncryptionOptions) {
     const key = loadOrCreateWireguardKey(options.keyPath);
@@ -47,6 +59,7 @@ export class Encryption {
     this.#log = ports.log;
     this.#link = options.link;
     this.#use = options.use;
+    this.#isRequired = options.use === "on";
     this.#publicKey = key.publicKey;
     this.#wireguard = new Wireguard(ports, options, key);
   }
@@ -67,10 +80,27 @@ export class Encryption {
   }
 
   /**
+   * Allows wireguard-go from now on, because a path through NAT has no unencrypted fallback. Returns true if
+   * `ensure` should be called again.
+   */
+  require(): boolean {
+    if (this.#isRequired) return false;
+    this.#isRequired = true;
+    this.#nextTry = -Infinity;
+    return this.#index === undefined;
+  }
+
+  /**
    * Creates the WireGuard device if it is missing. Returns true if the device is new. `mtuBytes` is the
    * tunnel's MTU. After a failure, `key` is undefined until a later call succeeds.
    */
-  async ensure(mtuBytes: number): Promise<boolean> {
+  ensure(mtuBytes: number): Promise<boolean> {
+    const result = this.#ensuring.then(() => this.#ensure(mtuBytes));
+    this.#ensuring = result.catch(() => {});
+    return result;
+  }
+
+  async #ensure(mtuBytes: number): Promise<boolean> {
     if (this.#use === "off") {
       this.#wireguard.remove();
       this.#reason = "the agent runs with --encryption off";
@@ -79,7 +109,7 @@ export class Encryption {
     const now = this.#clock.now();
     if (this.#index === undefined && now < this.#nextTry) return false;
     try {
-      const { index, isNew } = await this.#wireguard.ensure(mtuBytes + overheadBytes[6]);
+      const { index, isNew } = await this.#wireguard.ensure(mtuBytes + overheadBytes[6], this.#isRequired);
       this.#index = index;
       return isNew;
     } catch (error) {
@@ -99,33 +129,66 @@ export class Encryption {
   }
 
   /** Configures the WireGuard peers. Does nothing if they are unchanged. */
-  async setPeers(place: OverlayPlace, peers: readonly OverlayPeer[]): Promise<void> {
+  async setPeers(
+    place: OverlayPlace,
+    peers: readonly OverlayPeer[],
+    paths: Pick<NatPaths, "attemptOf">,
+  ): Promise<void> {
     if (this.#index === undefined) return;
     await this.#wireguard.setPeers(
-      peers.flatMap(({ node, address: machine, key }) => {
-        const advertised = key === undefined ? undefined : parseAdvertisedKey(key);
+      peers.flatMap((peer) => {
+        const advertised = parseAdvertisedKey(peer.key ?? "");
         if (advertised === undefined) return [];
-        const address = addressOf(place.fleetPrefix, node, "tunnel");
-        return [{ key: advertised.publicKey, port: advertised.port, machine, address }];
+        const isRoaming = isOutboundOnly(peer);
+        const { attempt, endpoint } = paths.attemptOf(peer.node);
+        const target = isRoaming ? endpoint : { address: peer.address, port: advertised.port };
+        return {
+          key: advertised.publicKey,
+          endpoint: target && formatEndpoint(target),
+          isRoaming,
+          allowed: allowedIps(place, peer),
+          keepaliveSeconds: peer.nat === "local" || peer.nat === "both" ? keepaliveSeconds : 0,
+          attempt,
+        };
       }),
     );
   }
 
-  /** Returns the WireGuard device's address and its routes to the peers. */
-  entries({ fleetPrefix, node }: OverlayPlace, peers: readonly OverlayPeer[]): readonly KernelEntry[] {
+  /** Returns the current endpoint of each of `peers` that has completed a handshake. */
+  async endpoints(peers: readonly OverlayPeer[]): Promise<ReadonlyMap<NodeId, UdpEndpoint>> {
+    const endpoints = new Map<NodeId, UdpEndpoint>();
+    if (this.#index === undefined || peers.length === 0) return endpoints;
+    const device = await this.#wireguard.read();
+    for (const { node, key = "" } of peers) {
+      const found = device.peers.get(parseAdvertisedKey(key)?.publicKey ?? "");
+      const [, address, port] = /^\[?([\da-f.:]+)\]?:(\d+)$/.exec(found?.endpoint ?? "") ?? [];
+      if (address !== undefined && found?.handshakeMs !== 0)
+        endpoints.set(node, { address, port: Number(port) });
+    }
+    return endpoints;
+  }
+
+  /** Returns the WireGuard device's addresses and its routes to the peers. */
+  entries(place: OverlayPlace, peers: readonly OverlayPeer[]): readonly KernelEntry[] {
     const link = this.#link;
     if (this.#index === undefined) return [];
     return [
-      { kind: "address", link, address: `${addressOf(fleetPrefix, node, "tunnel")}/128` },
-      ...peers.flatMap((peer): KernelEntry[] => {
-        if (peer.key === undefined || addressBytes(peer.address) === undefined) return [];
-        const to = `${addressOf(fleetPrefix, peer.node, "tunnel")}/128`;
-        return [{ kind: "route", to, table: tableMain, metric, link }];
-      }),
+      ...ownAddresses(place, peers).map((address): KernelEntry => ({ kind: "address", link, address })),
+      ...peers
+        .filter(
+          (peer) =>
+            peer.key !== undefined && (isOutboundOnly(peer) || addressBytes(peer.address) !== undefined),
+        )
+        .flatMap((peer) => allowedIps(place, peer))
+        .map((to): KernelEntry => ({ kind: "route", to, table: tableMain, metric, link })),
     ];
   }
 
   remove(): void {
     this.#wireguard.remove();
   }
+}
+
+function formatEndpoint({ address, port }: UdpEndpoint): string {
+  return `${address.includes(":") ? `[${address}]` : address}:${port}`;
 }

@@ -13,7 +13,7 @@ import type { Clock } from "../../../../ports/clock.ts";
 import { addLink, deleteLink, linkAttribute, moveLink, setUp } from "../kernel/links.ts";
 import { attribute, uint32, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
 import type { WireguardKey } from "./wireguard-key.ts";
-import { peerChanges, readDevice, type WireguardPeer } from "./wireguard-peers.ts";
+import { peerChanges, readDevice, type WireguardDevice, type WireguardPeer } from "./wireguard-peers.ts";
 import { StoredPort, takenUdpPorts } from "./wireguard-port.ts";
 
 const programTimeoutMs = 10_000;
@@ -41,8 +41,8 @@ export interface WireguardOptions {
   /** Name of the device, unique among all links and fleets on the machine. */
   readonly link: string;
   /**
-   * `on` falls back to wireguard-go if the kernel lacks WireGuard. `off` creates no device and removes an
-   * existing one.
+   * `on` falls back to wireguard-go if the kernel lacks WireGuard. `auto` does so only for paths through NAT.
+   * `off` creates no device and removes an existing one.
    */
   readonly use: "auto" | "on" | "off";
 }
@@ -71,15 +71,21 @@ export class Wireguard {
     return this.#port.number;
   }
 
-  /** Creates the device if it is missing, and returns its index. Throws a user-facing error on failure. */
-  async ensure(mtuBytes: number): Promise<{ readonly index: number; readonly isNew: boolean }> {
+  /**
+   * Creates the device if it is missing, and returns its index. `isRequired` allows wireguard-go. Throws a
+   * user-facing error on failure.
+   */
+  async ensure(
+    mtuBytes: number,
+    isRequired: boolean,
+  ): Promise<{ readonly index: number; readonly isNew: boolean }> {
     const { fabric } = this.#ports;
     const { link: name } = this.#options;
     const found = fabric.link(name);
     if (found === undefined) {
       if (this.#present !== undefined) await this.#untilPortIsFree();
       this.#present = undefined;
-      await this.#create();
+      await this.#create(isRequired);
     }
     const index = found?.index ?? fabric.link(name)?.index;
     if (index === undefined)
@@ -107,17 +113,28 @@ export class Wireguard {
     if (found !== undefined) deleteLink(this.#ports.fabric, found.index, this.#options.link);
   }
 
+  async read(): Promise<WireguardDevice> {
+    return readDevice(await this.#wg("show", "dump"));
+  }
+
+  #wg(verb: string, ...args: readonly string[]): Promise<string> {
+    return this.#run("inFabric", [findWg(), verb, this.#options.link, ...args], "");
+  }
+
   async #apply(): Promise<void> {
-    const wg = (verb: string, ...args: readonly string[]): Promise<string> =>
-      this.#run("inFabric", [findWg(), verb, this.#options.link, ...args], "");
     while (!Bun.deepEquals(this.#present, this.#wanted)) {
       const peers = this.#wanted;
-      const { publicKey, port, allowed } = readDevice(await wg("show", "dump"));
+      const { publicKey, port, peers: found } = await this.read();
       const isOwn = publicKey === this.#key.publicKey && port === this.port;
       if (!isOwn) await this.#reset("inFabric");
-      const changes = peerChanges(isOwn ? allowed : new Map(), peers);
+      const changes = peerChanges(
+        isOwn ? found : new Map(),
+        peers,
+        this.#present ?? [],
+        this.#ports.clock.wallMs(),
+      );
       for (let from = 0; from < changes.length; from += peersAtOnce)
-        await wg("set", ...changes.slice(from, from + peersAtOnce).flat());
+        await this.#wg("set", ...changes.slice(from, from + peersAtOnce).flat());
       this.#present = peers;
     }
   }
@@ -133,7 +150,7 @@ export class Wireguard {
       await new Promise<void>((resolve) => void clock.at(clock.now() + portPollMs, resolve));
   }
 
-  async #create(): Promise<void> {
+  async #create(isRequired: boolean): Promise<void> {
     const { machine, path } = this.#ports;
     const { link: name } = this.#options;
     findWg();
@@ -147,7 +164,7 @@ export class Wireguard {
       addLink(machine, { name, kind: "wireguard" });
     } catch (error) {
       if (!(error instanceof SystemCallError) || error.errno !== constants.errno.EOPNOTSUPP) throw error;
-      await this.#startProgram(name);
+      await this.#startProgram(name, isRequired);
     }
     await this.#reset("inMachine");
     const index = machine.link(name)?.index ?? 0;
@@ -157,9 +174,8 @@ export class Wireguard {
   }
 
   /** Starts wireguard-go, which daemonises and exits when its device is removed. */
-  async #startProgram(name: string): Promise<void> {
-    if (this.#options.use !== "on")
-      throw new Error(`the kernel lacks WireGuard; run ${commandName("run-doctor")}`);
+  async #startProgram(name: string, isRequired: boolean): Promise<void> {
+    if (!isRequired) throw new Error(`the kernel lacks WireGuard; run ${commandName("run-doctor")}`);
     const program = Bun.which("wireguard-go");
     if (program === null)
       throw new Error(
