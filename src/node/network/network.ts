@@ -214,8 +214,9 @@ export class Network {
   async start(): Promise<void> {
     const { following, namespaces, overlay } = this.#ports;
     this.#cleanup.start();
-    await this.#own.start();
+    // Restore the taint before the block is gossiped, so that no record lacks it.
     await this.nat.start();
+    await this.#own.start();
     if (this.#own.block === undefined) this.#resumed.resolve();
     this.#peers.remember(await this.#blocks.read());
     overlay.watchPaths(() => void this.#pathsChanged());

@@ -277,6 +277,7 @@ export class PeerTable {
       const known = this.#peers.get(peer.node);
       if (known?.peer !== peer) continue;
       this.#setUnresponsive(known, bytes === undefined ? (known.unresponsiveSince ?? now) : undefined);
+      if (peer.nat !== undefined && known.roundTripMs === undefined) known.probedAt = -Infinity;
       known.hasReplied ||= bytes !== undefined;
       if (bytes !== undefined && bytes < mtuBytes) known.pathMtuBytes = bytes;
     }

@@ -157,7 +157,12 @@ export class Tunnel {
       { clock, log, paths: this.#paths, peers: this.#peers },
       {
         size: () => ({ fleetPrefix: this.#joined().fleetPrefix, mtuBytes: this.#mtuBytes }),
-        onMeasured: () => this.#watch.ignoring(() => this.#resize()),
+        onMeasured: () => {
+          this.#watch.ignoring(() => this.#resize());
+          // An outbound-only node takes no replicas until it has a round-trip time, so measure one now.
+          if (this.#peers.due(-Infinity).some(({ nat }) => nat !== undefined))
+            void this.#liveness.beat(this.#joined().fleetPrefix);
+        },
         secured: (nodes) => this.#watch.ignoring(() => this.#routeThrough(nodes)),
       },
     );
@@ -218,7 +223,7 @@ export class Tunnel {
    * `absent` lists the IPv4 blocks of the fleet's nodes that are not peers (`OtherBlocks.absent`).
    */
   async setPeers(peers: readonly OverlayPeer[], absent: readonly string[] = []): Promise<void> {
-    const { node, fleetPrefix } = this.#joined();
+    const { node } = this.#joined();
     this.#advertised = peers;
     this.#absent = absent;
     const crossesNat = peers.some(({ nat }) => nat !== undefined);
@@ -231,9 +236,10 @@ export class Tunnel {
     const wanted = new Map(others.map((peer) => [peer.node, withUsableKey(peer, canEncrypt)]));
     const fresh = this.#watch.ignoring(() => this.#replacePeers(wanted));
     await this.#admitPeers();
-    void this.#discovery.discover(fresh);
-    // An outbound-only node takes no replicas until a peer has replied, so do not wait for the next round.
-    if (crossesNat) void this.#liveness.beat(fleetPrefix);
+    const discovered = this.#discovery.discover(fresh);
+    // `repair` repeats this work, and reports a failure.
+    if (fresh.some(({ nat }) => nat === "local"))
+      discovered.then(() => this.#retryHandshakes()).catch(() => {});
   }
 
   /** Replaces the replicas of one deployment. An empty list removes the deployment. */
@@ -373,6 +379,14 @@ export class Tunnel {
         entry.kind === "forwarding" && entry.link === tunnelLinks.secured ? [[entry.mac, entry.address]] : [],
       ),
     );
+  }
+
+  /** A new node's first handshake usually arrives before its gossiped key, and WireGuard would wait 5 s. */
+  async #retryHandshakes(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#nat.retryHandshakes();
+    await this.#admitPeers();
+    await this.#discovery.discover(this.#peers.unresponsive().filter(({ nat }) => nat === "local"));
   }
 
   /** Allows traffic from the current peers, with or without WireGuard. */
