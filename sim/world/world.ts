@@ -34,7 +34,7 @@ import type { Ipv4Range } from "../../src/model/network/ipv4-range.ts";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { NodeId, PromiseId } from "../../src/model/ids.ts";
-import type { Clock } from "../../src/ports/clock.ts";
+import { pause, type Clock } from "../../src/ports/clock.ts";
 import type { Entropy } from "../../src/ports/entropy.ts";
 import type { Fabric } from "../../src/ports/fabric.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
@@ -183,6 +183,7 @@ export interface SimulatedNode {
   policy?: NodePolicy;
   /** Whether the next agent starts with `--outbound-only`. */
   outboundOnly?: boolean;
+  architecture?: string;
   /** Counts of the messages sent since the node was created. */
   readonly traffic: Traffic;
 }
@@ -323,7 +324,11 @@ export class World {
     const network = this.net.transport({ id: node.id, addresses: [node.address], machine: node.host });
     const transport = guardedTransport(network, keyring);
     const doubles = this.options.doubles;
-    const images = new MemoryImageStore({ registry: this.registry, images: node.images });
+    const images = new MemoryImageStore({
+      registry: this.registry,
+      images: node.images,
+      imagesAt: (id) => this.#imagesAt(id, node, clock),
+    });
     const fabric = new MemoryFabric({ network: node.network, routes: node.routes, clock });
     const watchHolds = fabric.holds.watch.bind(fabric.holds);
     fabric.holds.watch = (listener) => watchHolds((id) => life.deliver(() => listener(id)));
@@ -395,7 +400,7 @@ export class World {
         name: node.name,
         version: "sim",
         commit: "sim",
-        architecture: "amd64",
+        architecture: node.architecture ?? "amd64",
         ...(zone === undefined ? {} : { zone }),
         labels: {},
         addresses: [node.address],
@@ -628,6 +633,12 @@ export class World {
   #clockOf(index: number): Clock {
     const rate = this.options.clockRates?.[index - 1] ?? 1;
     return rate === 1 ? this.clock : new DriftingClock(this.clock, rate);
+  }
+
+  /** Returns the images that `reader` can copy from a node. The delay lets faults interrupt a copy. */
+  async #imagesAt(id: string, reader: SimulatedNode, clock: Clock): Promise<MemoryImages | undefined> {
+    await pause(clock, 200);
+    return this.net.isConnected(reader.id, id) ? this.live.find((one) => one.id === id)?.images : undefined;
   }
 
   #entropy(): Entropy {

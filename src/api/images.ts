@@ -1,15 +1,27 @@
 /** The API for the images of one node. */
 import type { Image, ImageDetails, PruneReport, PullProgress, StoredImage } from "../model/images/image.ts";
 import type { PullPolicy } from "../model/deployment/spec.ts";
+import type { ImageDistribution, LoadedImage } from "../model/images/loaded-image.ts";
 
-/** An event of a long-running image operation: a progress report, or a finished image. */
+/** An event of a long-running image operation: a progress report, or a finished image. Only a load reports `distribution`. */
 export type ImageEvent =
   | { readonly kind: "progress"; readonly progress: PullProgress }
-  | { readonly kind: "done"; readonly image: Image };
+  | { readonly kind: "done"; readonly image: Image; readonly distribution?: ImageDistribution };
 
-/** All methods act only on the node that receives the request, and reject with ProblemError. */
+export interface LoadOptions {
+  readonly name?: string;
+  /** Loads the images for this node alone. */
+  readonly local?: boolean;
+}
+
+/**
+ * The methods act on the node that receives the request, and reject with ProblemError. `load` acts on the
+ * fleet, and so do `remove` and `pull` for a loaded tag.
+ */
 export interface ImagesApi {
   list(): Promise<readonly StoredImage[]>;
+  /** Lists the images that were loaded for the fleet. */
+  loaded(): Promise<readonly LoadedImage[]>;
   inspect(reference: string): Promise<ImageDetails>;
   /**
    * Returns the ports that the image declares with `EXPOSE`. Queries the registry if this node does not have
@@ -24,7 +36,7 @@ export interface ImagesApi {
   remove(reference: string): Promise<PruneReport>;
   prune(options: { readonly all: boolean }): Promise<PruneReport>;
   /** Imports the images of the archive at `path` on the node. Yields one `done` per image. */
-  load(path: string, options: { readonly name?: string }): AsyncGenerator<ImageEvent>;
+  load(path: string, options: LoadOptions): AsyncGenerator<ImageEvent>;
   /** Streams an archive of the images. */
   save(references: readonly string[]): AsyncGenerator<Uint8Array>;
   push(reference: string, destination: string): AsyncGenerator<ImageEvent>;

@@ -58,6 +58,7 @@ import type { WriteResponse } from "./writes.ts";
 import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
 import type { VersionDocument } from "../model/deployment/template-document.ts";
 import type { DocumentBackup } from "./documents.ts";
+import type { LoadedImage } from "../model/images/loaded-image.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -138,13 +139,14 @@ interface NetworkRoutes {
 
 interface ImageRoutes {
   "GET /v1/images": Bare<readonly StoredImage[]>;
+  "GET /v1/images/loaded": Bare<readonly LoadedImage[]>;
   "DELETE /v1/images": WithQuery<Reference, PruneReport>;
   "GET /v1/images/ports": WithQuery<Reference, Pick<ImageDetails, "exposedPorts">>;
   "GET /v1/images/details": WithQuery<Reference, ImageDetails>;
   "POST /v1/images/pull": WithBody<Reference & { pull: PullPolicy }, ImageEvents>;
   "POST /v1/images/tags": WithBody<{ references: readonly string[] }, readonly ResolvedTag[]>;
-  "POST /v1/images/load": WithBody<{ path: string; name?: string }, ImageEvents>;
-  "POST /v1/images/upload": WithArchive<{ name?: string }, ImageEvents>;
+  "POST /v1/images/load": WithBody<{ path: string; name?: string; local?: boolean }, ImageEvents>;
+  "POST /v1/images/upload": WithArchive<{ name?: string; local?: boolean }, ImageEvents>;
   "POST /v1/images/save": WithBody<{ references: readonly string[] }, AsyncIterable<Uint8Array>>;
   "POST /v1/images/push": WithBody<Reference & { destination?: string }, ImageEvents>;
   "POST /v1/images/prune": WithBody<{ all: boolean }, PruneReport>;

@@ -37,6 +37,9 @@ import { StoreClient } from "./store-client.ts";
 import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
 import { DocumentsClient } from "./documents-client.ts";
+import type { LoadOptions } from "../api/images.ts";
+
+type Abortable = { readonly signal: AbortSignal };
 
 export class MusterClient {
   readonly stores = new StoreClient({
@@ -450,6 +453,10 @@ export class MusterClient {
     return this.#json("GET /v1/images/details", { query: { reference } });
   }
 
+  loadedImages() {
+    return this.#json("GET /v1/images/loaded", {});
+  }
+
   removeImage(reference: string) {
     return this.#json("DELETE /v1/images", { query: { reference } });
   }
@@ -463,30 +470,21 @@ export class MusterClient {
     return this.#json("POST /v1/images/prune", { body: { all } });
   }
 
-  pullImage(
-    reference: string,
-    { pull, signal }: { readonly pull: PullPolicy; readonly signal: AbortSignal },
-  ) {
+  pullImage(reference: string, { pull, signal }: { readonly pull: PullPolicy } & Abortable) {
     return this.#values("POST /v1/images/pull", { body: { reference, pull } }, signal);
   }
 
   /** Imports the images of an archive. `path` is an absolute path on the agent's machine. */
-  loadImages(path: string, { signal, ...rest }: { readonly name?: string; readonly signal: AbortSignal }) {
+  loadImages(path: string, { signal, ...rest }: LoadOptions & Abortable) {
     return this.#values("POST /v1/images/load", { body: { path, ...rest } }, signal);
   }
 
   /** Like `loadImages`, but uploads the archive from the caller's machine. */
-  uploadImages(
-    archive: ReadableStream<Uint8Array>,
-    { signal, ...query }: { readonly name?: string; readonly signal: AbortSignal },
-  ) {
+  uploadImages(archive: ReadableStream<Uint8Array>, { signal, ...query }: LoadOptions & Abortable) {
     return this.#values("POST /v1/images/upload", { query, archive }, signal);
   }
 
-  pushImage(
-    reference: string,
-    { destination, signal }: { readonly destination: string; readonly signal: AbortSignal },
-  ) {
+  pushImage(reference: string, { destination, signal }: { readonly destination: string } & Abortable) {
     return this.#values("POST /v1/images/push", { body: { reference, destination } }, signal);
   }
 

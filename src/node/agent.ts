@@ -95,6 +95,7 @@ export class Agent implements NodeApi {
     await this.namespaces.start();
     await this.access.start();
     await modules.quotas.start();
+    await modules.loadedImages.record.start();
     this.images.start();
     await modules.network?.start();
     await modules.moving.start();
@@ -146,6 +147,7 @@ export class Agent implements NodeApi {
     this.namespaces.close();
     this.access.close();
     modules.quotas.close();
+    modules.loadedImages.close();
     modules.directory.close();
     modules.promiseTable.close();
     modules.replication?.close();
@@ -206,6 +208,7 @@ export class Agent implements NodeApi {
       network,
       peers,
       deployments: this.#modules.requests.deployments,
+      imageCopies: this.#modules.loadedImages.copies,
     };
     await prepareShutdown(all, this.#options.name, how);
     if (how.halt === true || !how.keep) await this.#modules.replication?.stopServing();

@@ -61,6 +61,8 @@ import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 import { CsiVolumes } from "./csi/csi-volumes.ts";
 import { Documents } from "./documents/documents.ts";
 import { hostOf } from "./network/peers/peer-table.ts";
+import { openLoadedImages } from "./images/loaded/open-loaded-images.ts";
+import type { LoadedImages } from "./images/loaded/loaded-images.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -88,6 +90,7 @@ export class Modules {
   readonly metaGossip: MetaGossip;
   readonly twins: CloneDetector;
   readonly images: NodeImages;
+  readonly loadedImages: LoadedImages;
   readonly blobSharing: BlobSharing;
   readonly reporter: Reporter;
   readonly following: Following;
@@ -136,6 +139,7 @@ export class Modules {
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
     const groups = (this.groups = this.#createGroups({ policy, fleet }));
+    this.loadedImages = openLoadedImages(this, options);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.enteredVolumes = data.volumes;
     const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
@@ -150,6 +154,7 @@ export class Modules {
       ...ports,
       promiseTable: this.promiseTable,
       cohorts: () => this.groups.all(),
+      loaded: this.loadedImages,
     });
     this.reporter = this.#createReporter(charterOf);
     const known = { groups, charterOf, membership: this.membership };
@@ -166,6 +171,7 @@ export class Modules {
       turn: this.turn,
       peers,
       directory,
+      loads: this.loadedImages.resolver,
       ...data,
       namespaces: this.namespaces,
       view,
@@ -273,6 +279,7 @@ export class Modules {
         ...this.ports,
         ...dependencies,
         turn: this.turn,
+        loads: this.loadedImages.resolver,
         forwarded: (terms) => this.moving.fence.forwarded(terms),
         csiRefusal: (terms) => this.csi.refuseAward(terms),
         postponed: (terms) => this.moving.fence.postponed(terms),
@@ -345,6 +352,7 @@ export class Modules {
         free: () => freeOf(this.promiseTable.summary()),
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
+        hasLoadedImages: () => this.loadedImages.isAdvertised,
         runtimeBits: () => {
           const { current } = this.runtimes;
           return current !== undefined && this.#isSupportedByAll(runtimeBitsSince)

@@ -74,7 +74,9 @@ describe.skipIf(missing.length > 0)("from a laptop", () => {
   test("an archive on the laptop is loaded on the selected machine", async () => {
     const archive = join(laptop.home, "idle.tar");
     await laptop.text("--host", "ssh://root@n3", "image", "save", fleet.image, "-o", archive);
-    await laptop.text("--host", "ssh://n2", "image", "load", archive);
+    expect(await laptop.text("--host", "ssh://n2", "image", "load", archive, "--local")).toEndWith(
+      "on n2 only\n",
+    );
     expect(await fleet.text("n2", "image", "ls")).toContain("idle:1");
   });
 

@@ -1,19 +1,12 @@
 /** In-memory image store and registry, for the simulator and tests. */
-import type {
-  Image,
-  ImageConfig,
-  ImageDetails,
-  PruneReport,
-  PullProgress,
-  StoredImage,
-} from "../../model/images/image.ts";
+import type { Image, ImageConfig, ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import { formatMissingImage } from "../../model/images/missing-image.ts";
 import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { PullPolicy } from "../../model/deployment/spec.ts";
+import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
 
@@ -83,18 +76,27 @@ const own: MemoryImage = {
   origin: "node",
 };
 
+export interface MemoryImageStorePorts {
+  readonly registry: MemoryRegistry;
+  readonly images: MemoryImages;
+  /** Returns the images of another node, or undefined if that node is unreachable. */
+  readonly imagesAt?: (node: NodeId) => Promise<MemoryImages | undefined>;
+}
+
 export class MemoryImageStore implements ImageStore, ImageExchange {
   readonly #registry: MemoryRegistry;
   readonly #images: MemoryImages;
+  readonly #imagesAt: MemoryImageStorePorts["imagesAt"];
   #use: () => ImageUse = () => ({ references: [], digests: [] });
 
   /**
    * `images` represents the machine's disk: the caller passes the same map again after a simulated agent
    * restart.
    */
-  constructor(ports: { readonly registry: MemoryRegistry; readonly images: MemoryImages }) {
+  constructor(ports: MemoryImageStorePorts) {
     this.#registry = ports.registry;
     this.#images = ports.images;
+    this.#imagesAt = ports.imagesAt;
   }
 
   async find(reference: string): Promise<Image | undefined> {
@@ -102,15 +104,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     return known === undefined ? undefined : imageOf(known, reference);
   }
 
-  async ensure(
-    reference: string,
-    options: {
-      readonly signal: AbortSignal;
-      readonly pull?: PullPolicy;
-      readonly digest?: string;
-      readonly onProgress?: (progress: PullProgress) => void;
-    },
-  ): Promise<Image> {
+  async ensure(reference: string, options: Parameters<ImageStore["ensure"]>[1]): Promise<Image> {
     if (reference === ownImage) return imageOf(own, reference);
     if (!referencePattern.test(reference))
       throw new ImageError(`${JSON.stringify(reference)} is not a valid image reference`, {
@@ -121,6 +115,18 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     const { pull = "missing", digest } = options;
     const wanted = digest === undefined ? reference : `${repositoryOf(reference)}@${digest}`;
     const known = this.#lookUp(wanted);
+    if (digest !== undefined && options.from !== undefined) {
+      const copy = imageOf(
+        known ?? (await this.#fromPeers(reference, digest, options.from.nodes)),
+        reference,
+      );
+      if (options.from.isTagged) {
+        this.#images.delete(wanted);
+        this.#put(copy, "node");
+      } else if (known === undefined)
+        this.#images.set(wanted, { ...copy, reference: wanted, isReplaced: true, origin: "node" });
+      return copy;
+    }
     if (known !== undefined && (pull !== "always" || wanted.includes("@"))) return imageOf(known, reference);
     if (pull === "never") throw notHere(reference);
     if (options.signal.aborted)
@@ -135,6 +141,14 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     if (digest === undefined || digest === this.#registry.digestOf(reference)) this.#put(image, "registry");
     else this.#images.set(wanted, { ...image, reference: wanted, isReplaced: true, origin: "registry" });
     return image;
+  }
+
+  async #fromPeers(reference: string, digest: string, nodes: readonly NodeId[]): Promise<MemoryImage> {
+    for (const node of nodes) {
+      const image = (await this.#imagesAt?.(node))?.values().find((one) => one.digest === digest);
+      if (image !== undefined) return image;
+    }
+    throw new ImageError(`no node has sent the image ${reference}`, { code: "failed", detail: "no holder" });
   }
 
   /** Stores an image. The previous image with that tag stays available by digest. */
@@ -206,7 +220,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
     };
   }
 
-  /** Loads only archives written by `save` of this class. */
+  /** Loads only archives written by `save` of this class. A simulation passes the archive itself as `path`. */
   async load(
     path: string,
     options: { readonly signal: AbortSignal; readonly name?: string },
@@ -218,9 +232,11 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
         entry: "",
         detail,
       });
-    const text = await readFile(path, "utf8").catch((error: unknown) => {
-      throw bad(String(error));
-    });
+    const text = path.startsWith(archiveMark)
+      ? path
+      : await readFile(path, "utf8").catch((error: unknown) => {
+          throw bad(String(error));
+        });
     if (!text.startsWith(archiveMark)) throw bad("it was not saved by this store");
     const archived: readonly { reference: string; config: ImageConfig }[] = JSON.parse(
       text.slice(archiveMark.length),
@@ -238,7 +254,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
       if (image === undefined) throw notHere(reference);
       return { reference, config: image.config };
     });
-    yield Buffer.from(archiveMark + JSON.stringify(images));
+    yield Buffer.from(memoryArchive(images));
   }
 
   async push(reference: string, destination: string): Promise<Image> {
@@ -272,6 +288,10 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
 }
 
 const archiveMark = "muster memory images\n";
+
+export function memoryArchive(images: readonly Pick<Image, "reference" | "config">[]): string {
+  return archiveMark + JSON.stringify(images);
+}
 
 function repositoryOf(reference: string): string {
   return reference.replace(/(?::[^:/@]+)?(?:@.*)?$/, "");

@@ -5,6 +5,7 @@
 import {
   pinFor,
   shortDigest,
+  taggedOf,
   tagsPerRequestMax,
   tagsToResolve,
   type Pin,
@@ -16,6 +17,10 @@ import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { ApplyOptions, Key } from "../kind.ts";
 import type { MovedTag, Note } from "../note.ts";
+import { hasSecrets } from "../../model/container/secret-file.ts";
+import { templateHashOf } from "../../wire/encoding/digest.ts";
+import { canonicalReference } from "../../model/images/image-name.ts";
+import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 
 type PullOptions = Pick<ApplyOptions, "pull">;
 
@@ -37,7 +42,7 @@ export async function tagsOfSpecs(
   const tagged = specs.filter(({ template }) => tagsToResolve(template, false).length > 0);
   const currentPinsOf = (spec: DeploymentSpec): readonly Pin[] => views.get(deploymentName(spec))?.pins ?? [];
   // Returns the tags that the deployment has pinned from a registry. Excludes images that were loaded from an
-  // archive, which are never looked up.
+  // archive, which no registry knows.
   const running = (spec: DeploymentSpec): readonly string[] =>
     tagsToResolve(spec.template, false).filter(
       (tag) => (pinFor(currentPinsOf(spec), tag)?.origin ?? "node") !== "node",
@@ -47,9 +52,54 @@ export async function tagsOfSpecs(
     ...running(spec),
   ];
   const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
-  return (spec) => {
-    const own = responses.filter(({ image }) => imagesOf(spec).includes(image));
-    return compareDigests(own, tagsToPull(spec, options), currentPinsOf(spec));
+  const loadedOf = await loadedTags(client, specs.flatMap(currentPinsOf));
+  const results = new Map<string, MovedTags>();
+  for (const spec of specs) {
+    const own = loadedOf(
+      spec,
+      responses.filter(({ image }) => imagesOf(spec).includes(image)),
+    );
+    const loaded = own.flatMap(({ image, isLoaded }) => (isLoaded === true ? [image] : []));
+    // Every new version gets the newest loaded images.
+    const takesLoaded =
+      loaded.length > 0 &&
+      (options.pull !== undefined || (await changesTemplate(client, spec, views.get(deploymentName(spec)))));
+    const wanted = [...tagsToPull(spec, options), ...(takesLoaded ? loaded : [])];
+    results.set(deploymentName(spec), compareDigests(own, wanted, currentPinsOf(spec)));
+  }
+  return (spec) => results.get(deploymentName(spec)) ?? compareDigests([], [], []);
+}
+
+async function changesTemplate(
+  client: MusterClient,
+  spec: DeploymentSpec,
+  view: DeploymentView | undefined,
+): Promise<boolean> {
+  if (view === undefined) return true;
+  const { template } = hasSecrets(spec.template) ? await client.sealed(spec) : spec;
+  return templateHashOf(template) !== templateHashOf(view.spec.template);
+}
+
+/**
+ * Returns a function that adds a spec's loaded tags to those that are already resolved. Sends a request only
+ * if one of `pins` may be that of a loaded image.
+ */
+async function loadedTags(
+  client: MusterClient,
+  pins: readonly Pin[],
+): Promise<(spec: DeploymentSpec, resolved: readonly ResolvedTag[]) => readonly ResolvedTag[]> {
+  const loaded = pins.some(({ origin }) => origin === "node") ? await loadedImagesOf(client) : [];
+  const digests = new Map(
+    loaded.map(({ reference, pinDigest }) => [canonicalReference(reference), pinDigest]),
+  );
+  return ({ template }, resolved) => {
+    const all = [...resolved];
+    for (const { image } of taggedOf(template)) {
+      const digest = digests.get(canonicalReference(image));
+      if (digest !== undefined && !all.some((one) => one.image === image))
+        all.push({ image, digest, isLoaded: true });
+    }
+    return all;
   };
 }
 
@@ -64,10 +114,21 @@ export async function tagsOfRestarts(
     views.flatMap(({ spec }) => tagsToPull(spec, options)),
     options,
   );
+  const loadedOf = await loadedTags(
+    client,
+    views.flatMap(({ pins = [] }) => pins),
+  );
   return ({ spec, pins: held = [] }) => {
     const wanted = tagsToPull(spec, options);
-    const own = responses.filter(({ image }) => wanted.includes(image));
-    const tags = compareDigests(own, wanted, held);
+    const own = loadedOf(
+      spec,
+      responses.filter(({ image }) => wanted.includes(image)),
+    );
+    const tags = compareDigests(
+      own,
+      own.map(({ image }) => image),
+      held,
+    );
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
     );
@@ -128,13 +189,13 @@ function compareDigests(
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];
-  for (const { image, digest, message = "its registry did not respond" } of responses) {
+  for (const { image, digest, isLoaded, message = "its registry did not respond" } of responses) {
     const isWanted = wanted.includes(image);
     if (digest === undefined) {
       if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });
       continue;
     }
-    if (isWanted) pins.push({ image, digest, origin: "registry" });
+    if (isWanted) pins.push({ image, digest, origin: isLoaded === true ? "node" : "registry" });
     const [before, after] = [shortDigest(pinFor(held, image)?.digest ?? digest), shortDigest(digest)];
     if (before === after) continue;
     if (isWanted) moved.push({ image, before, after });

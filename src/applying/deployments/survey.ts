@@ -26,7 +26,7 @@ import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
-import { tagsToResolve } from "../../model/images/pin.ts";
+import { taggedOf } from "../../model/images/pin.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
 
 export interface Survey {
@@ -105,7 +105,7 @@ async function currentViews(
   specs: readonly DeploymentSpec[],
 ): Promise<ReadonlyMap<string, DeploymentView>> {
   const compared = specs.filter(
-    ({ template }) => tagsToResolve(template, false).length + allVolumeMountsOf(template).length > 0,
+    ({ template }) => taggedOf(template).length + allVolumeMountsOf(template).length > 0,
   );
   const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(undefinedIfRefused)));
   return new Map(

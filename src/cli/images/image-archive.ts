@@ -13,6 +13,7 @@ import { formatImage, imagesOf } from "./image-pull.ts";
 import { formatSize } from "./image-format.ts";
 import { archiveAt, pipedArchive } from "./archive-input.ts";
 import { connect, show } from "../root.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export function registerImageArchives(image: ImageCommand, context: CliContext): void {
   registerLoad(image, context);
@@ -24,24 +25,28 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
   image
     .command("load")
     .description(
-      "load images from an OCI layout (directory or tar), the output of docker save, or a .wasm file",
+      "load images for the whole fleet from an OCI layout (directory or tar), the output of docker save, or a .wasm file",
     )
     .argument("<archive>", "path on this computer, or - for standard input")
     .option("--name <name>", "name for an image that has no name in the archive")
+    .option("--local", "load the images on this node only")
     .action(async (archive, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const signal = context.console.interrupted;
-      const name = options.name === undefined ? {} : { name: options.name };
+      const settings = omitUndefined({ name: options.name, local: options.local });
       await using spooled =
         archive === "-" ? await spool(pipedArchive(context.console), "standard input") : undefined;
       const path = spooled?.path ?? resolve(archive);
       const events: AsyncIterable<ImageEvent> =
         context.remote === undefined
-          ? client.loadImages(path, { ...name, signal })
-          : client.uploadImages(archiveAt(path), { ...name, signal });
+          ? client.loadImages(path, { ...settings, signal })
+          : client.uploadImages(archiveAt(path), { ...settings, signal });
       const images = await imagesOf(events, `loading ${archive}`, context);
       await show(context, flags, images, (loaded) => loaded.map(formatImage).join(""));
+      for (const { reference, distribution } of images)
+        for (const warning of distribution?.warnings ?? [])
+          await context.console.writeError(`warning: ${reference}: ${warning}\n`);
     });
 }
 

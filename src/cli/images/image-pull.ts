@@ -8,6 +8,10 @@ import type { ImageCommand } from "./image-command.ts";
 import { formatSize, shortDigest } from "./image-format.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import { connect, show } from "../root.ts";
+import type { ImageDistribution } from "../../model/images/loaded-image.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { canonicalReference } from "../../model/images/image-name.ts";
+import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 
 export function registerImagePull(image: ImageCommand, context: CliContext): void {
   image
@@ -17,14 +21,24 @@ export function registerImagePull(image: ImageCommand, context: CliContext): voi
     .action(async (reference, _options, command) => {
       const flags = command.optsWithGlobals();
       const signal = context.console.interrupted;
-      const events = connect(flags, context).pullImage(reference, { pull: "always", signal });
+      const client = connect(flags, context);
+      const loaded = await loadedImagesOf(client);
+      const events = client.pullImage(reference, { pull: "always", signal });
       const [pulled] = await imagesOf(events, `pulling ${reference}`, context);
       await show(context, flags, defined(pulled, "the image that was pulled"), formatImage);
+      if (loaded.some((one) => canonicalReference(one.reference) === canonicalReference(reference)))
+        await context.console.writeError(
+          `note: ${reference} now means the registry's image instead of the loaded one, on all machines\n`,
+        );
     });
 }
 
-export function formatImage(image: Image): string {
-  return `${image.reference}  ${shortDigest(image.digest)}  ${formatSize(image.sizeBytes)}\n`;
+type ImageResult = Image & { readonly distribution?: ImageDistribution };
+
+export function formatImage({ distribution, ...image }: ImageResult): string {
+  const nodes = distribution === undefined ? "" : `  on ${distribution.nodes.join(", ")}`;
+  const scope = distribution?.isLocal === true ? " only" : "";
+  return `${image.reference}  ${shortDigest(image.digest)}  ${formatSize(image.sizeBytes)}${nodes}${scope}\n`;
 }
 
 /** Consumes all events and returns the resulting images. Shows a progress line on a terminal. */
@@ -32,12 +46,13 @@ export async function imagesOf(
   events: AsyncIterable<ImageEvent>,
   what: string,
   context: CliContext,
-): Promise<readonly Image[]> {
-  const images: Image[] = [];
+): Promise<readonly ImageResult[]> {
+  const images: ImageResult[] = [];
   const line = new ProgressLine(context);
   try {
     for await (const event of events)
-      if (event.kind === "done") images.push(event.image);
+      if (event.kind === "done")
+        images.push({ ...event.image, ...omitUndefined({ distribution: event.distribution }) });
       else await line.show(`${what}: ${formatProgress(event.progress)}`);
   } finally {
     await line.clear();

@@ -70,7 +70,7 @@ describe("muster image", () => {
     const { code, out, errors } = await image(["pull", "missing:1"]);
     expect({ code, out }).toEqual({ code: 1, out: "" });
     expect(errors).toBe(
-      "muster: there is no image missing:1\nnext: check the name and the tag; if you built the image yourself, load it on each machine that may run it: docker save missing:1 | muster image load -\n",
+      "muster: there is no image missing:1\nnext: check the name and the tag; if you built the image yourself, load it: docker save missing:1 | muster image load -\n",
     );
     expect(JSON.parse((await image(["pull", "missing:1", "--json"])).errors).problem.code).toBe("not-found");
   });
@@ -179,4 +179,57 @@ describe("archives", () => {
     const { status } = await fetch("http://muster/v1/images/load", { unix: node.socketPath, ...init });
     expect(status).toBe(400);
   });
+});
+
+describe("loaded images", () => {
+  async function load(build: number, ...flags: readonly string[]): Promise<Ran> {
+    const path = join(node.directory, "build.tar");
+    await image(["pull", "a:1"]);
+    const { out } = await image(["save", "a:1"]);
+    await Bun.write(path, out.replace(/"env":\[[^\]]*\]/, `"env":["BUILD=${build}"]`));
+    return image(["load", path, "--name", "web:1", ...flags]);
+  }
+
+  test("prune keeps a loaded image, and rm removes it", async () => {
+    expect((await load(1)).out).toMatch(/ on \S+\n$/);
+    await image(["prune", "--all"]);
+    expect((await image(["ls"])).out).toMatch(/web:1 .* unused\n\nLOADED IMAGE .*\nweb:1 /);
+    expect((await image(["rm", "web:1"])).out).toStartWith("removed web:1\n");
+    expect((await image(["ls"])).out).not.toContain("web:1");
+  });
+
+  test("--local and a later pull leave no image loaded for the fleet", async () => {
+    const loaded = async (): Promise<unknown> => JSON.parse((await image(["ls", "--loaded", "--json"])).out);
+    expect((await load(1, "--local")).out).toEndWith(" only\n");
+    expect(await loaded()).toEqual([]);
+    await load(1);
+    expect(await loaded()).toMatchObject([{ reference: "web:1" }]);
+    expect((await image(["pull", "web:1"])).errors).toContain("now means the registry's image");
+    expect(await loaded()).toEqual([]);
+  });
+
+  test.each(["missing", "never"])(
+    "with pull: %s, each new version reports and pins the newest build",
+    async (pull) => {
+      const muster = async (command: string, more = ""): Promise<string> => {
+        const manifest = `name: web\nimage: web:1\npull: ${pull}\n${more}`;
+        const { out, errors } = await runAgainst(node.socketPath, command.split(" "), manifest);
+        return out + errors;
+      };
+      await load(1);
+      await muster("apply -f -");
+      const commands = [
+        ["apply -f - --pull always"],
+        ["restart web"],
+        ["apply -f -", "env: {A: b}"],
+      ] as const;
+      for (const [at, [command, more]] of commands.entries()) {
+        const [, digest = "no digest"] = (await load(at + 2)).out.split("  ");
+        expect(await muster("plan -f -")).toContain("use --pull always");
+        expect(await muster("apply -f -")).toContain("unchanged");
+        expect(await muster(command, more)).toContain(`now points to ${digest}`);
+        expect(await muster("inspect web")).toContain(digest);
+      }
+    },
+  );
 });

@@ -8,6 +8,8 @@ import { formatSize, shortDigest } from "./image-format.ts";
 import { connect, type Program, show } from "../root.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { formatAge } from "../../format/duration.ts";
+import type { LoadedImage } from "../../model/images/loaded-image.ts";
+import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 
 export function registerImage(program: Program, context: CliContext): void {
   const image = createImageCommand(program);
@@ -20,10 +22,16 @@ export function registerImage(program: Program, context: CliContext): void {
 function registerQueries(image: ImageCommand, context: CliContext): void {
   image
     .command("ls")
-    .description("list the images on this node")
-    .action(async (_options, command) => {
+    .description("list the images on this node, and the images loaded for the fleet")
+    .option("--loaded", "list only the images loaded for the fleet")
+    .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      await show(context, flags, await connect(flags, context).images(), formatImages);
+      const client = connect(flags, context);
+      if (options.loaded === true) return show(context, flags, await client.loadedImages(), formatLoaded);
+      const images = await client.images();
+      const loaded = await loadedImagesOf(client);
+      const below = loaded.length === 0 ? "" : `\n${formatLoaded(loaded)}`;
+      await show(context, flags, images, (local) => formatImages(local) + below);
     });
   image
     .command("inspect")
@@ -38,7 +46,7 @@ function registerQueries(image: ImageCommand, context: CliContext): void {
 function registerRemovals(image: ImageCommand, context: CliContext): void {
   image
     .command("rm")
-    .description("remove images by name, except those that a deployment on this node needs")
+    .description("remove unused images by name: a pulled image from this node, a loaded image from the fleet")
     .argument("<reference...>", "image name, as listed by muster image ls")
     .action(async (references, _options, command) => {
       const flags = command.optsWithGlobals();
@@ -61,7 +69,10 @@ function registerRemovals(image: ImageCommand, context: CliContext): void {
   image
     .command("prune")
     .description("remove dangling image data that no image name refers to")
-    .option("--all", "remove every image that no deployment on this node needs")
+    .option(
+      "--all",
+      "remove every image that no deployment on this node needs, except the fleet's copies of loaded images",
+    )
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const report = await connect(flags, context).pruneImages(options.all === true);
@@ -80,6 +91,21 @@ function formatImages(images: readonly StoredImage[]): string {
       image.pulledAtMs === 0 ? "" : `${formatAge(Date.now() - image.pulledAtMs)} ago`,
       [image.isInUse ? "in use" : "unused", ...(image.isReplaced ? ["replaced"] : [])].join(", "),
     ]),
+  );
+}
+
+function formatLoaded(images: readonly LoadedImage[]): string {
+  return formatTable(
+    ["LOADED IMAGE", "DIGEST", "SIZE", "ARCHITECTURE", "KEPT ON"],
+    images
+      .toSorted((a, b) => (a.reference < b.reference ? -1 : 1))
+      .map(({ reference, digest, sizeBytes, architecture, nodes }) => [
+        reference,
+        shortDigest(digest),
+        formatSize(sizeBytes),
+        architecture,
+        nodes.length === 0 ? "no running machine" : nodes.join(", "),
+      ]),
   );
 }
 

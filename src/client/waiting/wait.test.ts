@@ -225,7 +225,7 @@ test("a wait fails immediately when the image does not exist", async () => {
     code: 1,
     errors:
       `${note}muster: default/web/0 cannot start with this spec: image nosuch not found\n` +
-      "next: fix the spec and apply it again; if you built the image yourself, load it on each machine that may run it: docker save nosuch | muster image load -\n",
+      "next: fix the spec and apply it again; if you built the image yourself, load it: docker save nosuch | muster image load -\n",
   });
 });
 

@@ -46,6 +46,8 @@ export interface MemberMeta {
   readonly taints?: LabelsAndTaints["taints"];
   /** The node's runtimes (runtimes/advertised.ts). Gossiped only while every node supports the field. */
   readonly runtimeBits?: number;
+  /** The node has a record of loaded images. Gossiped only while every node supports the field. */
+  readonly hasLoadedImages?: true;
   /** The agent's version, for display. */
   readonly version?: string;
   readonly capacityCpuMillis?: number;

@@ -71,6 +71,9 @@ export const anyHostSince = 4;
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 
+/** The protocol version that added the record of loaded images, its RPCs and its gossip field. */
+export const loadedImagesSince = 4;
+
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 

@@ -49,3 +49,9 @@ export function pulledName(name: string): string {
     return `${host}/${written.repository}`;
   return `${defaultRegistry}/${splitRegistry(`${defaultRegistry}/${written.repository}`).repository}`;
 }
+
+/** Returns the same text for all spellings of a reference. A tag beside a digest is dropped. */
+export function canonicalReference(reference: string): string {
+  const { name, tag = "latest", digest } = splitVersion(reference);
+  return digest === undefined ? `${pulledName(name)}:${tag}` : `${pulledName(name)}@${digest}`;
+}

@@ -12,7 +12,7 @@ export function formatDeniedImage(reference: string): string {
 }
 
 export function loadImageAdvice(image: string): Advised {
-  return advise`if you built the image yourself, load it on each machine that may run it: ${{ kind: "load-image", image }}`;
+  return advise`if you built the image yourself, load it: ${{ kind: "load-image", image }}`;
 }
 
 /**

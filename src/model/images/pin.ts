@@ -4,7 +4,8 @@ import { needsImages } from "../deployment/template.ts";
 
 /**
  * The origin of a pinned image. `registry`: every node can pull the image by digest. `node`: the image came
- * from an archive, or no registry may be queried, so other nodes may have a different image under that name.
+ * from an archive, or no registry may be queried. Other nodes fetch the image if it was loaded for the fleet,
+ * and otherwise use their own image of that name.
  * `unknown`: the image was stored by a release that did not record origins.
  */
 export const pinOrigins = ["registry", "node", "unknown"] as const;
@@ -25,6 +26,8 @@ export interface ResolvedTag {
   readonly image: string;
   /** Undefined if the tag was not resolved. */
   readonly digest?: string;
+  /** Set if the digest is that of an image loaded for the fleet. No registry was contacted. */
+  readonly isLoaded?: true;
   /** The human-readable reason why the tag was not resolved. */
   readonly message?: string;
 }

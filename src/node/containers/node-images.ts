@@ -2,7 +2,7 @@
  * The image API of this node: list, pull, load, save, push and remove. Also protects images that are in use
  * from removal.
  */
-import type { ImageEvent, ImagesApi } from "../../api/images.ts";
+import type { ImageEvent, ImagesApi, LoadOptions } from "../../api/images.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { keptImages } from "../../core/cohort/versions/pins.ts";
 import { advise } from "../../model/problems/advice-text.ts";
@@ -15,7 +15,7 @@ import type {
   StoredImage,
 } from "../../model/images/image.ts";
 import { withLoadHint } from "../../model/images/missing-image.ts";
-import { pinnedReference } from "../../model/images/pin.ts";
+import { isTag, pinnedReference } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -31,10 +31,14 @@ import {
   type ImageUse,
 } from "../../ports/image-store.ts";
 import { StandbyImages } from "../promises/admission/standby-images.ts";
+import type { LoadedImage } from "../../model/images/loaded-image.ts";
+import type { LoadedImages } from "../images/loaded/loaded-images.ts";
 
 export interface NodeImagesPorts {
   readonly images: ImageStore & ImageExchange;
   readonly clock: Clock;
+  /** Undefined for an image store outside a fleet. */
+  readonly loaded?: LoadedImages;
   readonly promiseTable: { entries(): Iterable<HeldImages> };
   /**
    * Returns the cohorts that this node is a member of. The images of those deployments' retained versions are
@@ -50,6 +54,8 @@ interface HeldImages {
   readonly containers: readonly { readonly imageDigest?: string }[];
 }
 
+type ImageResult = Omit<Extract<ImageEvent, { kind: "done" }>, "kind">;
+
 /** Minimum interval between progress events. */
 const progressIntervalMs = 100;
 const addedMax = 256;
@@ -59,6 +65,7 @@ export class NodeImages implements ImagesApi {
   readonly standby: StandbyImages;
   readonly #images: ImageStore & ImageExchange;
   readonly #clock: Clock;
+  readonly #loaded: LoadedImages | undefined;
   readonly #promiseTable: NodeImagesPorts["promiseTable"];
   readonly #cohorts: NodeImagesPorts["cohorts"];
   /** The time of the last user pull or load, by digest, oldest first. */
@@ -68,19 +75,27 @@ export class NodeImages implements ImagesApi {
     this.standby = new StandbyImages(ports.clock);
     this.#images = ports.images;
     this.#clock = ports.clock;
+    this.#loaded = ports.loaded;
     this.#promiseTable = ports.promiseTable;
     this.#cohorts = ports.cohorts;
   }
 
   /** Starts protecting the images that the promise table needs from removal. */
   start(): void {
-    this.#images.protect(() =>
-      imagesInUse(this.#promiseTable.entries(), this.#cohorts(), this.standby.references()),
-    );
+    this.#images.protect(() => this.#loaded?.protect(this.#inUse()) ?? this.#inUse());
   }
 
-  list(): Promise<readonly StoredImage[]> {
-    return withImageProblems(() => this.#images.list());
+  #inUse(): ImageUse {
+    return imagesInUse(this.#promiseTable.entries(), this.#cohorts(), this.standby.references());
+  }
+
+  async list(): Promise<readonly StoredImage[]> {
+    const images = await withImageProblems(() => this.#images.list());
+    return this.#loaded?.withStatus(images, this.#inUse()) ?? images;
+  }
+
+  async loaded(): Promise<readonly LoadedImage[]> {
+    return (await this.#loaded?.list()) ?? [];
   }
 
   inspect(reference: string): Promise<ImageDetails> {
@@ -91,7 +106,11 @@ export class NodeImages implements ImagesApi {
     const abort = new AbortController();
     const cancel = this.#clock.at(this.#clock.now() + exposedPortsTimeoutMs, () => abort.abort());
     try {
-      return await withImageProblems(() => this.#images.exposedPortsOf(reference, abort.signal));
+      return await withImageProblems(
+        async () =>
+          (await this.#loaded?.resolver.exposedPorts(reference)) ??
+          this.#images.exposedPortsOf(reference, abort.signal),
+      );
     } catch (error) {
       if (!abort.signal.aborted) throw error;
       const message = `the registry of ${reference} did not respond within ${exposedPortsTimeoutMs / 1_000} s`;
@@ -101,18 +120,40 @@ export class NodeImages implements ImagesApi {
     }
   }
 
-  async *pull(reference: string, options: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent> {
-    yield* withProgress(this.#clock, async (signal, onProgress) =>
-      this.#recordAdded([
-        await this.#images.ensure(reference, { signal, pull: options.pull, onProgress }).catch(failedPull),
-      ]),
-    );
+  async *pull(reference: string, { pull }: { readonly pull: PullPolicy }): AsyncGenerator<ImageEvent> {
+    yield* withProgress(this.#clock, async (signal, onProgress) => {
+      if (pull === "missing") await this.#loaded?.resolver.updateTag(reference, signal);
+      const image = await this.#images.ensure(reference, { signal, pull, onProgress }).catch(failedPull);
+      if (pull === "always" && isTag(reference)) await this.#loaded?.withdraw(reference);
+      this.#recordAdded([image]);
+      return [{ image }];
+    });
   }
 
-  async *load(path: string, { name }: { readonly name?: string }): AsyncGenerator<ImageEvent> {
-    yield* withProgress(this.#clock, async (signal, onProgress) =>
-      this.#recordAdded(await this.#images.load(path, { signal, onProgress, ...omitUndefined({ name }) })),
-    );
+  async *load(path: string, { name, local = false }: LoadOptions): AsyncGenerator<ImageEvent> {
+    yield* withProgress(this.#clock, async (signal, onProgress) => {
+      const images = await this.#images
+        .load(path, { signal, onProgress, ...omitUndefined({ name }) })
+        .catch((error: unknown) => this.#failedLoad(error));
+      this.#recordAdded(images);
+      const results: ImageResult[] = [];
+      for (const image of images) {
+        const distribution = await this.#loaded?.publish(image, local, signal);
+        results.push({ image, ...omitUndefined({ distribution }) });
+      }
+      return results;
+    });
+  }
+
+  /** Rethrows a load error. For an image of another architecture, names a machine that can load it. */
+  #failedLoad(error: unknown): never {
+    if (!(error instanceof ImageError) || error.info.code !== "no-platform") throw error;
+    const [node] = this.#loaded?.nodesFor(error.info.offered) ?? [];
+    const next =
+      node === undefined
+        ? `build the image for ${error.info.wanted}; no other running machine of the fleet has its architecture`
+        : `load the archive on a machine of that architecture, such as ${node}`;
+    throw new ProblemError({ ...problemOfImage(error.message, error.info), next }, { cause: error });
   }
 
   /**
@@ -123,17 +164,18 @@ export class NodeImages implements ImagesApi {
     return this.#addedAtMs.get(digest);
   }
 
-  #recordAdded(images: readonly Image[]): readonly Image[] {
+  #recordAdded(images: readonly Image[]): void {
     for (const { digest } of images) {
       this.#addedAtMs.delete(digest);
       this.#addedAtMs.set(digest, this.#clock.wallMs());
     }
     for (const digest of [...this.#addedAtMs.keys()].slice(0, -addedMax)) this.#addedAtMs.delete(digest);
-    return images;
   }
 
   async *save(references: readonly string[]): AsyncGenerator<Uint8Array> {
     const { signal } = new AbortController();
+    for (const reference of references)
+      await withImageProblems(async () => this.#loaded?.resolver.updateTag(reference, signal));
     const pieces = this.#images.save(references, { signal });
     try {
       for (;;) {
@@ -147,13 +189,16 @@ export class NodeImages implements ImagesApi {
   }
 
   async *push(reference: string, destination: string): AsyncGenerator<ImageEvent> {
-    yield* withProgress(this.#clock, async (signal, onProgress) => [
-      await this.#images.push(reference, destination, { signal, onProgress }),
-    ]);
+    yield* withProgress(this.#clock, async (signal, onProgress) => {
+      await this.#loaded?.resolver.updateTag(reference, signal);
+      return [{ image: await this.#images.push(reference, destination, { signal, onProgress }) }];
+    });
   }
 
   remove(reference: string): Promise<PruneReport> {
-    return withImageProblems(() => this.#images.remove(reference));
+    return withImageProblems(
+      async () => (await this.#loaded?.remove(reference)) ?? this.#images.remove(reference),
+    );
   }
 
   prune(options: { readonly all: boolean }): Promise<PruneReport> {
@@ -194,7 +239,10 @@ function imagesInUse(
  */
 async function* withProgress(
   clock: Clock,
-  work: (signal: AbortSignal, onProgress: (progress: PullProgress) => void) => Promise<readonly Image[]>,
+  work: (
+    signal: AbortSignal,
+    onProgress: (progress: PullProgress) => void,
+  ) => Promise<readonly ImageResult[]>,
 ): AsyncGenerator<ImageEvent> {
   const abort = new AbortController();
   const status: { latest?: PullProgress; isOver: boolean } = { isOver: false };
@@ -213,7 +261,7 @@ async function* withProgress(
       delete status.latest;
       if (latest !== undefined) yield { kind: "progress", progress: latest };
     }
-    for (const image of await working) yield { kind: "done", image };
+    for (const result of await working) yield { kind: "done", ...result };
   } finally {
     abort.abort();
   }

@@ -16,11 +16,13 @@ import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import type { CsiHost } from "../../ports/csi.ts";
 import type { ScratchStore } from "../../ports/scratch-store.ts";
+import type { LoadResolver } from "../images/loaded/load-resolver.ts";
 
 export interface PromiseTableDriverPorts
   extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
   readonly turn: Turn;
   readonly images: ImageStore;
+  readonly loads: LoadResolver;
   readonly volumes: VolumeStore;
   readonly scratch: ScratchStore;
   /** Returns the address at which other nodes reach this node. */

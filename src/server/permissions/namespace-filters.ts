@@ -3,7 +3,7 @@
  * the text of all responses.
  */
 import { hasNamespace, type Caller } from "../../model/permissions/caller.ts";
-import { pulledName, splitVersion } from "../../model/images/image-name.ts";
+import { canonicalReference } from "../../model/images/image-name.ts";
 import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
@@ -54,11 +54,7 @@ export function filterMetrics(caller: Caller, family: MetricFamily): MetricFamil
 
 /** Returns whether one of the deployments uses this image. */
 export function isImageOf(deployments: readonly DeploymentView[], reference: string): boolean {
-  const normalize = (image: string): string => {
-    const { name, tag = "latest", digest } = splitVersion(image);
-    return digest === undefined ? `${pulledName(name)}:${tag}` : `${pulledName(name)}@${digest}`;
-  };
   return deployments.some(({ spec }) =>
-    imagesOf(spec.template).some((image) => normalize(image) === normalize(reference)),
+    imagesOf(spec.template).some((image) => canonicalReference(image) === canonicalReference(reference)),
   );
 }

@@ -319,6 +319,12 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
       const [images, isNamed] = await Promise.all([api.list(), ownImages()]);
       return images.filter(({ reference }) => isNamed(reference));
     },
+    async loaded() {
+      const images = await api.loaded();
+      if (images.length === 0) return images;
+      const isNamed = await ownImages();
+      return images.filter(({ reference }) => isNamed(reference));
+    },
     async inspect(reference) {
       if ((await ownImages())(reference)) return api.inspect(reference);
       throw new ProblemError({

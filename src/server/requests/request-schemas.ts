@@ -319,8 +319,12 @@ export const pullSchema = closedObject({
   pull: v.optional(choiceOf(pullPolicies), "missing"),
 });
 const absolutePath = v.pipe(text, v.startsWith("/", "expected an absolute path on the node's machine"));
-export const loadSchema = closedObject({ path: absolutePath, name: v.exactOptional(text) });
-export const uploadQuery = closedObject({ name: v.exactOptional(text) });
+export const loadSchema = closedObject({
+  path: absolutePath,
+  name: v.exactOptional(text),
+  local: v.exactOptional(flag),
+});
+export const uploadQuery = closedObject({ name: v.exactOptional(text), local: v.exactOptional(queryFlag) });
 export const saveSchema = closedObject({
   references: v.pipe(texts, v.minLength(1, "expected an image")),
 });

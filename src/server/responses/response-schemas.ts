@@ -18,16 +18,13 @@ import {
 } from "valibot";
 import type { ReplicaLogLine } from "../../api/containers.ts";
 import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../../api/fleet.ts";
-import type { ImageEvent } from "../../api/images.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import type { ImageDetails, PruneReport, StoredImage } from "../../model/images/image.ts";
 import { runsViewOf } from "../../wire/schemas/job.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { roles, type SelfView } from "../../model/permissions/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
 import { availabilities } from "../../model/fleet/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network/network-views.ts";
-import type { ResolvedTag } from "../../model/images/pin.ts";
 import { problemCodes, type Problem } from "../../model/problems/problem.ts";
 import { protocols } from "../../model/deployment/spec.ts";
 import type { DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
@@ -56,6 +53,7 @@ import { watchResponsesOf } from "./watch.ts";
 import { nodeViewOf } from "./node.ts";
 import type { AbandonedView } from "../../api/deployments.ts";
 import { documentResponses } from "./documents.ts";
+import { imageResponses } from "./images.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -128,25 +126,6 @@ const deployment: Checked<DiagnosedDeployment> = strictObject({
     "Problems and work in progress, most severe first; empty if the deployment is healthy. Excludes the problems that `/v1/network` reports.",
   ),
 });
-
-const image = {
-  reference: string(),
-  digest: string(),
-  layers: texts,
-  config: strictObject({
-    entrypoint: texts,
-    command: texts,
-    env: texts,
-    workingDirectory: string(),
-    user: string(),
-    stopSignal: exactOptional(string()),
-    volumes: exactOptional(texts),
-    isWasm: exactOptional(boolean()),
-  }),
-  sizeBytes: count,
-};
-
-const stored = { ...image, pulledAtMs: count, isInUse: boolean(), isReplaced: boolean() };
 
 const node = nodeViewOf(count, resources);
 
@@ -365,41 +344,7 @@ export const responses = {
   ...accessResponses,
   name: nameViewOf(rules),
   trace: traceViewOf(rules),
-  images: of<readonly StoredImage[]>(array(strictObject(stored))),
-  tags: of<readonly ResolvedTag[]>(
-    array(
-      strictObject({ image: string(), digest: exactOptional(string()), message: exactOptional(string()) }),
-    ),
-  ),
-  imagePorts: of<Pick<ImageDetails, "exposedPorts">>(strictObject({ exposedPorts: texts })),
-  prune: of<PruneReport>(strictObject({ images: texts, bytes: count })),
-  image: of<ImageDetails>(
-    strictObject({
-      ...stored,
-      platform: string(),
-      created: exactOptional(string()),
-      labels: record(string(), string()),
-      exposedPorts: texts,
-      healthCheck: exactOptional(
-        strictObject({
-          command: texts,
-          intervalMs: exactOptional(count),
-          timeoutMs: exactOptional(count),
-          retries: exactOptional(count),
-        }),
-      ),
-      layerDetails: array(strictObject({ digest: string(), diffId: string(), sizeBytes: count })),
-    }),
-  ),
-  imageEvent: of<ImageEvent>(
-    union([
-      strictObject({
-        kind: literal("progress"),
-        progress: strictObject({ bytes: count, bytesTotal: count, layersDone: count, layersTotal: count }),
-      }),
-      strictObject({ kind: literal("done"), image: strictObject(image) }),
-    ]),
-  ),
+  ...imageResponses,
   ...volumeResponsesOf(rules),
   ...storeResponses,
   ...documentResponses,

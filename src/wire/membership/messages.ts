@@ -56,6 +56,7 @@ export const memberMetaSchema = v.object({
     v.pipe(v.array(v.pipe(v.string(), v.maxLength(18))), v.maxLength(gossipedNetworksMax)),
   ),
   wireguard: v.exactOptional(wireguardSchema),
+  hasLoadedImages: v.exactOptional(v.literal(true)),
   hasFirewall: v.exactOptional(v.literal(true)),
   metricsListen: v.exactOptional(addressSchema),
   relays: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(4))),

@@ -56,6 +56,7 @@ import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
 import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
 import { readDocuments } from "./documents.ts";
+import { loadedImageMethods } from "./loaded-images.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -355,6 +356,7 @@ export const methods = {
   ...movingMethods,
   ...replicationMethods,
   ...storeMethods,
+  ...loadedImageMethods,
   readDocuments,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },

@@ -8,6 +8,7 @@ import type { Kind } from "./kind.ts";
 import { namespaces } from "./namespaces.ts";
 import { quotas } from "./quotas.ts";
 import { volumeHome } from "./volume-location.ts";
+import { loadedImages } from "./loaded-images.ts";
 
 const table = {
   charter,
@@ -17,6 +18,7 @@ const table = {
   "volume-home": volumeHome,
   access,
   quotas,
+  "loaded-images": loadedImages,
 };
 
 export type RecordKind = keyof typeof table;

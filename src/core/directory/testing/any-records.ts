@@ -49,6 +49,17 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
       plain,
     ),
   access: () => fc.record({ name, changes: fc.subarray(["a", "b", "c"]).chain(anyChanges) }, plain),
+  "loaded-images": () =>
+    fc.record(
+      {
+        ...{ slot: id, version: small, reference: name, sizeBytes: small, revision: small },
+        digest: id.map((hex) => `sha256:${hex}${hex}`),
+        architecture: fc.constantFrom("amd64", "arm64"),
+        isRemoved: fc.boolean(),
+        holders: fc.array(id, { maxLength: 2 }),
+      },
+      plain,
+    ),
   quotas: () => {
     const quota = fc.record(
       {

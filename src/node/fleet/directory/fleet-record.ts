@@ -32,6 +32,11 @@ export interface FleetRecordOptions<K extends RecordKind> {
   readonly kind: K;
   /** A description of the record for log messages. */
   readonly subject: string;
+  /**
+   * Set for a record that most fleets never write. The record is polled only while this returns true. It also
+   * stays out of the directory's own messages, which a node that lacks the kind would reject as a whole.
+   */
+  readonly isUsed?: () => boolean;
 }
 
 /**
@@ -153,7 +158,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#merge(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
-    if (merged.length > 0)
+    if (merged.length > 0 && this.#options.isUsed === undefined)
       directory.putAll(recordOf<RecordKind>(this.#ref, merged)).catch((error: unknown) => {
         logger.debug("failed to write entries to the directory", { kind, error: String(error) });
       });
@@ -219,6 +224,7 @@ export class FleetRecord<K extends RecordKind> {
    */
   async #poll(): Promise<number> {
     const { membership, peers } = this.#ports;
+    if (this.#options.isUsed?.() === false) return pollIntervalMs;
     if (!membership.isSettled) return fastPollIntervalMs;
     const directoryNodes = this.#directoryNodes();
     // Every directory node polls the other directory node nearest to the key, so that the directory nodes

@@ -27,6 +27,7 @@ export interface MetaGossipPorts {
   readonly labelsAndTaints: () => LabelsAndTaints;
   /** Returns undefined while any member would drop the field. */
   readonly runtimeBits: () => number | undefined;
+  readonly hasLoadedImages: () => boolean;
   /** How many replicas are promised here. */
   readonly promises: () => number;
   readonly gossip: (meta: MemberMeta) => void;
@@ -122,6 +123,7 @@ export class MetaGossip {
       ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
       ...omitUndefined({ metricsListen, runtimeBits: this.#ports.runtimeBits() }),
+      ...(this.#ports.hasLoadedImages() ? { hasLoadedImages: true } : {}),
       life: this.#bootId,
       ...(membership.isNew ? { isNew: true } : {}),
     });

@@ -7,10 +7,12 @@ import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
-import { ensurePinned, findPinned } from "../spec/pinned-images.ts";
+import { ensurePinned, hasPinned } from "../spec/pinned-images.ts";
+import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 
 export interface PreparationsPorts {
   readonly images: ImageStore;
+  readonly loads: LoadResolver;
   readonly clock: Clock;
 }
 
@@ -38,17 +40,17 @@ export class Preparations {
 
   async images(template: ReplicaTemplate, pins: readonly Pin[] = []): Promise<PreparationResponse> {
     if (!needsImages(template)) return { kind: "ready" };
-    const { images, clock } = this.#ports;
+    const { clock } = this.#ports;
     const needed = new Map<string, Promise<unknown>>();
     const keys = new Set<string>();
     for (const container of [...template.initContainers, ...template.containers]) {
       const pin = pinFor(pins, container.image);
       const key = `${container.pull} ${container.image} ${pin?.digest ?? ""}`;
       keys.add(key);
-      if (this.#pulls.has(key) || (await findPinned(images, container, pin)) !== undefined) continue;
+      if (this.#pulls.has(key) || (await hasPinned(this.#ports, container, pin))) continue;
       const state: { error?: unknown; isOver: boolean } = { isOver: false };
       this.#pulls.set(key, state);
-      const pulling = ensurePinned(images, container, pin, new AbortController().signal).then(
+      const pulling = ensurePinned(this.#ports, container, pin, new AbortController().signal).then(
         () => void (state.isOver = true),
         (error: unknown) => void Object.assign(state, { isOver: true, error }),
       );

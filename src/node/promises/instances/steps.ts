@@ -45,10 +45,12 @@ import { expandedContainer, expanderOf, type ExpansionContext } from "../spec/ex
 import { ExpansionError } from "../../../model/container/expansion.ts";
 import type { ProbeResult } from "../../../ports/prober.ts";
 import type { ScratchDirectories } from "./scratch-directories.ts";
+import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 
 export interface InstanceStepsPorts {
   readonly runtime: ContainerRuntime;
   readonly images: ImageStore;
+  readonly loads: LoadResolver;
   readonly fabric: Fabric;
   readonly volumes: VolumeStore;
   readonly clock: Clock;
@@ -295,7 +297,7 @@ export class InstanceSteps {
 
   async #pull(effect: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {
     if (!needsImages(effect.terms.template)) return { image: noImage };
-    return this.#abortable(effect, (signal) => ensurePinned(this.#ports.images, template, pin, signal));
+    return this.#abortable(effect, (signal) => ensurePinned(this.#ports, template, pin, signal));
   }
 
   async #abortable<T>(

@@ -10,6 +10,8 @@ import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/im
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import { digestReference } from "../../images/loaded/load-index.ts";
+import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 
 type Wanted = Pick<ContainerTemplate, "image" | "pull">;
 
@@ -19,28 +21,78 @@ export interface PinnedImage {
   readonly pin?: Pin;
 }
 
-/** Returns a suitable local image, without contacting a registry. */
-export async function findPinned(
-  images: ImageStore,
-  wanted: Wanted,
-  pin: Pin | undefined,
-): Promise<PinnedImage | undefined> {
-  if (pin === undefined) return wanted.pull === "always" ? undefined : findNamed(images, wanted);
-  const image = await images.find(pinnedReference(pin));
-  if (image !== undefined) return withOrigin(images, image, pin);
-  const named = pin.origin === "registry" ? undefined : await findNamed(images, wanted);
-  return named?.pin?.origin === "node" ? named : undefined;
+export interface ImageSources {
+  readonly images: ImageStore;
+  readonly loads: LoadResolver;
 }
 
-/** Returns the pinned image, pulling it if necessary. Rejects with ImageError. */
+/** Returns whether `ensurePinned` would download nothing. */
+export async function hasPinned(
+  sources: ImageSources,
+  wanted: Wanted,
+  pin: Pin | undefined,
+): Promise<boolean> {
+  const { images, loads } = sources;
+  const load = await loads.resolve(wanted.image, pin);
+  if (load === undefined) return (await findPinned(sources, wanted, pin)) !== undefined;
+  const own = loads.ownVariant(load);
+  return own !== undefined && (await images.find(digestReference(own))) !== undefined;
+}
+
+/** Returns the pinned image, from this node, other nodes or its registry. Rejects with ImageError. */
 export async function ensurePinned(
-  images: ImageStore,
+  sources: ImageSources,
   wanted: Wanted,
   pin: Pin | undefined,
   signal: AbortSignal,
 ): Promise<PinnedImage> {
-  const found = await findPinned(images, wanted, pin);
-  if (found !== undefined) return found;
+  return (
+    (await ensureLoaded(sources, wanted, pin, signal)) ??
+    (await findPinned(sources, wanted, pin)) ??
+    (await pullPinned(sources, wanted, pin, signal))
+  );
+}
+
+/** Returns the image if it was loaded for the fleet. */
+async function ensureLoaded(
+  sources: ImageSources,
+  wanted: Wanted,
+  pin: Pin | undefined,
+  signal: AbortSignal,
+): Promise<PinnedImage | undefined> {
+  const { loads } = sources;
+  const load = await loads.resolve(wanted.image, pin);
+  if (load === undefined) return undefined;
+  // A machine of another architecture may have loaded its own image of that name.
+  const named = loads.ownVariant(load) === undefined ? await findNamed(sources, wanted) : undefined;
+  if (named?.pin?.origin === "node") return named;
+  const image = { ...(await loads.ensure(load, signal)), reference: wanted.image };
+  return isTag(wanted.image)
+    ? { image, pin: { image: wanted.image, digest: load.digest, origin: "node" } }
+    : { image };
+}
+
+/** Returns a suitable local image, without contacting a registry. */
+async function findPinned(
+  sources: ImageSources,
+  wanted: Wanted,
+  pin: Pin | undefined,
+): Promise<PinnedImage | undefined> {
+  const { images } = sources;
+  if (pin === undefined) return wanted.pull === "always" ? undefined : findNamed(sources, wanted);
+  const image = await images.find(pinnedReference(pin));
+  if (image !== undefined) return withOrigin(images, image, pin);
+  const named = pin.origin === "registry" ? undefined : await findNamed(sources, wanted);
+  return named?.pin?.origin === "node" ? named : undefined;
+}
+
+async function pullPinned(
+  sources: ImageSources,
+  wanted: Wanted,
+  pin: Pin | undefined,
+  signal: AbortSignal,
+): Promise<PinnedImage> {
+  const { images } = sources;
   const { image: reference, pull } = wanted;
   if (pin !== undefined && pin.origin !== "node") {
     try {
@@ -51,15 +103,25 @@ export async function ensurePinned(
       );
     } catch (error) {
       if (!(error instanceof ImageError) || signal.aborted) throw error;
-      // The pull failed. Fall back to the local image with the same name if that image was loaded from an
+      // The pull failed. Fall back to the image with the same name if that image was loaded from an
       // archive, or if the pin's origin is unknown. This lets a node run without access to the registry.
-      const named = await findNamed(images, wanted);
+      const loaded = await ensureLoaded(sources, wanted, undefined, signal).catch(() => undefined);
+      const named = loaded ?? (await findNamed(sources, wanted));
       if (named !== undefined && (pin.origin === "unknown" || named.pin?.origin === "node")) return named;
       if (error.info.code !== "not-found") throw error;
       if (pin.origin === "registry") throw pinnedImageGoneError(pin, error);
     }
   }
-  return withPin(images, wanted, await images.ensure(reference, { signal, pull }));
+  // `findPinned` has rejected a local image of that name if the image is left over from a removed load.
+  const isLeftOver =
+    (await images.find(reference)) !== undefined && (await findNamed(sources, wanted)) === undefined;
+  if (isLeftOver && pull === "never")
+    throw new ImageError(`the loaded image ${reference} was removed`, { code: "not-here", reference });
+  return withPin(
+    images,
+    wanted,
+    await images.ensure(reference, { signal, pull: isLeftOver ? "always" : pull }),
+  );
 }
 
 /**
@@ -80,10 +142,16 @@ export async function withPins(images: ImageStore, record: PromiseTableRecord): 
   return { ...record, containers: await Promise.all(entries) };
 }
 
-/** Returns the local image that has the wanted name. */
-export async function findNamed(images: ImageStore, wanted: Wanted): Promise<PinnedImage | undefined> {
+/** Returns the local image that has the wanted name, unless it comes from a load that was removed. */
+export async function findNamed(
+  { images, loads }: ImageSources,
+  wanted: Wanted,
+): Promise<PinnedImage | undefined> {
   const image = await images.find(wanted.image);
-  return image === undefined ? undefined : withPin(images, wanted, image);
+  if (image === undefined) return undefined;
+  const isRemoved = isTag(wanted.image) && loads.isRemoved({ image: wanted.image, digest: image.digest });
+  if (isRemoved && (await images.pinOf(wanted.image, image.digest))?.origin === "node") return undefined;
+  return withPin(images, wanted, image);
 }
 
 /**

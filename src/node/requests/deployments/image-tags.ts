@@ -1,11 +1,18 @@
 /**
- * Resolution of image tags to digests, using the registries and the images that a user has pulled or loaded
- * on this node.
+ * Resolution of image tags to digests, using the fleet's loaded images, the registries, and the images that a
+ * user has pulled or loaded on this node.
  */
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
-import { distinctPins, pinsField, taggedOf, type Pin, type ResolvedTag } from "../../../model/images/pin.ts";
+import {
+  distinctPins,
+  pinFor,
+  pinsField,
+  taggedOf,
+  type Pin,
+  type ResolvedTag,
+} from "../../../model/images/pin.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -15,10 +22,12 @@ import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
 import { templateHashOf } from "../../../wire/encoding/digest.ts";
 import type { NodeImages } from "../../containers/node-images.ts";
 import { findNamed } from "../../promises/spec/pinned-images.ts";
+import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 
 export interface TagsPorts {
   readonly clock: Clock;
   readonly images: ImageStore;
+  readonly loads: LoadResolver;
   readonly nodeImages: Pick<NodeImages, "broughtAtMs">;
 }
 
@@ -40,12 +49,15 @@ export async function resolveTags(
   tags: readonly string[],
 ): Promise<Outcome<readonly ResolvedTag[], Problem>> {
   const { clock, images } = ports;
+  const loaded = await ports.loads.pinsOf(tags);
   const abort = new AbortController();
   const late = Promise.withResolvers<Omit<ResolvedTag, "image">>();
   const cancel = clock.at(clock.now() + registryTimeoutMs, () =>
     late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
   const resolveTag = async (image: string): Promise<ResolvedTag> => {
+    const pin = pinFor(loaded, image);
+    if (pin !== undefined) return { image, digest: pin.digest, isLoaded: true };
     const pending = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),
@@ -58,6 +70,16 @@ export async function resolveTags(
     cancel();
     abort.abort();
   }
+}
+
+/** Adds the pins of the template's loaded images, for the tags that the request does not pin. */
+export async function withLoadedPins(
+  { loads }: TagsPorts,
+  template: ReplicaTemplate,
+  { pins = [] }: WithPins,
+): Promise<WithPins> {
+  const loaded = await loads.pinsOf(taggedOf(template).map(({ image }) => image));
+  return pinsField(distinctPins([...pins, ...loaded]));
 }
 
 /** Returns the pins for a new deployment. */
@@ -80,8 +102,9 @@ export async function nextPins(
   if (declared !== undefined && templateHashOf(declared.template) === baseHash(held.templateHash))
     return pinsField(pins);
   const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
-  const localPins = await localImagePins(ports, (declared ?? held.spec).template, sinceMs);
-  return pinsField(distinctPins([...pins, ...localPins]));
+  const { template } = declared ?? held.spec;
+  const { pins: fleetPins = [] } = await withLoadedPins(ports, template, { pins });
+  return pinsField(distinctPins([...fleetPins, ...(await localImagePins(ports, template, sinceMs))]));
 }
 
 /**
@@ -89,17 +112,17 @@ export async function nextPins(
  * The user expects the tags to refer to those images.
  */
 async function localImagePins(
-  { images, nodeImages }: TagsPorts,
+  ports: TagsPorts,
   template: ReplicaTemplate,
   sinceMs: number,
 ): Promise<readonly Pin[]> {
   const pins: Pin[] = [];
   for (const container of taggedOf(template).filter(({ pull }) => pull !== "always")) {
-    const named = await findNamed(images, container).catch((error: unknown) => {
+    const named = await findNamed(ports, container).catch((error: unknown) => {
       if (error instanceof ImageError) return undefined;
       throw error;
     });
-    if (named?.pin !== undefined && (nodeImages.broughtAtMs(named.image.digest) ?? 0) > sinceMs)
+    if (named?.pin !== undefined && (ports.nodeImages.broughtAtMs(named.image.digest) ?? 0) > sinceMs)
       pins.push(named.pin);
   }
   return pins;

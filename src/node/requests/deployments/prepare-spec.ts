@@ -10,7 +10,7 @@ import { omitsContent, sealedSpec } from "../../cohorts/specs/sealed-spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { preserveRestartLabel } from "../../cohorts/specs/restart-label.ts";
 import { shareData, type SharedDataPorts } from "../volumes/shared-data.ts";
-import { firstPins, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
+import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 
@@ -45,6 +45,9 @@ export async function prepareSpec(
     });
     if (problem !== undefined) return refused(problem);
   }
-  const pins = current === "absent" ? firstPins(spec, options) : await nextPins(ports, spec, held, options);
+  const pins =
+    current === "absent"
+      ? firstPins(spec, await withLoadedPins(ports, spec.template, options))
+      : await nextPins(ports, spec, held, options);
   return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) });
 }

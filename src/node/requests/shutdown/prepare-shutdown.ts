@@ -14,12 +14,14 @@ import { waitForDrain } from "./wait-for-drain.ts";
 import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
 import { handOverCopies, type CopyHandoverPorts } from "./hand-over-copies.ts";
+import type { ImageCopies } from "../../images/loaded/image-copies.ts";
 
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
   readonly membership: Membership;
   readonly condition: OwnCondition;
   readonly promiseTable: PromiseTableDriver;
   readonly following: Following;
+  readonly imageCopies: Pick<ImageCopies, "handOver">;
   readonly network: Pick<Network, "leave"> | undefined;
 }
 
@@ -77,5 +79,6 @@ async function handWorkOver(
     condition.leaving(false);
     throw new ProblemError(neededProblem(name, stuck));
   }
+  if (!isForced) await ports.imageCopies.handOver();
   await withdrawAllReplicas(ports, peers.self, "its node leaves the fleet");
 }

@@ -1,0 +1,30 @@
+/** Images that a user has loaded from an archive for the whole fleet. */
+import type { Image } from "./image.ts";
+
+/** The number of nodes that keep a copy of a loaded image. */
+export const imageCopies = 3;
+
+/** The architecture of an image that runs on every node. */
+export const wasmArchitecture = "wasm";
+
+/** The image that a loaded tag refers to on one CPU architecture. */
+export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeBytes"> {
+  readonly architecture: string;
+  /**
+   * The digest that a new version of a deployment pins: that of the tag's last load on any architecture.
+   * Absent on a node that has since loaded the tag for itself alone.
+   */
+  readonly pinDigest?: string;
+  /** The names of the live nodes that keep a copy. */
+  readonly nodes: readonly string[];
+}
+
+/** The location of an image after a load. */
+export interface ImageDistribution {
+  /** True if other nodes do not fetch the image. */
+  readonly isLocal: boolean;
+  /** The names of the nodes that have confirmed a copy. */
+  readonly nodes: readonly string[];
+  /** Reasons why the image is local, has too few copies, or cannot run on some nodes. */
+  readonly warnings: readonly string[];
+}

@@ -1,0 +1,235 @@
+/** Keeps each loaded image on `imageCopies` nodes, and replaces a holder that drains, leaves or dies. */
+import type { Members } from "../../../core/cohort/messages.ts";
+import { compareText } from "../../../core/directory/kinds/kind.ts";
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { policyRefusal, type NodePolicy } from "../../../model/fleet/node-policy.ts";
+import { loadedImagesSince } from "../../../model/fleet/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
+import { imageCopies } from "../../../model/images/loaded-image.ts";
+import type { Pin } from "../../../model/images/pin.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import type { Logger } from "../../../ports/logger.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { digestReference, runsOn } from "./load-index.ts";
+import type { LoadResolver, LoadResolverPorts } from "./load-resolver.ts";
+
+export interface ImageCopiesPorts extends LoadResolverPorts {
+  readonly resolver: LoadResolver;
+  readonly clock: Clock;
+  readonly logger: Logger;
+  /** Returns the pins of the desired versions of the deployments whose cohorts this node is in. */
+  readonly desiredPins: () => readonly Pin[];
+}
+
+export interface CopyResult {
+  /** The nodes that have confirmed a copy, including this one. */
+  readonly nodes: readonly NodeId[];
+  /** The reasons why there are too few copies. */
+  readonly failures: readonly string[];
+}
+
+interface Node {
+  readonly id: NodeId;
+  readonly name: string;
+}
+
+const checkIntervalMs = 10_000;
+/** The delay before a failed repair is repeated with the same nodes. */
+const retryMs = 5 * 60_000;
+/** A node responds to a copy request after this time, even if the copy is still running. */
+const copyWaitMs = 2_000;
+const copyTimeoutMs = 10_000;
+const handOverMaxMs = 20_000;
+
+export class ImageCopies {
+  readonly #ports: ImageCopiesPorts;
+  readonly #policy: NodePolicy | undefined;
+  readonly #closing = new AbortController();
+  /** The copies that other nodes have requested, by slot. Each resolves with its failure, if any. */
+  readonly #incoming = new Map<string, Promise<{ readonly failure?: string }>>();
+  /** The last failed repair of each slot. */
+  readonly #failed = new Map<string, { readonly nodes: string; readonly retryAt: number }>();
+  #cancel: (() => void) | undefined;
+
+  constructor(ports: ImageCopiesPorts, policy: NodePolicy | undefined) {
+    this.#ports = ports;
+    this.#policy = policy;
+    ports.peers.handle(methods.copyLoadedImage, async (from, { slot, digest }) => {
+      const key = `${slot} ${digest}`;
+      const copying = this.#incoming.get(key) ?? this.#receive(from, slot, digest);
+      this.#incoming.set(key, copying);
+      const result = await Promise.race([copying, pause(ports.clock, copyWaitMs).then(() => undefined)]);
+      if (result !== undefined) this.#incoming.delete(key);
+      return { isDone: result !== undefined, ...result };
+    });
+  }
+
+  /** Starts the periodic check, which sends nothing while all holders are healthy. */
+  watch(): void {
+    const { clock } = this.#ports;
+    if (this.#cancel !== undefined || this.#closing.signal.aborted) return;
+    this.#cancel = clock.at(clock.now() + checkIntervalMs, () => {
+      void this.#check().finally(() => {
+        this.#cancel = undefined;
+        this.watch();
+      });
+    });
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#cancel?.();
+  }
+
+  /** Returns the current images of which this node is a holder. */
+  held(): readonly LoadEntry[] {
+    const { record, peers } = this.#ports;
+    return record.index.current().filter(({ holders }) => holders.includes(peers.self));
+  }
+
+  /** Copies an image that this node has to other nodes until there are enough holders, and records them. */
+  async replicate(entry: LoadEntry): Promise<CopyResult> {
+    const { record, peers } = this.#ports;
+    const waiting = [...this.#byPreference(entry)];
+    const confirmed: NodeId[] = [];
+    const failures: string[] = [];
+    const copyOnce = async (): Promise<void> => {
+      for (let node = waiting.shift(); node !== undefined; node = waiting.shift()) {
+        const failure = await this.#send(entry, node.id).catch(errorMessage);
+        if (failure === undefined) return void confirmed.push(node.id);
+        failures.push(`${node.name} has no copy: ${failure}`);
+      }
+    };
+    await Promise.all(Array.from({ length: imageCopies }, copyOnce));
+    this.#closing.signal.throwIfAborted();
+    const nodes = [...new Set([...confirmed, peers.self])];
+    // A holder without a replacement stays listed, so that it still keeps its copy if it comes back.
+    await record.setHolders(entry, [...new Set([...nodes, ...entry.holders])].slice(0, imageCopies));
+    return { nodes, failures: confirmed.length < imageCopies ? failures : [] };
+  }
+
+  /** Replaces this node as a holder. Call this after the node has announced that it is leaving. */
+  async handOver(): Promise<void> {
+    const { clock } = this.#ports;
+    const copies = this.held().map((entry) => this.#attempt(entry, () => this.#replicateOrThrow(entry)));
+    if (copies.length === 0) return;
+    const late = Promise.withResolvers<void>();
+    const cancel = clock.at(clock.now() + handOverMaxMs, late.resolve);
+    await Promise.race([Promise.all(copies), late.promise]);
+    cancel();
+  }
+
+  async #check(): Promise<void> {
+    const { record, resolver, desiredPins, fleet } = this.#ports;
+    if (!record.hasCaughtUp) return;
+    const { alive } = fleet();
+    for (const entry of record.index.current()) await this.#attempt(entry, () => this.#repair(entry, alive));
+    // Holders keep only a tag's current image. A cohort keeps an older image that its deployment still needs.
+    for (const { image, digest, origin } of desiredPins()) {
+      const pinned = origin === "node" ? record.index.pinned(image, digest) : undefined;
+      const entry = pinned && resolver.ownVariant(pinned);
+      if (entry !== undefined && !record.index.isCurrent(entry) && this.#refusal(entry) === undefined)
+        await this.#attempt(entry, () => resolver.ensure(entry, this.#closing.signal));
+    }
+  }
+
+  /** Runs `work` unless it has recently failed with the same nodes, and logs a failure. */
+  async #attempt(entry: LoadEntry, work: () => Promise<unknown>): Promise<void> {
+    const { clock, logger } = this.#ports;
+    const nodes = (): string =>
+      this.#eligible(entry)
+        .map(({ id }) => id)
+        .join();
+    const failed = this.#failed.get(entry.slot);
+    if (this.#closing.signal.aborted) return;
+    if (failed !== undefined && clock.now() < failed.retryAt && failed.nodes === nodes()) return;
+    try {
+      await work();
+      this.#failed.delete(entry.slot);
+    } catch (error) {
+      this.#failed.set(entry.slot, { nodes: nodes(), retryAt: clock.now() + retryMs });
+      logger.warn("cannot copy a loaded image", { image: entry.reference, error: errorMessage(error) });
+    }
+  }
+
+  /** The first live holder repairs an image. Without a live holder, every node that has the image does. */
+  async #repair(entry: LoadEntry, alive: Members["alive"]): Promise<void> {
+    const { images, peers, resolver } = this.#ports;
+    if (entry.holders.includes(peers.self)) await resolver.ensure(entry, this.#closing.signal);
+    const first = entry.holders.find((holder) => alive.some(({ id }) => id === holder)) ?? peers.self;
+    if (first !== peers.self) return;
+    const eligible = this.#eligible(entry, alive);
+    const healthy = eligible.filter(({ id }) => entry.holders.includes(id));
+    if (healthy.length >= Math.min(imageCopies, eligible.length)) return;
+    if ((await images.find(digestReference(entry))) !== undefined) await this.#replicateOrThrow(entry);
+  }
+
+  async #replicateOrThrow(entry: LoadEntry): Promise<void> {
+    const { failures } = await this.replicate(entry);
+    if (failures.length > 0) throw new Error(failures.join("; "));
+  }
+
+  #eligible(entry: LoadEntry, alive = this.#ports.fleet().alive): Members["alive"] {
+    return alive.filter(
+      ({ architecture, isLeaving, protocol = 0 }) =>
+        runsOn(entry, architecture) && isLeaving !== true && protocol >= loadedImagesSince,
+    );
+  }
+
+  /**
+   * Returns the holders first, and then nodes of zones without a holder. All images of a repository prefer
+   * the same nodes, which already have most of the layers.
+   */
+  #byPreference(entry: LoadEntry): readonly Node[] {
+    const repository = pulledName(splitVersion(entry.reference).name);
+    const isHolder = ({ id }: Node): boolean => entry.holders.includes(id);
+    const nodes = this.#eligible(entry)
+      .map((node) => ({ ...node, rank: isHolder(node) ? "" : sha256Hex(`${repository} ${node.id}`) }))
+      .toSorted((a, b) => compareText(a.rank, b.rank));
+    const firstOfZones = [...Map.groupBy(nodes, ({ zone }) => zone).values()].flatMap((all) =>
+      all.slice(0, 1),
+    );
+    return [...new Set([...nodes.filter(isHolder), ...firstOfZones, ...nodes])];
+  }
+
+  /** Resolves once `node` has the image, or with the reason why it has not. */
+  async #send({ slot, digest }: LoadEntry, node: NodeId): Promise<string | undefined> {
+    const { peers } = this.#ports;
+    if (node === peers.self) return undefined;
+    for (;;) {
+      const { isDone, failure } = await peers.call(
+        node,
+        methods.copyLoadedImage,
+        { slot, digest },
+        copyTimeoutMs,
+      );
+      if (isDone) return failure;
+    }
+  }
+
+  async #receive(from: NodeId, slot: string, digest: string): Promise<{ readonly failure?: string }> {
+    const { peers, record, resolver } = this.#ports;
+    const find = () => record.index.entries.find((one) => one.slot === slot && one.digest === digest);
+    if (find() === undefined) await record.read();
+    const entry = find();
+    if (entry === undefined) return { failure: "the record of the image has not reached it" };
+    if (!this.#eligible(entry).some(({ id }) => id === peers.self)) return { failure: "it is draining" };
+    const refusal = this.#refusal(entry);
+    if (refusal !== undefined) return { failure: `its policy ${refusal}` };
+    return resolver.fetch(entry, [from], this.#closing.signal).then(
+      () => ({}),
+      (error: unknown) => ({ failure: errorMessage(error) }),
+    );
+  }
+
+  #refusal({ reference }: LoadEntry): string | undefined {
+    const refuseImages = this.#policy?.refuseImages ?? [];
+    return policyRefusal(
+      { refuseImages, refuseNamespaces: [], refuseAccess: [] },
+      { images: [reference], namespace: "" },
+    );
+  }
+}

@@ -1,0 +1,79 @@
+/** Lookups in the record of loaded images: which image a tag or a pin refers to on an architecture. */
+import { compareText } from "../../../core/directory/kinds/kind.ts";
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import { canonicalReference } from "../../../model/images/image-name.ts";
+import { wasmArchitecture } from "../../../model/images/loaded-image.ts";
+import { pinnedReference } from "../../../model/images/pin.ts";
+
+export function runsOn(entry: Pick<LoadEntry, "architecture">, architecture: string | undefined): boolean {
+  return entry.architecture === architecture || entry.architecture === wasmArchitecture;
+}
+
+export function digestReference({ reference, digest }: Pick<LoadEntry, "reference" | "digest">): string {
+  return pinnedReference({ image: reference, digest });
+}
+
+export class LoadIndex {
+  /** All entries, newest first. */
+  readonly entries: readonly LoadEntry[];
+  readonly #byTag: ReadonlyMap<string, readonly LoadEntry[]>;
+  readonly #byDigest: ReadonlyMap<string, readonly LoadEntry[]>;
+
+  constructor(entries: readonly LoadEntry[]) {
+    this.entries = entries.toSorted((a, b) => b.version - a.version || compareText(a.slot, b.slot));
+    this.#byTag = Map.groupBy(this.entries, ({ reference }) => canonicalReference(reference));
+    this.#byDigest = Map.groupBy(this.entries, (entry) => canonicalReference(digestReference(entry)));
+  }
+
+  /** Returns the loads of a tag or of `NAME@DIGEST`, newest first. Includes removed loads. */
+  loadsOf(reference: string): readonly LoadEntry[] {
+    const key = canonicalReference(reference);
+    return this.#byTag.get(key) ?? this.#byDigest.get(key) ?? [];
+  }
+
+  /** Returns the last load of a tag for each architecture, newest first. */
+  currentOf(tag: string): readonly LoadEntry[] {
+    const current: LoadEntry[] = [];
+    for (const entry of this.#byTag.get(canonicalReference(tag)) ?? []) {
+      if (entry.isRemoved) break;
+      if (!current.some((newer) => runsOn(newer, entry.architecture))) current.push(entry);
+    }
+    return current;
+  }
+
+  current(): readonly LoadEntry[] {
+    return [...this.#byTag.keys()].flatMap((tag) => this.currentOf(tag));
+  }
+
+  isCurrent({ reference, digest }: LoadEntry): boolean {
+    return this.currentOf(reference).some((entry) => entry.digest === digest);
+  }
+
+  pinned(tag: string, digest: string): LoadEntry | undefined {
+    return this.loadsOf(tag).find((entry) => entry.digest === digest);
+  }
+
+  /**
+   * Returns the image that an architecture runs for a pinned load: the one that was current at the time of
+   * that load, or else the first later one.
+   */
+  variantOf(pinned: LoadEntry, architecture: string): LoadEntry | undefined {
+    if (runsOn(pinned, architecture)) return pinned;
+    const fitting = this.loadsOf(pinned.reference).filter(
+      (entry) => runsOn(entry, architecture) && (pinned.isRemoved || !entry.isRemoved),
+    );
+    return fitting.find(({ version }) => version <= pinned.version) ?? fitting.at(-1);
+  }
+
+  /**
+   * Returns the entry that a new load may overwrite: the oldest removed one, or else the oldest replaced one
+   * of the tag with the most loads.
+   */
+  obsolete(): LoadEntry | undefined {
+    const current = new Set(this.current());
+    const byLoads = [...this.#byTag.values()].toSorted((a, b) => a.length - b.length).flat();
+    return (
+      this.entries.findLast(({ isRemoved }) => isRemoved) ?? byLoads.findLast((one) => !current.has(one))
+    );
+  }
+}

@@ -1,0 +1,153 @@
+/**
+ * The record of the images that were loaded for the fleet. Every node holds the record, so a replica starts
+ * without a lookup. No node synchronizes the record until the fleet's first load.
+ */
+import * as v from "valibot";
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { canonicalReference } from "../../../model/images/image-name.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
+import { FleetRecord, type FleetRecordPorts } from "../../fleet/directory/fleet-record.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
+import { PersistedRecord } from "../../turn/persisted-record.ts";
+import { LoadIndex } from "./load-index.ts";
+
+export interface LoadRecordPorts extends FleetRecordPorts {
+  readonly membership: Membership;
+  readonly recordChanged: () => void;
+}
+
+type Load = Pick<LoadEntry, "reference" | "digest" | "architecture" | "sizeBytes">;
+
+export const loadsMax = 1_000;
+const writeAttemptsMax = 3;
+
+export class LoadRecord {
+  readonly #ports: LoadRecordPorts;
+  readonly #record: FleetRecord<"loaded-images">;
+  readonly #storedOverrides: PersistedRecord<Record<string, number>>;
+  /** For each tag that was also loaded for this node alone, the tag's newest version at that time. */
+  #overrides: Record<string, number> = {};
+  #index = new LoadIndex([]);
+  #isGossiped = false;
+
+  constructor(ports: LoadRecordPorts) {
+    this.#ports = ports;
+    const isUsed = (): boolean => this.#isUsed();
+    this.#record = new FleetRecord(ports, { kind: "loaded-images", subject: "the loaded images", isUsed });
+    this.#record.listen(() => {
+      this.#index = new LoadIndex(this.#record.entries);
+      ports.recordChanged();
+    });
+    this.#storedOverrides = new PersistedRecord(ports, {
+      key: "local-loads",
+      schema: v.record(v.string(), v.number()),
+      subject: "the images loaded for this node alone",
+    });
+    ports.membership.listen((event) => {
+      if ("member" in event && event.member.meta.hasLoadedImages === true) this.#isGossiped = true;
+    });
+  }
+
+  async start(): Promise<void> {
+    this.#overrides = (await this.#storedOverrides.read()) ?? {};
+    await this.#record.start();
+  }
+
+  close(): void {
+    this.#record.close();
+  }
+
+  get index(): LoadIndex {
+    return this.#index;
+  }
+
+  get hasCaughtUp(): boolean {
+    return this.#record.hasCaughtUp;
+  }
+
+  /** Synchronizes with the directory nodes, if the fleet has ever loaded an image. */
+  async read(): Promise<void> {
+    if (this.#isUsed()) await this.#record.read();
+  }
+
+  /** Like `read`, but only on a node that has not synchronized since its start. */
+  async catchUp(): Promise<void> {
+    if (!this.hasCaughtUp) await this.read();
+  }
+
+  /** Points the tag to an image that this node has. */
+  async add(load: Load): Promise<LoadEntry> {
+    await this.#record.read();
+    // The responses to a broadcast may reveal a load with a higher version.
+    for (let attempt = 0; attempt < writeAttemptsMax; attempt += 1) {
+      await this.#write([this.#currentLike(load) ?? this.#newEntry(load)]);
+      const entry = this.#currentLike(load);
+      if (entry !== undefined) return entry;
+    }
+    throw new ProblemError({
+      code: "conflict",
+      message: `another image was loaded as ${load.reference} at the same time, and took precedence`,
+      next: "run the command again to replace that image",
+    });
+  }
+
+  async remove(tag: string): Promise<void> {
+    await this.#write(this.#index.loadsOf(tag).map((entry) => ({ ...entry, isRemoved: true })));
+  }
+
+  async setHolders({ slot, version }: LoadEntry, holders: readonly NodeId[]): Promise<void> {
+    const entry = this.#record.get(slot);
+    if (entry?.version !== version || entry.holders.toSorted().join() === holders.toSorted().join()) return;
+    await this.#write([{ ...entry, holders, revision: entry.revision + 1 }]);
+  }
+
+  /** Returns whether this node's own image of that name was loaded after the fleet's. */
+  isOverridden(tag: string): boolean {
+    const version = this.#overrides[canonicalReference(tag)];
+    return version !== undefined && version === this.#index.loadsOf(tag)[0]?.version;
+  }
+
+  async setOverridden(tag: string, isOverridden: boolean): Promise<void> {
+    const [newest] = this.#index.loadsOf(tag);
+    if (newest === undefined || this.isOverridden(tag) === isOverridden) return;
+    const key = canonicalReference(tag);
+    const others = Object.entries(this.#overrides).filter(([one]) => one !== key && this.isOverridden(one));
+    this.#overrides = { ...Object.fromEntries(others), ...(isOverridden ? { [key]: newest.version } : {}) };
+    await this.#storedOverrides.save(this.#overrides);
+  }
+
+  #isUsed(): boolean {
+    return this.#isGossiped || this.#index.entries.length > 0;
+  }
+
+  async #write(entries: readonly LoadEntry[]): Promise<void> {
+    await this.#record.broadcast(entries);
+    await this.#record.save();
+  }
+
+  #currentLike({ reference, digest, architecture }: Load): LoadEntry | undefined {
+    return this.#index
+      .currentOf(reference)
+      .find((one) => one.digest === digest && one.architecture === architecture);
+  }
+
+  #newEntry(load: Load): LoadEntry {
+    const { clock, peers } = this.#ports;
+    const { entries } = this.#index;
+    const version = Math.max(Math.floor(clock.wallMs()), (entries[0]?.version ?? 0) + 1);
+    const slot =
+      entries.length < loadsMax
+        ? sha256Hex(`${peers.self} ${version}`).slice(0, 32)
+        : this.#index.obsolete()?.slot;
+    if (slot === undefined)
+      throw new ProblemError({
+        code: "conflict",
+        message: `${load.reference} was loaded on this node only: the fleet has ${loadsMax} loaded images, which is the limit`,
+        ...advise`remove the ones that you no longer need, and load it again; ${{ kind: "list-images" }} lists them`,
+      });
+    return { ...load, slot, version, isRemoved: false, holders: [peers.self], revision: 0 };
+  }
+}

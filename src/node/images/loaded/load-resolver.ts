@@ -1,0 +1,173 @@
+/** Resolves tags and pins to the images that were loaded for the fleet, and fetches those from other nodes. */
+import type { Members } from "../../../core/cohort/messages.ts";
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Image } from "../../../model/images/image.ts";
+import { isTag, shortDigest, type Pin } from "../../../model/images/pin.ts";
+import { commandName } from "../../../model/problems/advice-text.ts";
+import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { digestReference, runsOn } from "./load-index.ts";
+import type { LoadRecord } from "./load-record.ts";
+
+export interface LoadResolverPorts {
+  readonly record: LoadRecord;
+  readonly images: ImageStore;
+  readonly peers: Peers;
+  readonly fleet: () => Members;
+}
+
+interface Source {
+  readonly node: NodeId;
+  readonly exposedPorts: readonly string[];
+}
+
+const findTimeoutMs = 2_000;
+/** The number of nodes that are asked for an image at the same time. */
+const findBatch = 16;
+
+export class LoadResolver {
+  readonly #ports: LoadResolverPorts;
+  readonly #architecture: string;
+
+  constructor(ports: LoadResolverPorts, architecture: string) {
+    this.#ports = ports;
+    this.#architecture = architecture;
+    ports.peers.handle(methods.findLoadedImage, async (_from, image) => {
+      const reference = digestReference(image);
+      if ((await ports.images.find(reference)) === undefined) return {};
+      return { exposedPorts: (await ports.images.inspect(reference)).exposedPorts };
+    });
+  }
+
+  /** Returns the pins that new versions get for those of `tags` that are loaded. */
+  async pinsOf(tags: readonly string[]): Promise<readonly Pin[]> {
+    if (tags.length > 0) await this.#ports.record.catchUp();
+    return tags.flatMap((image): readonly Pin[] => {
+      const entry = this.#newest(image);
+      return entry === undefined ? [] : [{ image, digest: entry.digest, origin: "node" }];
+    });
+  }
+
+  /** Returns the load that a reference with this pin means, or undefined if the image has another source. */
+  async resolve(reference: string, pin?: Pin): Promise<LoadEntry | undefined> {
+    const { record, images } = this.#ports;
+    if (pin === undefined) {
+      if (!isTag(reference) && (await images.find(reference)) !== undefined) return undefined;
+      await record.catchUp();
+      return this.#newest(reference);
+    }
+    if (pin.origin !== "node") return undefined;
+    const known = record.index.pinned(reference, pin.digest);
+    if (known !== undefined) return known;
+    if ((await images.find(digestReference({ reference, digest: pin.digest }))) !== undefined)
+      return undefined;
+    // The award may have arrived before the entry.
+    await record.read();
+    return record.index.pinned(reference, pin.digest) ?? this.#newest(reference);
+  }
+
+  /** Returns whether a local image has its tag only from a load that the fleet has since removed. */
+  isRemoved({ image, digest }: Pick<Pin, "image" | "digest">): boolean {
+    const { record } = this.#ports;
+    return record.index.pinned(image, digest)?.isRemoved === true && !record.isOverridden(image);
+  }
+
+  /** Returns the image that this node runs for a load, if the tag was loaded for its architecture. */
+  ownVariant(load: LoadEntry): LoadEntry | undefined {
+    return this.#ports.record.index.variantOf(load, this.#architecture);
+  }
+
+  /** Returns this node's image for a load, and fetches it if necessary. Rejects with ImageError. */
+  async ensure(load: LoadEntry, signal: AbortSignal): Promise<Image> {
+    const entry = this.ownVariant(load);
+    if (entry === undefined) throw this.#noPlatform(load);
+    const local = await this.#ports.images.find(digestReference(entry));
+    if (local !== undefined) return local;
+    const holders = this.#liveHolders(entry);
+    // If the holders fail, a node that has run the image may still have it.
+    const fetched =
+      holders.length === 0 ? undefined : await this.fetch(entry, holders, signal).catch(() => undefined);
+    if (fetched !== undefined) return fetched;
+    const sources = await this.#search(entry);
+    return this.fetch(
+      entry,
+      sources.map(({ node }) => node),
+      signal,
+    );
+  }
+
+  fetch(entry: LoadEntry, nodes: readonly NodeId[], signal: AbortSignal): Promise<Image> {
+    const { images, record } = this.#ports;
+    const isTagged = record.index.isCurrent(entry) && !record.isOverridden(entry.reference);
+    return images.ensure(entry.reference, { signal, digest: entry.digest, from: { nodes, isTagged } });
+  }
+
+  /** Points this node's tag to the fleet's image, if the tag is loaded. Rejects with ImageError. */
+  async updateTag(reference: string, signal: AbortSignal): Promise<void> {
+    const load = await this.resolve(reference);
+    const entry = load && this.ownVariant(load);
+    if (entry === undefined) return;
+    await this.ensure(entry, signal);
+    await this.fetch(entry, [], signal);
+  }
+
+  /** Returns a loaded image's `EXPOSE` ports without fetching the image. Rejects with ImageError. */
+  async exposedPorts(reference: string): Promise<readonly string[] | undefined> {
+    const entry = await this.resolve(reference);
+    if (entry === undefined) return undefined;
+    const [holder] = await this.#query(entry, this.#liveHolders(entry));
+    return (holder ?? (await this.#search(entry))[0])?.exposedPorts;
+  }
+
+  #newest(reference: string): LoadEntry | undefined {
+    const { record } = this.#ports;
+    if (record.isOverridden(reference)) return undefined;
+    const [entry] = record.index.loadsOf(reference);
+    return entry?.isRemoved === false ? entry : undefined;
+  }
+
+  #liveHolders({ holders }: LoadEntry): readonly NodeId[] {
+    const { fleet, peers } = this.#ports;
+    return fleet().alive.flatMap(({ id }) => (id !== peers.self && holders.includes(id) ? [id] : []));
+  }
+
+  /** Returns some nodes that have the image. Rejects with ImageError if there is none. */
+  async #search(entry: LoadEntry): Promise<readonly Source[]> {
+    const { alive, suspect } = this.#ports.fleet();
+    const nodes = [...alive.filter(({ architecture }) => runsOn(entry, architecture)), ...suspect].map(
+      ({ id }) => id,
+    );
+    for (let at = 0; at < nodes.length; at += findBatch) {
+      const sources = await this.#query(entry, nodes.slice(at, at + findBatch));
+      if (sources.length > 0) return sources;
+    }
+    throw new ImageError(
+      `no reachable machine has the loaded image ${entry.reference} (${shortDigest(entry.digest)}); load it again with ${commandName("load-image")}`,
+      { code: "not-here", reference: entry.reference },
+    );
+  }
+
+  async #query({ reference, digest }: LoadEntry, nodes: readonly NodeId[]): Promise<readonly Source[]> {
+    const calls = this.#ports.peers.callEach(
+      nodes,
+      methods.findLoadedImage,
+      { reference, digest },
+      findTimeoutMs,
+    );
+    const responses = await Promise.all(calls.map((call) => call.catch(() => undefined)));
+    return nodes.flatMap((node, at) => {
+      const exposedPorts = responses[at]?.exposedPorts;
+      return exposedPorts === undefined ? [] : [{ node, exposedPorts }];
+    });
+  }
+
+  #noPlatform({ reference, architecture }: LoadEntry): ImageError {
+    const wanted = this.#architecture;
+    return new ImageError(
+      `${reference} was loaded for ${architecture}, but this machine is ${wanted}; load an image for ${wanted} under the same name`,
+      { code: "no-platform", reference, wanted, offered: [architecture] },
+    );
+  }
+}

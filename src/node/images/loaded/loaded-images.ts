@@ -1,0 +1,251 @@
+/** The fleet-wide part of the image requests: publishing, listing and removing loaded images. */
+import { fleetOf, outdatedNodeNames } from "../../../core/cohort/fleet.ts";
+import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
+import { allKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { imagesOf } from "../../../model/deployment/template.ts";
+import { loadedImagesSince } from "../../../model/fleet/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { Image, PruneReport, StoredImage } from "../../../model/images/image.ts";
+import {
+  wasmArchitecture,
+  type ImageDistribution,
+  type LoadedImage,
+} from "../../../model/images/loaded-image.ts";
+import { pinFor } from "../../../model/images/pin.ts";
+import { advise } from "../../../model/problems/advice-text.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { pause } from "../../../ports/clock.ts";
+import { ImageError, type ImageUse } from "../../../ports/image-store.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { AgentOptions } from "../../options.ts";
+import { ImageCopies, type ImageCopiesPorts } from "./image-copies.ts";
+import { digestReference, runsOn } from "./load-index.ts";
+import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
+import { LoadResolver } from "./load-resolver.ts";
+
+export type LoadedImagesPorts = LoadRecordPorts &
+  Omit<ImageCopiesPorts, "record" | "resolver"> & {
+    readonly deployments: () => Promise<readonly ListedDeployment[]>;
+  };
+
+type Options = Pick<AgentOptions, "name" | "architecture" | "policy">;
+
+const deleteTimeoutMs = 10_000;
+const settlePollMs = 100;
+
+export class LoadedImages {
+  readonly record: LoadRecord;
+  readonly resolver: LoadResolver;
+  readonly copies: ImageCopies;
+  readonly #ports: LoadedImagesPorts;
+  readonly #options: Options;
+
+  constructor(ports: LoadedImagesPorts, options: Options) {
+    this.#ports = ports;
+    this.#options = options;
+    const recordChanged = (): void => {
+      this.copies.watch();
+      ports.recordChanged();
+    };
+    const record = (this.record = new LoadRecord({ ...ports, recordChanged }));
+    const resolver = (this.resolver = new LoadResolver({ ...ports, record }, options.architecture));
+    this.copies = new ImageCopies({ ...ports, record, resolver }, options.policy);
+    ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference }) => ({
+      bytes: await this.#deleteCopies(reference),
+    }));
+  }
+
+  /** Whether this node gossips `hasLoadedImages`. */
+  get isAdvertised(): boolean {
+    return this.record.index.entries.length > 0 && this.#nodesBehind().length === 0;
+  }
+
+  close(): void {
+    this.copies.close();
+    this.record.close();
+  }
+
+  /** Makes an image that this node has just loaded available to the fleet, unless `isLocal` is set. */
+  async publish(image: Image, isLocal: boolean, signal: AbortSignal): Promise<ImageDistribution> {
+    const { clock, membership } = this.#ports;
+    const { reference, digest, sizeBytes } = image;
+    if (isLocal) return this.#keepLocal(reference, []);
+    if (!digestReference(image).endsWith(digest))
+      return this.#keepLocal(reference, [
+        "other machines cannot fetch the image by this name; load it under a tag",
+      ]);
+    while (!membership.isSettled && !signal.aborted) await pause(clock, settlePollMs);
+    signal.throwIfAborted();
+    const behind = this.#nodesBehind();
+    if (behind.length > 0)
+      return this.#keepLocal(reference, [
+        `other machines cannot fetch the image until you upgrade ${behind.join(", ")}; load it on each machine that may run it`,
+      ]);
+    const architecture = image.config.isWasm === true ? wasmArchitecture : this.#options.architecture;
+    const entry = await this.record.add({ reference, digest, architecture, sizeBytes });
+    await this.record.setOverridden(reference, false);
+    const { nodes, failures } = await this.copies.replicate(entry);
+    return {
+      isLocal: false,
+      nodes: this.#namesOf(nodes),
+      warnings: [...failures, ...this.#missingVariants(entry)],
+    };
+  }
+
+  async list(): Promise<readonly LoadedImage[]> {
+    await this.record.catchUp();
+    const { index } = this.record;
+    const isAlive = (id: NodeId): boolean => this.#ports.membership.member(id)?.status === "alive";
+    return index.current().map(({ reference, digest, architecture, sizeBytes, holders }) => ({
+      ...{ reference, digest, architecture, sizeBytes },
+      ...(this.record.isOverridden(reference)
+        ? {}
+        : { pinDigest: index.currentOf(reference)[0]?.digest ?? digest }),
+      nodes: this.#namesOf(holders.filter(isAlive)),
+    }));
+  }
+
+  /** Makes the tag refer to its registry again. Versions that have pinned the loaded image keep it. */
+  async withdraw(tag: string): Promise<void> {
+    await this.record.read();
+    if (this.record.index.currentOf(tag).length > 0) await this.record.remove(tag);
+  }
+
+  /** Removes a loaded tag and its copies from the fleet. Returns undefined if the tag is not loaded. */
+  async remove(reference: string): Promise<PruneReport | undefined> {
+    const { fleet, images, peers } = this.#ports;
+    await this.record.read();
+    if (this.record.isOverridden(reference)) {
+      const report = (await images.find(reference)) && (await images.remove(reference));
+      await this.record.setOverridden(reference, false);
+      if (report !== undefined) return report;
+    }
+    if (this.record.index.currentOf(reference).length === 0) return void this.#refuseHeld(reference);
+    await this.#refuseUsed(reference);
+    await this.record.remove(reference);
+    const nodes = fleet().alive.flatMap(({ id, protocol = 0 }) =>
+      protocol >= loadedImagesSince ? [id] : [],
+    );
+    const calls = peers.callEach(nodes, methods.deleteLoadedImage, { reference }, deleteTimeoutMs);
+    const freed = await Promise.all(calls.map((call) => call.catch(() => ({ bytes: 0 }))));
+    return { images: [reference], bytes: freed.reduce((sum, { bytes }) => sum + bytes, 0) };
+  }
+
+  /** Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures. */
+  protect(use: ImageUse): ImageUse {
+    const withVariants = (references: Iterable<string>): readonly string[] =>
+      [...references].flatMap((reference) => {
+        const [load] = this.record.index.loadsOf(reference);
+        const own = load && this.resolver.ownVariant(load);
+        return own === undefined || own === load ? [reference] : [reference, digestReference(own)];
+      });
+    const references = [...withVariants(use.references), ...this.copies.held().map(digestReference)];
+    return { ...use, references, kept: withVariants(use.kept ?? []) };
+  }
+
+  /**
+   * Corrects the store's view of local images. A copy for the fleet is in use only if `use` lists it, and an
+   * image is replaced if a newer one was loaded on another node.
+   */
+  withStatus(images: readonly StoredImage[], use: ImageUse): readonly StoredImage[] {
+    const { index } = this.record;
+    const held = new Set(this.copies.held().map(({ digest }) => digest));
+    const named = [...use.references, ...(use.kept ?? [])].flatMap((one) => index.loadsOf(one).slice(0, 1));
+    const used = new Set([...use.digests, ...named.map((load) => this.resolver.ownVariant(load)?.digest)]);
+    return images.map((image) => {
+      const { reference, digest } = image;
+      const current = index.currentOf(reference).find((entry) => runsOn(entry, this.#options.architecture));
+      const isOutdated =
+        current !== undefined && current.digest !== digest && !this.record.isOverridden(reference);
+      const isInUse = image.isInUse && (!held.has(digest) || used.has(digest));
+      return { ...image, isInUse, isReplaced: image.isReplaced || isOutdated };
+    });
+  }
+
+  /** Returns the names of the other live nodes that can load an image for one of these platforms. */
+  nodesFor(platforms: readonly string[]): readonly string[] {
+    const architectures = new Set(platforms.map((platform) => platform.split("/")[1]));
+    const fitting = this.#ports
+      .fleet()
+      .alive.filter(
+        ({ id, architecture }) => id !== this.#ports.peers.self && architectures.has(architecture),
+      );
+    return fitting.map(({ name }) => name).toSorted();
+  }
+
+  async #keepLocal(reference: string, warnings: readonly string[]): Promise<ImageDistribution> {
+    await this.record.catchUp();
+    await this.record.setOverridden(reference, true);
+    return { isLocal: true, nodes: [this.#options.name], warnings };
+  }
+
+  /** Returns a warning for each architecture of the fleet that has no image of this name. */
+  #missingVariants({ reference }: LoadEntry): readonly string[] {
+    const current = this.record.index.currentOf(reference);
+    const unfit = this.#ports
+      .fleet()
+      .alive.filter((node) => !current.some((one) => runsOn(one, node.architecture)));
+    return [...new Map(unfit.map(({ architecture, name }) => [architecture, name]))].map(
+      ([architecture, name]) =>
+        `${architecture} machines cannot run the image; to use them, load a build for ${architecture} under the same name on ${name}`,
+    );
+  }
+
+  #nodesBehind(): readonly string[] {
+    return outdatedNodeNames(fleetOf(this.#ports.fleet()), loadedImagesSince);
+  }
+
+  #namesOf(nodes: readonly NodeId[]): readonly string[] {
+    return nodes.map((id) => this.#ports.membership.member(id)?.name ?? id).toSorted();
+  }
+
+  #refuseHeld(reference: string): void {
+    const loads = this.record.index.loadsOf(reference);
+    const held = this.copies.held().find((entry) => loads.includes(entry));
+    if (held === undefined) return;
+    throw new ProblemError({
+      code: "conflict",
+      message: `this node keeps ${reference} as one of the fleet's copies of ${held.reference}`,
+      next: `to remove the image from the fleet, remove ${held.reference}`,
+    });
+  }
+
+  async #refuseUsed(tag: string): Promise<void> {
+    const views = allKnown(
+      await this.#ports.deployments(),
+      `Muster cannot determine whether it needs ${tag}`,
+    );
+    const { index } = this.record;
+    const loads = new Set(index.loadsOf(tag));
+    const users = views.filter(({ spec, pins }) =>
+      imagesOf(spec.template).some(
+        (image) =>
+          pinFor(pins, image)?.origin !== "registry" && index.loadsOf(image).some((one) => loads.has(one)),
+      ),
+    );
+    if (users.length === 0) return;
+    throw new ProblemError({
+      code: "conflict",
+      message: `the loaded image ${tag} is in use by ${users.map(deploymentName).join(", ")}`,
+      ...advise`delete or change those deployments first; ${{ kind: "pull-image" }} switches the name back to its registry`,
+    });
+  }
+
+  /** Deletes this node's unused images of a removed tag, and returns the number of bytes freed. */
+  async #deleteCopies(tag: string): Promise<number> {
+    const { images } = this.#ports;
+    const loads = new Set(this.record.index.loadsOf(tag));
+    let bytes = 0;
+    for (const { reference, digest } of await images.list()) {
+      const isOfTag = this.record.index.loadsOf(reference).some((entry) => loads.has(entry));
+      if (!isOfTag || !this.resolver.isRemoved({ image: tag, digest })) continue;
+      try {
+        bytes += (await images.remove(reference)).bytes;
+      } catch (error) {
+        if (!(error instanceof ImageError)) throw error;
+      }
+    }
+    return bytes;
+  }
+}

@@ -1,0 +1,27 @@
+/** The RPCs with which nodes find, copy and remove the images that were loaded for the fleet. */
+import * as v from "valibot";
+import { pinSchema } from "../schemas/domain.ts";
+import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
+
+const image = { reference: textSchema, digest: pinSchema.entries.digest };
+
+export const loadedImageMethods = {
+  /** `exposedPorts` is absent if the node lacks the image. */
+  findLoadedImage: {
+    name: "loaded-image.find",
+    request: v.object(image),
+    response: v.object({ exposedPorts: v.exactOptional(v.array(textSchema)) }),
+  },
+  /** Asks a node to fetch the image from the caller, which repeats the call until `isDone` is set. */
+  copyLoadedImage: {
+    name: "loaded-image.copy",
+    request: v.object({ slot: idSchema, digest: image.digest }),
+    response: v.object({ isDone: v.boolean(), failure: v.exactOptional(v.string()) }),
+  },
+  /** Asks a node to delete its unused copies of a tag that was removed from the record. */
+  deleteLoadedImage: {
+    name: "loaded-image.delete",
+    request: v.object({ reference: textSchema }),
+    response: v.object({ bytes: countSchema }),
+  },
+} as const;
