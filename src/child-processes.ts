@@ -20,6 +20,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-bundle", async (args) => (await import("./adapters/runtimes/bundle-child.ts")).bundleMain(args)],
   // Copies files into or out of a container.
   ["internal-copy", copyMain],
+  // Checks that a file exists, as the probe of an add-on. The built-in image has no `test`.
+  ["internal-exists", async ([path = ""]) => ((await Bun.file(path).exists()) ? 0 : 1)],
   // Stops containers whose lease has expired.
   ["internal-guard", guardMain],
   // Applies a container's settings and then executes its command, under the process runtime.

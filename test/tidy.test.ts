@@ -126,6 +126,11 @@ const exceptions: readonly { readonly from: string; readonly to: string; readonl
     why: "a command under a lock is killed with all its descendants",
   },
   {
+    from: "src/cli/addons/container-main.ts",
+    to: "src/linux/network/floating-address.ts",
+    why: "it passes the system calls to the floating-ip add-on, which may not import them",
+  },
+  {
     from: "src/doctor/gather-network.ts",
     to: "src/node/compose.ts",
     why: "it inspects the network with the agent's adapters",

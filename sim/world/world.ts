@@ -30,7 +30,7 @@ import { MemoryNetwork, type LinkConditions } from "../../src/adapters/transport
 import { containerLabel, promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { Ipv4Range } from "../../src/model/network/ipv4-range.ts";
+import { formatIpv4, type Ipv4Range } from "../../src/model/network/ipv4-range.ts";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { NodeId, PromiseId } from "../../src/model/ids.ts";
@@ -350,6 +350,12 @@ export class World {
         overlay: doubles?.overlay?.(overlay, node) ?? overlay,
         machineNetwork: {
           networks: () => node.networks,
+          interfaces: () =>
+            node.networks.map(({ base, size }) => ({
+              link: "eth0",
+              address: formatIpv4(base + 1),
+              prefixLength: 32 - Math.log2(size),
+            })),
           addresses: () => [node.address.replace(/:\d+$/, "")],
           lookUp: async () => undefined,
           isLinked: () => true,

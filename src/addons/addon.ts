@@ -3,6 +3,7 @@
  * Each add-on has a folder next to this file and an entry in table.ts.
  */
 import type { MusterClient } from "../client/muster-client.ts";
+import type { FloatingIp } from "../model/network/floating-ip.ts";
 
 export interface Parameter {
   /** The name, in lower case with hyphens. */
@@ -58,6 +59,22 @@ export interface RunContext {
   readonly signal: AbortSignal;
   /** Writes one line to the replica's log. */
   readonly log: (line: string) => void;
+  /** Gives access to an address of the machine. Needs `network: host`, NET_ADMIN and NET_RAW. */
+  readonly openAddress?: (ip: FloatingIp) => Promise<HostAddress>;
+}
+
+/** A floating address on the replica's machine. `renew` and `probe` throw if the machine cannot take it. */
+export interface HostAddress {
+  /** Adds or renews the address. The kernel removes the address when the lifetime ends. */
+  renew(lifetimeSeconds: number): void;
+  remove(): void;
+  /** Sends a gratuitous ARP request or an unsolicited neighbour advertisement. */
+  announce(): void;
+  /** Requests a response from any other host that has the address. */
+  probe(): void;
+  /** Returns the responses and announcements of other hosts since the last call. */
+  receive(): readonly { readonly mac: string; readonly isAnnouncement: boolean }[];
+  close(): void;
 }
 
 export interface Addon {
@@ -72,6 +89,8 @@ export interface Addon {
    * or undefined.
    */
   readonly fault?: (context: InstallContext) => string | undefined;
+  /** Validates the parameters against the fleet, before anything is written. Rejects with a ProblemError. */
+  readonly check?: (context: InstallContext, client: MusterClient) => Promise<void>;
   /**
    * Returns the deployment's manifest without name, namespace and labels, such as `{ ...container, api:
    * "read" }`. `container` has the manifest fields for a container that executes this add-on's `run` method:

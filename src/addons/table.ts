@@ -1,5 +1,6 @@
 /** The add-ons that are built into the executable, in the order in which `muster add` lists them. */
 import { ingress } from "./ingress/ingress.ts";
+import { floatingIp } from "./floating-ip/floating-ip.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { kubernetes } from "./kubernetes/kubernetes.ts";
 import { nats } from "./nats/nats.ts";
@@ -8,4 +9,13 @@ import type { Addon } from "./addon.ts";
 import { tasks } from "./tasks/tasks.ts";
 import { ui } from "./ui/ui.ts";
 
-export const addonTable: readonly Addon[] = [ingress, gitops, tasks, notify, nats, ui, kubernetes];
+export const addonTable: readonly Addon[] = [
+  ingress,
+  gitops,
+  tasks,
+  notify,
+  nats,
+  ui,
+  kubernetes,
+  floatingIp,
+];

@@ -61,6 +61,11 @@ export class MusterClient {
     this.#untilInterrupted = interrupted === undefined ? {} : { signal: interrupted };
   }
 
+  /** Returns a client whose calls continue after an interruption, for cleaning up. */
+  uninterrupted(): MusterClient {
+    return new MusterClient(this.#connector);
+  }
+
   /**
    * Returns the current connection. Opening one may take seconds. Rejects with AgentUnreachable if none
    * opens.

@@ -63,6 +63,7 @@ function manifestWith(field: FieldManual): string {
       members
         .set("place", "{everywhere: true}")
         .set("containers", "[{name: node, image: d, privileged: true}, {name: controller, image: d}]");
+    if (depth === 0 && keys[0] === "floatingIp") members.set("network", "host");
     if (depth === 0 && keys[0] === "oneOff")
       members.set("restart", "never").set("containers", "[{name: web, image: nginx}]");
     if (depth === 0 && ["vm", "warm"].includes(keys[0] ?? ""))

@@ -122,7 +122,11 @@ test.each(addonTable.map((one): [string, Addon] => [one.name, one]))(
   (name, program) => {
     const { fault: _fault, ...unchecked } = program;
     const parameters = program.parameters.map(({ required: _required, ...one }) => one);
-    const typed = { host: "fleet.example.org", repository: "https://example.org/shop.git" };
+    const typed = {
+      host: "fleet.example.org",
+      address: "192.0.2.100",
+      repository: "https://example.org/shop.git",
+    };
     const quota = { cpuMillis: 4_000, memoryBytes: 2 ** 32 };
     const { declarations } = buildAddonDeclaration(
       { ...unchecked, parameters },

@@ -32,6 +32,10 @@ export async function programMain(args: readonly string[], context: CliContext):
       values: { ...defaultsOf(program), ...launch.given, ...(await secretsOf(program)) },
       signal: console.interrupted,
       log,
+      openAddress: async (ip) => {
+        const { FloatingAddress } = await import("../../linux/network/floating-address.ts");
+        return new FloatingAddress(ip);
+      },
     });
     return 0;
   } catch (error) {

@@ -21,6 +21,7 @@ export function oneOffFrom(
     restartLimit: _limit,
     warm: _warm,
     subdomain: _subdomain,
+    floatingIp: _floatingIp,
     copies: _copies,
     csi: _csi,
     ...shared

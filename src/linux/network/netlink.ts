@@ -136,9 +136,10 @@ export class NetlinkSocket {
   }
 
   /** Drains the notifications, and returns true if any arrived since the last call. */
-  drainNotifications(): boolean {
+  drainNotifications(isIgnored?: (message: Buffer) => boolean): boolean {
     let hasNotification = false;
-    while (this.#receiveNow() !== undefined) hasNotification = true;
+    for (let message = this.#receiveNow(); message !== undefined; message = this.#receiveNow())
+      hasNotification ||= isIgnored?.(message) !== true;
     // ENOBUFS means that notifications overflowed the socket buffer.
     return hasNotification || this.#libc.errno() === constants.errno.ENOBUFS;
   }

@@ -6,6 +6,7 @@ export function openNetworkCalls() {
   return openLibc({
     socket: { args: ["i32", "i32", "i32"], returns: "i32" },
     send: { args: ["i32", "ptr", "u64", "i32"], returns: FFIType.i64_fast },
+    sendto: { args: ["i32", "ptr", "u64", "i32", "ptr", "i32"], returns: FFIType.i64_fast },
     recv: { args: ["i32", "ptr", "u64", "i32"], returns: FFIType.i64_fast },
     bind: { args: ["i32", "ptr", "i32"], returns: "i32" },
     setsockopt: { args: ["i32", "i32", "i32", "ptr", "i32"], returns: "i32" },

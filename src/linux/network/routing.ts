@@ -6,6 +6,7 @@ import { constants } from "node:os";
 import { cString, SystemCallError } from "../libc.ts";
 import { addressBytes, addressText } from "./addresses.ts";
 import { attribute, findAttribute, netlinkFlag, netlinkType, uint32, type NetlinkSocket } from "./netlink.ts";
+import { floatingLifetimeSecondsMax } from "../../model/network/floating-ip.ts";
 
 const familyV4 = 2;
 const familyV6 = 10;
@@ -29,6 +30,8 @@ export const tableLocal = 255;
 /** Default metric of IPv6 routes. */
 const metricV6 = 1_024;
 const noDuplicateDetection = 2;
+const noPrefixRoute = 0x200;
+const addressAttribute = { lifetimes: 6, flags: 8 } as const;
 const create = netlinkFlag.create | netlinkFlag.exclusive;
 const { EACCES, EADDRNOTAVAIL, EEXIST, EHOSTUNREACH, EINVAL, ENETUNREACH, ENODEV, ENOENT, ESRCH } =
   constants.errno;
@@ -86,6 +89,28 @@ export function addAddress(socket: NetlinkSocket, address: Address): void {
   socket.change(`add address ${address.address}`, netlinkType.newAddress, create, ...addressMessage(address));
 }
 
+/**
+ * Adds or renews a /32 or /128 address that expires. The kernel does not select the address as a source: it has
+ * no subnet, and its preferred lifetime of 0 makes it deprecated (RFC 6724, rule 3).
+ */
+export function renewFloatingAddress(socket: NetlinkSocket, address: Address, lifetimeSeconds: number): void {
+  socket.change(
+    `add address ${address.address}`,
+    netlinkType.newAddress,
+    netlinkFlag.create | netlinkFlag.replace,
+    ...addressMessage(address),
+    attribute(addressAttribute.lifetimes, uint32(0), uint32(lifetimeSeconds), Buffer.alloc(8)),
+    attribute(addressAttribute.flags, uint32(noDuplicateDetection | noPrefixRoute)),
+  );
+}
+
+/** Returns whether a netlink message lists an address from `renewFloatingAddress`. */
+export function isFloatingAddress(message: Buffer): boolean {
+  if (message.readUInt16LE(4) !== netlinkType.newAddress) return false;
+  const lifetimes = findAttribute(message, headerBytes + addressHeaderBytes, addressAttribute.lifetimes);
+  return lifetimes?.readUInt32LE(0) === 0 && lifetimes.readUInt32LE(4) <= floatingLifetimeSecondsMax;
+}
+
 /** Deletes an address if it exists. */
 export function deleteAddress(socket: NetlinkSocket, address: Address): void {
   ignoringGone(() =>
@@ -99,9 +124,12 @@ export function deleteAddress(socket: NetlinkSocket, address: Address): void {
 }
 
 /** Returns the IPv4 and IPv6 addresses of all links. */
-export function listAddresses(socket: NetlinkSocket): readonly Address[] {
+export function listAddresses(
+  socket: NetlinkSocket,
+  isWanted: (message: Buffer) => boolean = () => true,
+): readonly Address[] {
   const messages = socket.list("list addresses", netlinkType.getAddress, Buffer.alloc(addressHeaderBytes));
-  return messages.flatMap((message) => {
+  return messages.filter(isWanted).flatMap((message) => {
     const from = headerBytes + addressHeaderBytes;
     // On a point-to-point link, the local address is in IFA_LOCAL. IPv6 has only IFA_ADDRESS.
     const bytes = findAttribute(message, from, 2) ?? findAttribute(message, from, 1);

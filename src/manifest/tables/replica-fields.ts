@@ -32,6 +32,7 @@ import { csiDriverForm } from "../schemas/csi-schema.ts";
 import { parseSubdomain } from "../values/alias-and-allow.ts";
 import { documentSchema, missingSchema } from "../schemas/document-schema.ts";
 import { ownConfigsForm } from "../schemas/config-schema.ts";
+import { floatingIpForm } from "../schemas/floating-ip-schema.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),
@@ -183,6 +184,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     meaning:
       "Gives each replica the fully qualified host name `HOSTNAME.SUBDOMAIN.NAMESPACE.svc.cluster.local` in its `/etc/hosts`. Other replicas resolve that name if `aliases` has a map with the subdomain's name. Replicas keep their numbers: each stops before its replacement starts, and a scale-down removes the highest numbers.",
     example: "db-peers",
+    flags: [],
+    compose: undefined,
+  },
+  floatingIp: {
+    form: floatingIpForm,
+    type: "map",
+    meaning:
+      "With `network: host`, declares an address that the replica adds to its machine. Unlike other replicas on the host network, the replica moves in a drain. `muster add floating-ip` sets this field; the field alone adds no address.",
+    example: "{address: 192.0.2.100}",
     flags: [],
     compose: undefined,
   },

@@ -34,6 +34,7 @@ import { oneOffConflicts } from "../schemas/one-off-schema.ts";
 import { vmConflicts } from "../schemas/vm-schema.ts";
 import { remoteConflicts } from "../schemas/remote-schema.ts";
 import { ownConfigConflicts } from "../schemas/config-schema.ts";
+import { floatingIpConflicts } from "../schemas/floating-ip-schema.ts";
 
 export interface Conflict {
   readonly path: readonly (string | number)[];
@@ -84,6 +85,7 @@ export function conflictsOf(
     ...sharingConflicts(template),
     ...oneOffConflicts(template),
     ...vmConflicts(template),
+    ...floatingIpConflicts(template),
     ...ownConfigConflicts(template),
     ...scratchConflicts(template, at),
     ...portConflicts(ports),

@@ -18,6 +18,7 @@ import type { SleepPolicy } from "./sleep.ts";
 import type { RemoteSource } from "../storage/remote-volume.ts";
 import type { CsiDriverSpec, CsiSource } from "../storage/csi.ts";
 import type { OwnConfig } from "../storage/own-config.ts";
+import type { FloatingIp } from "../network/floating-ip.ts";
 
 export const protocols = ["tcp", "udp"] as const;
 export type Protocol = (typeof protocols)[number];
@@ -346,6 +347,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly subdomain?: string;
   /** By default, the replica has its own network namespace with outbound access. */
   readonly networkMode?: NetworkMode;
+  /** Requires the host's network. */
+  readonly floatingIp?: FloatingIp;
   /** Shares the host's PID namespace. By default, each container has its own. */
   readonly pid?: typeof ofMachine;
   /** Shares the host's IPC namespace and /dev/shm. By default, the replica has its own. */
@@ -457,6 +460,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   extraHosts: 2,
   sysctls: 2,
   networkMode: 2,
+  floatingIp: 4,
   resolvers: 2,
   pid: 2,
   ipc: 2,

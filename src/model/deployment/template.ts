@@ -153,6 +153,7 @@ export function sharedOf({
   hostname: _hostname,
   subdomain: _subdomain,
   networkMode: _networkMode,
+  floatingIp: _floatingIp,
   pid: _pid,
   ipc: _ipc,
   oneOff: _oneOff,
@@ -319,7 +320,7 @@ export function callNeedsOf(spec: {
     ...(paths.length === 0 ? {} : { paths }),
     ...(csi.length === 0 ? {} : { csi }),
     name: deploymentName(spec),
-    ...omitUndefined({ place: spec.place }),
+    ...omitUndefined({ place: spec.place, floatingIp: spec.template.floatingIp }),
     ...storageNeedOf(spec),
   };
 }
@@ -387,6 +388,8 @@ function isSolitary(template: ReplicaTemplate): boolean {
       devices !== undefined || mounts.some((mount) => mount.kind === "bind" && !mount.readOnly),
   );
   if (template.csi !== undefined) return true;
-  // With host networking, two instances would bind the same ports, including undeclared ones.
-  return template.restart === "never" || template.networkMode === "host" || isAlone;
+  // With host networking, two instances would bind the same ports, including undeclared ones. Clients reach a
+  // replica with a floating IP on any machine, so its successor can start on another one.
+  const isTiedToHost = template.networkMode === "host" && template.floatingIp === undefined;
+  return template.restart === "never" || isTiedToHost || isAlone;
 }

@@ -24,6 +24,7 @@ type Universal =
       | "restartLimit"
       | "stopTimeoutMs"
       | "networkMode"
+      | "floatingIp"
       | "document"
       | "missing"
       | "oneOff"

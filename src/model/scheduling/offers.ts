@@ -8,6 +8,7 @@ import type { RuntimeKind } from "../runtimes/runtime-table.ts";
 import type { StorageNeed } from "../storage/replication.ts";
 import type { GuestVolume } from "../storage/guest-volume.ts";
 import type { CsiNeed } from "../storage/csi.ts";
+import type { FloatingIp } from "../network/floating-ip.ts";
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {
@@ -24,6 +25,7 @@ export interface PlacementRequest extends PortNeeds {
   readonly guestVolumes?: readonly GuestVolume[];
   /** Host paths that must exist on the node. Undefined if there are none. */
   readonly paths?: readonly string[];
+  readonly floatingIp?: FloatingIp;
   /** Undefined if there are none. */
   readonly csi?: readonly CsiNeed[];
   /** The slots to fill, if each has its own CSI volumes. */

@@ -39,10 +39,11 @@ export function unplaceableProblem(
   const next = isMisplaced
     ? advise`check ${{ kind: "list-nodes" }}, and change a node's labels with ${{ kind: "label-node" }} or its taints`
     : `${isRefusedByAll ? "change a node or the spec" : "free resources, request less"}, or add a node`;
+  const isFloating = isMisplaced && requested.spec.template.floatingIp !== undefined;
   return {
     code: "unplaceable",
     message: `no node can run ${deploymentName(requested.spec)}: ${lines.map(formatShortage).join("; ")}`,
-    ...advise`${next}; ${outcome}`,
+    ...advise`${isFloating ? "choose an unused address in the subnet of a node that meets the constraints" : next}; ${outcome}`,
   };
 }
 

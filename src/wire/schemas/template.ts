@@ -331,6 +331,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     extraHosts: optional(is.list("hosts", is.extraHost)),
     sysctls: optional(is.sysctls),
     networkMode: optional(is.choice(networkModes)),
+    floatingIp: optional(is.object({ address: is.address, routed: optional(is.mark) })),
     resolvers: optional(
       is.object({
         servers: optional(is.list("resolvers", is.resolver)),

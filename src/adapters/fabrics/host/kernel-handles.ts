@@ -16,7 +16,7 @@ import { FabricVeth } from "./fabric-veth.ts";
 import { openNetworkCalls } from "../../../linux/network/network-syscalls.ts";
 import { NetlinkSocket } from "../../../linux/network/netlink.ts";
 import { NetworkNamespaces } from "./kernel/network-namespace.ts";
-import { heldAddresses } from "../../../linux/network/routing.ts";
+import { heldAddresses, isFloatingAddress } from "../../../linux/network/routing.ts";
 import { runNft } from "./nft-table.ts";
 import { NodeTable } from "./node-table.ts";
 import { interfaceGroup, interfacePrefix, tableName } from "./kernel-names.ts";
@@ -100,7 +100,8 @@ export function openKernelHandles(
     claims: new PortClaims({ libc, packetFilter }, { table: tableName(key) }),
     // No short-circuit: both sockets must be drained, or old notifications would be reported by the next
     // call.
-    hasChanged: () => [changes.drainNotifications(), space.hasChanged()].includes(true),
+    // A floating IP is renewed every second, which must not cause a full comparison each time.
+    hasChanged: () => [changes.drainNotifications(isFloatingAddress), space.hasChanged()].includes(true),
     listenersIn: (path, protocols) => {
       const open = (): NetlinkSocket => new NetlinkSocket(libc, sockDiagFamily);
       const socket = path === undefined ? open() : namespaces.within(path, open);

@@ -106,6 +106,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   facts.push(...scaleFacts(view));
   if (aliases !== "") facts.push(["aliases", aliases]);
   if (template.subdomain !== undefined) facts.push(["subdomain", template.subdomain]);
+  if (template.floatingIp !== undefined) facts.push(["floating IP", template.floatingIp.address]);
   if (allow !== "") facts.push(["allow", allow]);
   if (view.spec.private === true) facts.push(["private", "true"]);
   for (const [program, settings] of Object.entries(view.spec.programs ?? {}))

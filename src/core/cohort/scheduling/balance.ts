@@ -131,6 +131,8 @@ function isSteady(state: CohortState): boolean {
   const isBound = isEverywhere(spec.place) || (spec.place?.on ?? []).some((one) => one.startsWith("runs"));
   if (isBound || spec.guarantee === "exclusive" || !canOverlap(spec.template)) return false;
   if (stopsBeforeMoving(spec.template, spec.update?.order)) return false;
+  // Moving a floating IP breaks every connection to it.
+  if (spec.template.floatingIp !== undefined) return false;
   const running = [...promises.values()].filter((one) => isRunning(one) && one.templateHash === templateHash);
   return running.length === promises.size && running.length === wantedSlots(state).length;
 }

@@ -27,6 +27,7 @@ import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { formatMissingOwner } from "../../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../../model/storage/guest.ts";
 import { csiNeedsOf } from "../../../model/storage/csi.ts";
+import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -41,6 +42,7 @@ export interface OffersPorts extends PreparationsPorts {
     restrict(request: PlacementRequest, response: OfferResponse): Promise<OfferResponse>;
   };
   readonly fabric: Pick<Fabric, "portHolder">;
+  readonly machineNetwork: { readonly interfaces: () => readonly InterfaceAddress[] };
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
   readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
@@ -58,7 +60,7 @@ export class Offers {
 
   async quote(request: PlacementRequest): Promise<OfferResponse> {
     const { images } = this.#ports;
-    const unfit = await this.#missingMount(request);
+    const unfit = this.#missingSubnet(request) ?? (await this.#missingMount(request));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
     // Skip the built-in image (`ownImage`), which counts as present on every node. Looking it up for the
@@ -97,7 +99,9 @@ export class Offers {
     readonly place?: Place;
     readonly storage?: StorageNeed;
   }): Promise<PreparationResponse> {
-    const unfit = await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) });
+    const unfit =
+      this.#missingSubnet(template) ??
+      (await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) }));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     const needs = needsOf(template);
@@ -122,6 +126,13 @@ export class Offers {
       result,
     );
     return checked.kind === "refusal" ? checked : this.#preparations.images(template, pins);
+  }
+
+  /** Returns a refusal if this node cannot take the replica's floating IP. */
+  #missingSubnet({ floatingIp }: Pick<PlacementRequest, "floatingIp">): Refusal | undefined {
+    const { promiseTable, machineNetwork } = this.#ports;
+    const detail = floatingIp && floatingIpRefusal(floatingIp, machineNetwork.interfaces());
+    return detail === undefined ? undefined : { node: promiseTable.summary().node, reason: "place", detail };
   }
 
   /** Returns a refusal if this node lacks a host path or another owner's volume that the replica mounts. */

@@ -5,6 +5,7 @@ import { networkInterfaces } from "node:os";
 import { areGatewaysUnresponsive, probeGateways } from "./gateways.ts";
 import { openNetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import { readIpv4Routes, type Ipv4Route } from "./uplink.ts";
+import { ethernetAddresses } from "../../../../linux/network/own-interfaces.ts";
 
 /** Returns the machine's IPv4 networks, without /32 routes and routes on Muster's links. */
 function networks(): readonly Ipv4Route[] {
@@ -57,6 +58,7 @@ function hasCarrier(link: string): boolean {
 export const machineNetwork = {
   networks,
   addresses,
+  interfaces: ethernetAddresses,
   lookUp,
   isLinked: (own: readonly string[]): boolean => isLinked(own) && !areGatewaysUnresponsive(),
   probeGateways: (): void => probeGateways(openNetworkCalls()),

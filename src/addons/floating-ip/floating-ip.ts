@@ -1,0 +1,34 @@
+/** The floating-ip add-on: one replica that adds an address to its machine. See docs/guides/floating-ip.md. */
+import type { Addon } from "../addon.ts";
+import { floatingIpOf, parameters, readyFile, splitList } from "./parameters.ts";
+
+export const floatingIp: Addon = {
+  name: "floating-ip",
+  summary: "keeps an IP address on one machine, and moves it when that machine fails",
+  namespace: "muster",
+  parameters,
+  check: async (context, client) => (await import("./check.ts")).checkInstall(context, client),
+  manifest: ({ values }, container) => ({
+    ...container,
+    // Other users lose their capabilities at exec.
+    user: "0:0",
+    capabilities: { drop: ["ALL"], add: ["NET_ADMIN", "NET_RAW"] },
+    network: "host",
+    floatingIp: floatingIpOf(values),
+    // A hook may be in another namespace, and may need access that only an operator can grant.
+    api: values["hook"] === undefined ? "self" : "fleet",
+    place: { on: splitList(values["on"]), priority: "high" },
+    probes: {
+      startup: {
+        exec: ["/usr/local/bin/muster", "internal-exists", readyFile],
+        initialDelay: "1s",
+        period: "2s",
+        timeout: "2s",
+        failureThreshold: 100,
+      },
+    },
+  }),
+  hint: ({ values }) =>
+    `next: point your host names to ${floatingIpOf(values).address} in DNS; the ingress and all published ports are open there`,
+  run: async (running) => (await import("./run.ts")).runFloatingIp(running),
+};

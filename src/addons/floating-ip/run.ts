@@ -1,0 +1,168 @@
+/** The replica of the floating-ip add-on. docs/internals/protocols/floating-ip.md explains the design. */
+import { writeFileSync } from "node:fs";
+import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
+import { sleep } from "../../client/sleep.ts";
+import { defined } from "../../model/assert.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { floatingLifetimeSecondsMax, type FloatingIp } from "../../model/network/floating-ip.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import type { HostAddress, RunContext } from "../addon.ts";
+import { hookOf, keepAssigned } from "./assign.ts";
+import { hasServed, readHistory } from "./history.ts";
+import { shouldHold } from "./holder.ts";
+import { floatingIpOf, readyFile } from "./parameters.ts";
+
+const renewalMs = 1_000;
+const lifetimeSeconds = 3;
+/** The wait for responses to a probe. Every failover takes this much longer. */
+const probeMs = 50;
+/** A replica that has yielded for this long reports a problem, because a predecessor would have been stopped. */
+const yieldedMsMax = 30_000;
+
+export async function runFloatingIp(running: RunContext): Promise<void> {
+  const ip = floatingIpOf(running.values);
+  const host = await defined(running.openAddress, "access to the host's addresses")(ip);
+  try {
+    await new Replica(running, ip, host).run();
+  } finally {
+    host.close();
+  }
+}
+
+class Replica {
+  readonly #running: RunContext;
+  readonly #ip: FloatingIp;
+  readonly #host: HostAddress;
+  readonly #reporter: ProblemReporter;
+  readonly #problems = new Map<string, ProgramProblem | undefined>();
+  #isHeld = false;
+  /** Undefined until the probe has passed. */
+  #startedAt: number | undefined;
+  #heldAt = performance.now();
+  #agentAt = performance.now();
+  #announcement = { mac: "", at: -Infinity };
+
+  constructor(running: RunContext, ip: FloatingIp, host: HostAddress) {
+    this.#running = running;
+    this.#ip = ip;
+    this.#host = host;
+    this.#reporter = new ProblemReporter(running.client, running);
+  }
+
+  async run(): Promise<void> {
+    const { signal } = this.#running;
+    const hook = hookOf(this.#running);
+    let assigning: Promise<void> | undefined;
+    void this.#watchAgent();
+    while (!signal.aborted) {
+      this.#report("address", await this.#step().catch((error: unknown) => this.#failure(error)));
+      if (hook !== undefined && this.#isHeld)
+        assigning ??= keepAssigned(this.#running, hook, (problem) => this.#report("hook", problem));
+      await sleep(renewalMs, signal);
+    }
+    await this.#stop();
+    await assigning;
+  }
+
+  /** Renews and announces the address, or removes it. Returns the problem that keeps it out of service, if any. */
+  async #step(): Promise<ProgramProblem | undefined> {
+    const owner = this.#startedAt === undefined ? await this.#probe() : undefined;
+    if (owner !== undefined) return this.#conflict(owner);
+    const isWanted = this.#decide();
+    if (isWanted) this.#host.renew(lifetimeSeconds);
+    else this.#host.remove();
+    if (isWanted !== this.#isHeld) this.#logChange(isWanted);
+    this.#isHeld = isWanted;
+    if (isWanted) {
+      this.#host.announce();
+      this.#heldAt = performance.now();
+    }
+    const { mac, at } = this.#announcement;
+    return at - this.#heldAt > yieldedMsMax ? this.#conflict(mac) : undefined;
+  }
+
+  #decide(): boolean {
+    const now = performance.now();
+    const claim = this.#host.receive().findLast(({ isAnnouncement }) => isAnnouncement);
+    if (claim !== undefined) this.#announcement = { mac: claim.mac, at: now };
+    this.#startedAt ??= now;
+    return shouldHold({
+      isRouted: this.#ip.routed === true,
+      isHeld: this.#isHeld,
+      sinceStartMs: now - this.#startedAt,
+      sinceAnnouncementMs: now - this.#announcement.at,
+      sinceAgentMs: now - this.#agentAt,
+    });
+  }
+
+  /** Returns the MAC address of an unrelated host that already has the address. */
+  async #probe(): Promise<string | undefined> {
+    if (this.#ip.routed === true) return undefined;
+    this.#host.probe();
+    await sleep(probeMs);
+    const claims = this.#host.receive();
+    if (claims.length === 0 || claims.some(({ isAnnouncement }) => isAnnouncement)) return undefined;
+    // Once the address has been in service, a response comes from the predecessor, or from a switch that
+    // responds on behalf of a dead one. Neither may block a failover.
+    return hasServed((await readHistory(this.#running, 1_000)) ?? []) ? undefined : claims[0]?.mac;
+  }
+
+  /**
+   * Removes the address if it is no longer wanted. In an upgrade or a restart, the address stays for a few
+   * seconds, so that the next process renews it without a gap.
+   */
+  async #stop(): Promise<void> {
+    if (!this.#isHeld || !this.#decide()) return this.#host.remove();
+    this.#host.renew(floatingLifetimeSecondsMax);
+    const { client, self } = this.#running;
+    const isUnwanted = client
+      .uninterrupted()
+      .inspect(self)
+      .then(
+        ({ status, desired, spec }) =>
+          status !== "active" || desired === 0 || spec.template.floatingIp?.address !== this.#ip.address,
+        (error: unknown) => error instanceof ProblemError && error.problem.code === "not-found",
+      );
+    if ((await Promise.race([isUnwanted, sleep(renewalMs)])) === true) this.#host.remove();
+    else this.#host.renew(floatingLifetimeSecondsMax);
+  }
+
+  async #watchAgent(): Promise<void> {
+    const { client, signal } = this.#running;
+    while (!signal.aborted) {
+      await sleep(renewalMs, signal);
+      if ((await client.self().catch(() => undefined)) !== undefined) this.#agentAt = performance.now();
+    }
+  }
+
+  /** Reports the result of a step or of a hook run. The replica is ready once both have succeeded. */
+  #report(subject: "address" | "hook", problem: ProgramProblem | undefined): void {
+    if (this.#problems.has(subject) && this.#problems.get(subject)?.message === problem?.message) return;
+    if (problem !== undefined) this.#running.log(problem.message);
+    else if (subject === "hook" || this.#ip.routed !== true) writeFileSync(readyFile, "");
+    this.#problems.set(subject, problem);
+    this.#reporter.report([...this.#problems.values()].filter((one) => one !== undefined));
+  }
+
+  #logChange(isHeld: boolean): void {
+    const { address, routed } = this.#ip;
+    const reason = routed ? "the agent does not respond" : `${this.#announcement.mac} announces it`;
+    this.#running.log(isHeld ? `added ${address}` : `removed ${address}, because ${reason}`);
+  }
+
+  #conflict(mac: string): ProgramProblem {
+    return {
+      id: "address",
+      message: `${this.#ip.address} is in use by another host, with the MAC address ${mac}`,
+      next: "remove the address from that host, or choose another address",
+    };
+  }
+
+  #failure(error: unknown): ProgramProblem {
+    return {
+      id: "address",
+      message: `cannot hold ${this.#ip.address}: ${errorMessage(error)}`,
+      next: "repair the machine's network, or drain the machine to move the address",
+    };
+  }
+}

@@ -1,0 +1,190 @@
+/** The floating-ip add-on in a lab. The tests build on each other, and the slow faults run only in the long run. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { copyFile, mkdir, readFile, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { switchAddress4, switchAddress6 } from "../../src/lab/switch.ts";
+import { canRun } from "../integration/machine-needs.ts";
+import { isLong } from "../rounds.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { binaryPath, run } from "./binary.ts";
+import { pushExampleImages } from "./example-images.ts";
+import { Fleet, retried } from "./fleet.ts";
+import { applyWeb, gapMsDuring, holdersOf, ipOn, onSwitch, untilOneHolder } from "./floating-lab.ts";
+import { authorityUrl } from "./ingress-lab.ts";
+
+const ipv4 = "10.99.7.7";
+/** Shares a longer prefix with the switch than the machines do, so that source selection would prefer it. */
+const ipv6 = "fd99::ff";
+const url = `http://${ipv4}:8080/`;
+const otherThan = (machine: string): string => (machine === "n1" ? "n2" : "n1");
+
+describe.if(canRun("a floating IP in a lab", ["curl", "skopeo", "haproxy"]))("a floating IP", () => {
+  let fleet: Fleet;
+  beforeAll(async () => {
+    fleet = await Fleet.up("float", 3);
+    await applyWeb(fleet, "web", 8080, { place: { everywhere: true }, hosts: ["shop.test"] });
+    // Only an announcement may update the client's neighbour cache.
+    for (const family of ["ipv4", "ipv6"])
+      await fleet.inSwitch("sysctl", "-w", `net.${family}.neigh.br0.base_reachable_time_ms=3600000`);
+  });
+  afterAll(async () => fleet?.down());
+
+  const add = (...args: readonly string[]): Promise<string> =>
+    fleet.text("n1", "add", "floating-ip", ...args);
+  const untilResponds = (...args: readonly string[]): Promise<unknown> =>
+    waitFor(`${args[0]} responds`, async () => {
+      const { out, errors } = await run(onSwitch(fleet, "curl", "-sSm2", "--noproxy", "*", ...args));
+      return /^n\d$/m.test(out) || notYet(out + errors);
+    });
+  const untilProblem = (name: string, text: string): Promise<unknown> =>
+    waitFor(`${name} reports ${text}`, async () => {
+      const { out, errors } = await fleet.on("n1", "ps", "-n", "muster");
+      return (out + errors).includes(text) || notYet(out + errors);
+    });
+  /** Waits until one ready replica is left, and returns its machine once only that machine has the address. */
+  const untilSettled = (name = "floating-ip", address = ipv4): Promise<string> =>
+    waitFor(`one replica of ${name} has the address`, async () => {
+      const view = await fleet.inspect("n1", `muster/${name}`).catch(() => undefined);
+      const ready = view?.replicas.filter((one) => one.ready).map(({ nodeName }) => nodeName) ?? [];
+      const lists = [
+        ready,
+        fleet.containers(name).map(({ machine }) => machine),
+        await holdersOf(fleet, address),
+      ];
+      const isSettled = lists.every((list) => list.length === 1 && list[0] === ready[0]);
+      return isSettled ? ready[0] : notYet(JSON.stringify(lists));
+    });
+
+  test("serves published ports over IPv4 and IPv6, and is never the machine's own address", async () => {
+    await Promise.all([add(`address=${ipv4}`), add(`address=[${ipv6.toUpperCase()}]`, "--name", "six")]);
+    await untilResponds(url);
+    await untilResponds(`http://[${ipv6}]:8080/`);
+    for (const [address, peer] of [
+      [ipv4, switchAddress4],
+      [ipv6, switchAddress6],
+    ] as const) {
+      const holder = await untilOneHolder(fleet, address);
+      expect(await ipOn(fleet, holder, "route", "get", peer)).toMatch(/src (10\.99\.0\.|fd99::1:)\d /);
+      expect(JSON.stringify(await fleet.nodes(holder))).not.toContain(address);
+    }
+  });
+
+  test("moves in a drain", async () => {
+    const holder = await untilSettled("six", ipv6);
+    await fleet.text("n1", "node", "drain", holder);
+    const next = await untilOneHolder(fleet, ipv6, holder);
+    const [, mac = "no MAC"] = /ether (\S+)/.exec(await ipOn(fleet, next, "link", "show", "eth0")) ?? [];
+    await waitFor("the client learns the new MAC address", async () =>
+      (await ipOn(fleet, "sw", "neighbour", "show", ipv6)).includes(mac),
+    );
+    await fleet.text("n1", "node", "uncordon", holder);
+  });
+
+  test.if(isLong)("is not taken from a host outside the fleet", async () => {
+    for (const address of [switchAddress4, switchAddress6]) {
+      await add(`address=${address}`, "--name", "router", "--no-wait");
+      await untilProblem("router", `${address} is in use by another host`);
+      expect(await holdersOf(fleet, address)).toEqual([]);
+      await fleet.text("n1", "remove", "router");
+    }
+  });
+
+  test.if(isLong)("serves the ingress", async () => {
+    await pushExampleImages(fleet, {
+      "library/haproxy:test": { programs: { haproxy: "haproxy" }, settings: ["workingdir=/"] },
+    });
+    await fleet.text("n1", "add", "ingress", "image=haproxy:test", `authority=${authorityUrl}`);
+    for (const host of [ipv4, `[${ipv6}]`])
+      await untilResponds("http://shop.test/", "-kL", "--connect-to", `::${host}:`);
+    await fleet.text("n1", "remove", "ingress");
+  });
+
+  test.if(isLong)("stays while its agent is upgraded, which restarts the container", async () => {
+    const holder = await untilSettled();
+    const containerOf = (): string | undefined => fleet.containers("floating-ip")[0]?.container;
+    const before = containerOf();
+    const build = join(fleet.directory, "next-build");
+    await copyFile(binaryPath, build);
+    await using monitor = Bun.spawn(["ip", "-n", `muster-${fleet.name}-${holder}`, "monitor", "address"]);
+    await fleet.lab("kill-agent", holder);
+    await fleet.lab("start-agent", holder, "--program", build);
+    await waitFor("the container restarts", () => (containerOf() ?? before) !== before);
+    expect(await untilSettled()).toBe(holder);
+    monitor.kill();
+    const changes = await monitor.stdout.text();
+    expect(changes).toContain(ipv4);
+    expect(changes).not.toContain("Deleted");
+  });
+
+  test.if(isLong)("leaves a machine whose agent was killed", async () => {
+    const holder = await untilSettled();
+    const began = performance.now();
+    const gapMs = await gapMsDuring(fleet, url, async () => {
+      await fleet.lab("kill-agent", holder);
+      await untilOneHolder(fleet, ipv4, holder);
+    });
+    console.log(
+      `moved after ${Math.round(performance.now() - began)} ms; longest gap ${Math.round(gapMs)} ms`,
+    );
+    await fleet.lab("start-agent", holder);
+    await untilSettled();
+  });
+
+  test.if(isLong)("is on one machine after a partition has healed", async () => {
+    await fleet.lab("cut", await untilSettled());
+    await waitFor("both sides have the address", async () => (await holdersOf(fleet, ipv4)).length === 2);
+    await fleet.lab("heal");
+    const began = performance.now();
+    await untilSettled();
+    console.log(`one holder after ${Math.round(performance.now() - began)} ms`);
+    await untilResponds(url);
+    await fleet.untilAllAlive();
+  });
+
+  test.if(isLong)(
+    "outside any subnet is assigned by a hook, also after a failure and a partition",
+    async () => {
+      const routed = "198.51.100.7";
+      const directory = join(fleet.directory, "provider");
+      await mkdir(directory);
+      await Bun.write(join(directory, "outage"), "the provider is down");
+      const command = ["sh", "-c", 'if cat /p/outage >&2; then exit 3; fi; echo "$@" > /p/call', "hook"];
+      const hook = { name: "cloud", image: fleet.image, replicas: 0, command, mounts: [`${directory}:/p`] };
+      expect(await fleet.withInput("n1", JSON.stringify(hook), "apply", "-f", "-")).toMatchObject({
+        code: 0,
+      });
+      await add(`address=${routed}`, "hook=default/cloud", "--name", "routed", "--no-wait");
+      await untilProblem("routed", "exit code 3: the provider is down");
+      await rm(join(directory, "outage"));
+      const lastCall = (): Promise<string> => readFile(join(directory, "call"), "utf8");
+      const first = await untilSettled("routed", routed);
+      expect(await lastCall()).toBe(`assign ${routed} ${first}\n`);
+      await fleet.inSwitch("ip", "route", "add", routed, "via", `10.99.0.${first.slice(1)}`);
+      await untilResponds(`http://${routed}:8080/`);
+
+      await fleet.lab("cut", first);
+      await waitFor("the other side runs the hook", async () => !(await lastCall()).includes(first));
+      await fleet.lab("heal");
+      await waitFor("the provider routes to the remaining replica", async () => {
+        const holder = await untilSettled("routed", routed);
+        return (await lastCall()).includes(holder);
+      });
+      await fleet.untilAllAlive();
+      await fleet.text("n1", "remove", "routed");
+    },
+  );
+
+  test("moves after a power cut, and is removed with the add-on", async () => {
+    const holder = await untilSettled();
+    await untilResponds(url);
+    await fleet.lab("kill", holder);
+    await untilOneHolder(fleet, ipv4, holder);
+    await untilResponds(url);
+    await untilResponds(`http://[${ipv6}]:8080/`);
+    const client = fleet.client(otherThan(holder));
+    await waitFor("the deletion is accepted", () =>
+      client.delete({ namespace: "muster", name: "floating-ip" }).catch(retried),
+    );
+    await waitFor("no machine has the address", async () => (await holdersOf(fleet, ipv4)).length === 0);
+  });
+});
