@@ -7,9 +7,7 @@ import { CniPlugins } from "../adapters/fabrics/cni/cni-plugins.ts";
 import { machineNetwork } from "../adapters/fabrics/host/kernel/host-networks.ts";
 import { HostFabric, hostFabricDefaults } from "../adapters/fabrics/host/host-fabric.ts";
 import { HostOverlay, hostOverlayDefaults } from "../adapters/fabrics/host/host-overlay.ts";
-import { openNetworkCalls } from "../linux/network/network-syscalls.ts";
 import { interfacePrefix } from "../adapters/fabrics/host/kernel-names.ts";
-import { PacketFilter } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 import { HostNameServer, hostNameServerDefaults } from "../adapters/names/host-name-server.ts";
 import { OciImageStore, ociImageStoreDefaults } from "../adapters/images/oci/oci-image-store.ts";
 import {
@@ -205,17 +203,7 @@ export async function prepareVms(options: PrepareOptions): Promise<PreparedMachi
   return prepareMachine(options);
 }
 
-/** Returns the firewall chains that block replica traffic, such as `ip filter FORWARD`. Requires root. */
-export function blockingFirewallChains(): readonly string[] {
-  const libc = openNetworkCalls();
-  const filter = new PacketFilter(libc);
-  try {
-    return filter.stoppingChains(interfacePrefix).map(({ chain }) => chain);
-  } finally {
-    filter.close();
-    libc.close();
-  }
-}
+export { blockingFirewallChains } from "../adapters/fabrics/host/kernel/packet-filter.ts";
 
 /** UDP ports that receive overlay traffic from other machines, unencrypted and encrypted. */
 export const tunnelPorts = { plain: hostOverlayDefaults.port, encrypted: defaultWireguardPort } as const;

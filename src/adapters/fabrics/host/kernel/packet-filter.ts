@@ -4,7 +4,7 @@
  */
 import { constants } from "node:os";
 import { cString, SystemCallError } from "../../../../linux/libc.ts";
-import type { NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
+import { openNetworkCalls, type NetworkCalls } from "../../../../linux/network/network-syscalls.ts";
 import type { BlockingChain } from "../../../../model/network/network-views.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
@@ -26,7 +26,7 @@ import {
   isUdp,
   replicaOf,
 } from "./conntrack.ts";
-import { tablePrefix } from "../kernel-names.ts";
+import { interfacePrefix, tablePrefix } from "../kernel-names.ts";
 
 const tables = 10;
 const getTable = (tables << 8) | 1;
@@ -193,4 +193,16 @@ function nameIn(message: Buffer, attributeType: number): string {
 
 function family(number: number): Buffer {
   return Buffer.from([number, 0, 0, 0]);
+}
+
+/** Returns the firewall chains that block replica traffic, such as `ip filter FORWARD`. Requires root. */
+export function blockingFirewallChains(): readonly string[] {
+  const libc = openNetworkCalls();
+  const filter = new PacketFilter(libc);
+  try {
+    return filter.stoppingChains(interfacePrefix).map(({ chain }) => chain);
+  } finally {
+    filter.close();
+    libc.close();
+  }
 }
