@@ -62,6 +62,8 @@ export interface ReadOptions {
   readonly env?: Readonly<Record<string, string | undefined>>;
   /** Env files to use instead of the `.env` next to the Compose file. */
   readonly envFiles?: readonly string[];
+  /** Reads the `build` of Compose services. The caller builds the images. */
+  readonly build?: boolean | undefined;
   /** The Compose profiles to enable. */
   readonly profiles?: readonly string[];
   /**

@@ -40,6 +40,8 @@ export interface ApplyOptions {
   readonly areRunning?: AreRunning;
   /** Resolves all image tags again, and updates deployments whose tags point to new images. */
   readonly pull?: "always";
+  /** The digests of images that were just built and loaded, by canonical name. Deployments are updated to them. */
+  readonly built?: ReadonlyMap<string, string> | undefined;
   /** Receives the warnings and notes about Kubernetes objects, before the first write. */
   readonly onMessages?: ((messages: readonly FileMessage[]) => Promise<void>) | undefined;
 }

@@ -22,7 +22,7 @@ import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 
-type PullOptions = Pick<ApplyOptions, "pull">;
+type PullOptions = Pick<ApplyOptions, "pull" | "built">;
 
 export interface MovedTags {
   /** The digests to send with the write. */
@@ -47,24 +47,30 @@ export async function tagsOfSpecs(
     tagsToResolve(spec.template, false).filter(
       (tag) => (pinFor(currentPinsOf(spec), tag)?.origin ?? "node") !== "node",
     );
-  const imagesOf = (spec: DeploymentSpec): readonly string[] => [
-    ...tagsToPull(spec, options),
-    ...running(spec),
-  ];
+  const builtDigest = (image: string): string | undefined => options.built?.get(canonicalReference(image));
+  const imagesOf = (spec: DeploymentSpec): readonly string[] =>
+    [...tagsToPull(spec, options), ...running(spec)].filter((image) => builtDigest(image) === undefined);
   const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
   const loadedOf = await loadedTags(client, specs.flatMap(currentPinsOf));
   const results = new Map<string, MovedTags>();
   for (const spec of specs) {
-    const own = loadedOf(
-      spec,
-      responses.filter(({ image }) => imagesOf(spec).includes(image)),
-    );
+    const built = taggedOf(spec.template).flatMap(({ image }): ResolvedTag[] => {
+      const digest = builtDigest(image);
+      return digest === undefined ? [] : [{ image, digest, isLoaded: true }];
+    });
+    const own = loadedOf(spec, [
+      ...built,
+      ...responses.filter(({ image }) => imagesOf(spec).includes(image)),
+    ]);
     const loaded = own.flatMap(({ image, isLoaded }) => (isLoaded === true ? [image] : []));
     // Every new version gets the newest loaded images.
     const takesLoaded =
       loaded.length > 0 &&
       (options.pull !== undefined || (await changesTemplate(client, spec, views.get(deploymentName(spec)))));
-    const wanted = [...tagsToPull(spec, options), ...(takesLoaded ? loaded : [])];
+    const wanted = [
+      ...tagsToPull(spec, options),
+      ...(takesLoaded ? loaded : built.map(({ image }) => image)),
+    ];
     results.set(deploymentName(spec), compareDigests(own, wanted, currentPinsOf(spec)));
   }
   return (spec) => results.get(deploymentName(spec)) ?? compareDigests([], [], []);

@@ -16,11 +16,11 @@ export const composeFormat: Format = {
       ? named.filter(({ text }) => isComposeText(text, true))
       : [];
   },
-  async read(files, { namespace, isCheckout, envFiles = [], profiles = [], farArchitecture }, host) {
+  async read(files, { namespace, isCheckout, envFiles = [], profiles = [], build, farArchitecture }, host) {
     const architecture = await farArchitecture?.();
     const composed = readCompose(
       files.map(({ file, text }) => ({ name: file, text })),
-      { envFiles, profiles, refusesUnset: isCheckout, ...omitUndefined({ namespace }) },
+      { envFiles, profiles, build, refusesUnset: isCheckout, ...omitUndefined({ namespace }) },
       architecture === undefined ? host : { ...host, architecture, isOutside: true },
     );
     if (!composed.ok) return refused(manifestProblem(composed.error, next));

@@ -13,7 +13,7 @@ import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { deletionLine, showWrites, waitTimeoutMsDefault } from "./writes.ts";
 import { declaredKeys } from "../../applying/declared.ts";
-import { envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
+import { asBuiltOption, envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
 import { messageOutput } from "./apply/file-messages.ts";
 import { deleteDeclared } from "../../applying/delete.ts";
 
@@ -25,6 +25,7 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
+    .option(...asBuiltOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)

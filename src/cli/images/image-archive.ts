@@ -1,7 +1,8 @@
 /** `muster image load|save|push`: imports and exports a node's images. */
 import { closeSync, openSync, realpathSync, renameSync, rmSync, statSync, writeSync } from "node:fs";
 import { resolve } from "node:path";
-import type { ImageEvent } from "../../api/images.ts";
+import type { LoadOptions } from "../../api/images.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { spool } from "../../server/http/spooled-archive.ts";
@@ -9,7 +10,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";
-import { formatImage, imagesOf } from "./image-pull.ts";
+import { formatImage, imagesOf, type ImageResult } from "./image-pull.ts";
 import { formatSize } from "./image-format.ts";
 import { archiveAt, pipedArchive } from "./archive-input.ts";
 import { connect, show } from "../root.ts";
@@ -33,21 +34,38 @@ function registerLoad(image: ImageCommand, context: CliContext): void {
     .action(async (archive, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const signal = context.console.interrupted;
       const settings = omitUndefined({ name: options.name, local: options.local });
       await using spooled =
         archive === "-" ? await spool(pipedArchive(context.console), "standard input") : undefined;
       const path = spooled?.path ?? resolve(archive);
-      const events: AsyncIterable<ImageEvent> =
-        context.remote === undefined
-          ? client.loadImages(path, { ...settings, signal })
-          : client.uploadImages(archiveAt(path), { ...settings, signal });
-      const images = await imagesOf(events, `loading ${archive}`, context);
+      const images = await loadArchive(client, { path, label: archive }, settings, context);
       await show(context, flags, images, (loaded) => loaded.map(formatImage).join(""));
-      for (const { reference, distribution } of images)
-        for (const warning of distribution?.warnings ?? [])
-          await context.console.writeError(`warning: ${reference}: ${warning}\n`);
+      await printLoadWarnings(images, context);
     });
+}
+
+/** Loads an archive from this computer, and uploads it first if the agent is remote. */
+export function loadArchive(
+  client: MusterClient,
+  { path, label }: { readonly path: string; readonly label: string },
+  options: LoadOptions,
+  context: CliContext,
+): Promise<readonly ImageResult[]> {
+  const signal = context.console.interrupted;
+  const events =
+    context.remote === undefined
+      ? client.loadImages(path, { ...options, signal })
+      : client.uploadImages(archiveAt(path), { ...options, signal });
+  return imagesOf(events, `loading ${label}`, context);
+}
+
+export async function printLoadWarnings(
+  images: readonly ImageResult[],
+  { console }: CliContext,
+): Promise<void> {
+  for (const { reference, distribution } of images)
+    for (const warning of distribution?.warnings ?? [])
+      await console.writeError(`warning: ${reference}: ${warning}\n`);
 }
 
 function registerSave(image: ImageCommand, context: CliContext): void {

@@ -33,7 +33,7 @@ export function registerImagePull(image: ImageCommand, context: CliContext): voi
     });
 }
 
-type ImageResult = Image & { readonly distribution?: ImageDistribution };
+export type ImageResult = Image & { readonly distribution?: ImageDistribution };
 
 export function formatImage({ distribution, ...image }: ImageResult): string {
   const nodes = distribution === undefined ? "" : `  on ${distribution.nodes.join(", ")}`;

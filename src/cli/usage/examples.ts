@@ -101,6 +101,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   apply: [
     "muster apply -f web.yaml --wait",
     "muster apply -f web.yaml --pull always",
+    "muster apply -f compose.yaml --build",
     "muster apply -f deployments/",
     "muster apply -f - < web.yaml",
     "muster apply -f docker-compose.yml --env-file production.env --profile backup",

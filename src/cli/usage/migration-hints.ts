@@ -8,7 +8,7 @@ import { allRows } from "../../manifest/tables/spec-fields.ts";
 /** Maps another tool's command or subcommand to the Muster equivalent. */
 export const otherCommands: ReadonlyMap<string, string> = new Map([
   ["build", "muster image load ARCHIVE, after building the image with docker build or buildah"],
-  ["compose build", "muster apply -f FILE, which prints how to build and push each image"],
+  ["compose build", "muster apply -f FILE --build"],
   ["compose convert", "muster compose config"],
   ["compose cp", "muster cp SERVICE:PATH TARGET -n PROJECT"],
   ["compose create", "muster apply -f FILE"],
@@ -123,7 +123,7 @@ const logins = "Muster has no login of its own: agents use the credentials that 
 
 /** Commands of other tools that have no Muster equivalent, with the reason. */
 export const unsupportedCommands: ReadonlyMap<string, string> = new Map([
-  ["commit", "Muster does not build images: use docker build or buildah"],
+  ["commit", "write a Dockerfile, and use muster apply --build"],
   ["image tag", retag],
   ["login", logins],
   ["logout", logins],
@@ -183,7 +183,6 @@ const runOptions = [
 
 /** Maps a Muster command plus another tool's option to a hint about the equivalent. */
 export const otherOptions: ReadonlyMap<string, string> = new Map([
-  ["apply --build", "omit the flag: muster apply prints how to build and push each image"],
   ["apply -d", "omit the flag: deployments run in the background"],
   ["apply --detach", "omit the flag: deployments run in the background"],
   ["apply --dry-run", "muster plan -f FILE"],

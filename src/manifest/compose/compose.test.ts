@@ -1,6 +1,6 @@
 /**
  * Golden files in testdata hold input files (each after a `>>> NAME` line), a `----` line and the result.
- * Before the first file, `$ NAME=value` sets a shell variable and `-p PROFILE` enables a profile. All
+ * Before the first file, `$ NAME=value` sets a shell variable, and `-p PROFILE` and `--build` are flags. All
  * `*compose*.yaml` files in the project directory are read in order. `REWRITE=1` regenerates the results;
  * review the diff before you commit it.
  */
@@ -53,7 +53,10 @@ function outcomeOf(input: string): string {
   const named = [...files].filter(([path]) => /^\/srv\/shop\/[^/]*compose[^/]*\.yaml$/.test(path));
   const read = readCompose(
     named.map(([path, text]) => ({ name: path.slice(folder.length + 1), text })),
-    { profiles: [...head.matchAll(/^-p (.*)$/gm)].map((match) => match[1] ?? "") },
+    {
+      build: /^--build$/m.test(head),
+      profiles: [...head.matchAll(/^-p (.*)$/gm)].map((match) => match[1] ?? ""),
+    },
     inMemory(files, env),
   );
   return read.ok ? textOf(read.value) : read.error.map(lineOf).join("");
@@ -62,7 +65,7 @@ function outcomeOf(input: string): string {
 const lineOf = ({ message, path, ...place }: Composed["notes"][number]): string =>
   `${formatPlace(place)}: ${path === undefined ? "" : `${path}: `}${message}\n`;
 
-function textOf({ specs, notes, missing }: Composed): string {
+function textOf({ specs, notes, missing, builds }: Composed): string {
   const written = specs.map((spec) => manifestText(shortManifest(spec))).join("---\n");
   // The exported manifests must declare the same specs, without the content of secrets.
   const again = parseManifests([{ text: written }], "elsewhere");
@@ -73,6 +76,10 @@ function textOf({ specs, notes, missing }: Composed): string {
     );
   return [
     written,
+    ...[...builds].map(([name, build]) => {
+      const secrets = [...build.secrets].map(([id, content]) => `${id}=${Buffer.from(content).toString()}`);
+      return `builds ${name}: ${JSON.stringify({ ...build, secrets })}\n`;
+    }),
     ...notes.map((note) => `note: ${lineOf(note)}`),
     ...missing.map(
       ({ path, file }) =>

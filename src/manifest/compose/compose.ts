@@ -3,6 +3,7 @@
  * each other by name.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
+import type { ImageBuild } from "./services/build.ts";
 import { setPrograms } from "./services/programs.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { DeploymentName } from "../../model/ids.ts";
@@ -36,6 +37,8 @@ export interface ComposeOptions extends ProjectOptions {
   readonly namespace?: string;
   /** Treats a variable without a value or a default as an error. */
   readonly refusesUnset?: boolean | undefined;
+  /** Reads each service's `build`, and accepts a service that has no `image` beside it. */
+  readonly build?: boolean | undefined;
 }
 
 export interface Composed {
@@ -48,6 +51,8 @@ export interface Composed {
   readonly beforeJobs: readonly DeploymentSpec[];
   /** The services without `x-hosts`. Any host names that they have come from Traefik labels. */
   readonly routed: readonly DeploymentName[];
+  /** The images to build, by deployment name. Empty without the option `build`. */
+  readonly builds: ReadonlyMap<string, ImageBuild>;
   /** Warnings, with their positions. */
   readonly notes: readonly Fault[];
   /** Bind mount sources that do not exist on this machine. */
@@ -67,8 +72,11 @@ export function readCompose(
   const project = readProject(files, options, host, report);
   const missing = new Map<string, MissingPath>();
   const namespace = options.namespace ?? labelOf(project?.name ?? "");
+  const builds = options.build === true ? new Map<string, ImageBuild>() : undefined;
   const specs =
-    project === undefined ? [] : deploymentsOf({ project, surroundings: host, report, missing }, namespace);
+    project === undefined
+      ? []
+      : deploymentsOf({ project, surroundings: host, report, missing, namespace, builds });
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));
@@ -82,6 +90,7 @@ export function readCompose(
         specs: withJobs,
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
+        builds: builds ?? new Map(),
         notes: report.notes,
         missing: [...missing.values()],
         off,
@@ -90,8 +99,8 @@ export function readCompose(
     : refused(report.faults);
 }
 
-function deploymentsOf(context: ServiceContext, namespace: string): readonly DeploymentSpec[] {
-  const { project, report } = context;
+function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
+  const { project, report, namespace } = context;
   checkNetworks(project, report);
   checkVolumes(project, namespace, report);
   const names = namesOf(project, report);

@@ -1,9 +1,11 @@
+import { Option } from "@commander-js/extra-typings";
 import { apply } from "../../../applying/apply.ts";
 import type { AreRunning } from "../../../applying/kind.ts";
 import { waitForAll, type Missed } from "../../../applying/waiting.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { connect, explicitNamespace, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
 import { flag } from "../../terminal/flags.ts";
 import {
   applicationOption,
@@ -36,6 +38,13 @@ export function registerApply(program: Program, context: CliContext): void {
     .option(...pruneOption)
     .option(...applicationOption)
     .addOption(pullOption())
+    .option("--build", "first build the images of Compose services on this computer, and load them")
+    .addOption(
+      new Option("--builder <program>", "the program for --build (default: the first that works)").choices([
+        "docker",
+        "buildah",
+      ] as const),
+    )
     .option("--manifest", "print the equivalent manifests without applying them")
     .option("--wait", "wait until all replicas are running and unscheduled jobs have succeeded")
     .option(
@@ -46,6 +55,8 @@ export function registerApply(program: Program, context: CliContext): void {
     )
     .action(async (names, options, command) => {
       const flags = command.optsWithGlobals();
+      if (options.builder !== undefined && options.build !== true)
+        throw usageFailure("--builder has no effect without --build", "add --build");
       const declared = await readChosen(
         { ...flags, command: "apply", names },
         explicitNamespace(command, flags, context),
@@ -54,6 +65,9 @@ export function registerApply(program: Program, context: CliContext): void {
       if (options.manifest === true)
         return writeManifests(context, flags, await equivalentDeployments(context, declared));
       const client = connect(flags, context);
+      const built =
+        options.build &&
+        (await (await import("./build.ts")).buildImages(client, declared, options.builder, context));
       const { onMessages, withMessages } = messageOutput(context, flags);
       const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
       const outlastsJobs = command.getOptionValueSource("timeout") === "default";
@@ -66,7 +80,7 @@ export function registerApply(program: Program, context: CliContext): void {
         missed.push(...waited.missed);
         return missed.length === 0;
       };
-      const { left, ...rest } = await apply(client, declared, { ...options, areRunning, onMessages });
+      const { left, ...rest } = await apply(client, declared, { ...options, built, areRunning, onMessages });
       const writes = withMessages(rest.writes);
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);

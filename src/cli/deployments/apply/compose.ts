@@ -7,7 +7,7 @@ import { imagesOf, mainContainer, pidsDefault } from "../../../model/deployment/
 import { pidsLimitNote } from "../../../manifest/compose/services/deploy/deploy.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { equivalentDeployments, showManifests } from "./manifest.ts";
-import { envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
+import { asBuiltOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
 import { explicitNamespace, show, type Program } from "../../root.ts";
 
 const linesOf = (parts: readonly string[]): string => parts.map((word) => `${word}\n`).join("");
@@ -25,6 +25,7 @@ export function registerCompose(program: Program, context: CliContext): void {
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
+    .option(...asBuiltOption)
     .option("-q, --quiet", "print nothing; the exit code shows whether the files are valid")
     .option("--services", "print the service names in start order")
     .option("--images", "print the images of the services")

@@ -44,6 +44,11 @@ export const profileOption = [
   [],
 ] as const;
 
+export const asBuiltOption = [
+  "--build",
+  "read Compose files as apply --build does, but build nothing",
+] as const;
+
 export const pruneOption = [
   "--prune",
   "delete the application's deployments and objects that are no longer in the files",
@@ -66,6 +71,7 @@ interface FileFlags {
   readonly envFile: readonly string[];
   readonly profile: readonly string[];
   readonly application?: string;
+  readonly build?: true;
   readonly json?: true;
 }
 
@@ -83,6 +89,7 @@ export async function readFiles(
     env,
     envFiles: flags.envFile,
     profiles: flags.profile,
+    build: flags.build,
     areSourcesFound: flags.file.length === 0,
     signal: console.interrupted,
     ...(remote === undefined ? {} : { farArchitecture: () => architectureOf(remote.client) }),

@@ -5,7 +5,14 @@ import { deploymentName, type DeploymentSpec } from "../../../model/deployment/s
 import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
 import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
-import { applicationOption, envFileOption, fileOption, profileOption, readFiles } from "./file-flags.ts";
+import {
+  applicationOption,
+  asBuiltOption,
+  envFileOption,
+  fileOption,
+  profileOption,
+  readFiles,
+} from "./file-flags.ts";
 import { connect, explicitNamespace, show, type Program } from "../../root.ts";
 import { messageOutput } from "./file-messages.ts";
 import type { Declared } from "../../../applying/declared.ts";
@@ -17,6 +24,7 @@ export function registerManifest(program: Program, context: CliContext): void {
     .option(...fileOption)
     .option(...envFileOption)
     .option(...profileOption)
+    .option(...asBuiltOption)
     .option(...applicationOption)
     .option("--seal", "include the content of secret files, encrypted by the agent for this fleet")
     .action(async (options, command) => {

@@ -8,6 +8,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { exitCodes, SeveralFailures } from "../../terminal/failure.ts";
 import {
   applicationOption,
+  asBuiltOption,
   envFileOption,
   fileOption,
   namesArgument,
@@ -28,6 +29,7 @@ export function registerPlan(program: Program, context: CliContext): void {
     .option(...onlyOption)
     .option(...envFileOption)
     .option(...profileOption)
+    .option(...asBuiltOption)
     .option(...pruneOption)
     .option(...applicationOption)
     .addOption(pullOption())

@@ -1,26 +1,31 @@
-/**
- * Returns a service's image. Muster does not build images, so a service that has `build` and no `image` gets
- * an error with the Docker commands that build and push it.
- */
+/** A service's image: its `image`, or a name for the result of its `build`. */
+import { splitVersion } from "../../../model/images/image-name.ts";
+import { asRegistryImage } from "../../../model/images/own-image.ts";
 import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";
-import type { Report } from "../files/report.ts";
 import { shownPath } from "../files/shown-path.ts";
 import { memberOf, textOf, type MapTree, type TextTree } from "../files/tree.ts";
+import { buildOf } from "./build.ts";
+import type { ServiceContext } from "./service-context.ts";
 
-export function imageOf(
-  name: string,
-  service: MapTree,
-  project: string,
-  report: Report,
-): TextTree | undefined {
+export function imageOf(name: string, service: MapTree, context: ServiceContext): TextTree | undefined {
+  const { project, namespace, builds, report } = context;
   const image = expectText(memberOf(service, "image"), "an image", report);
   const build = service.entries.get("build");
+  if (builds !== undefined && build !== undefined && build.value.kind !== "nothing") {
+    const built: TextTree = image?.value
+      ? image
+      : { kind: "text", at: build.key, value: `${namespace}-${name}` };
+    const { name: repository, tag = "latest", digest } = splitVersion(asRegistryImage(built.value));
+    if (digest !== undefined) report.refuse(built.at, "an image that is built needs a tag, and no digest");
+    builds.set(name, buildOf(build.value, `${repository}:${tag}`, context));
+    return built;
+  }
   if (image !== undefined) {
     if (build !== undefined)
       report.note(
         build.key,
-        `Muster does not build ${name}: its image must be in a registry (docker compose build --push ${name})`,
+        `only muster apply --build builds ${name}: its image must be loaded, or in a registry (docker compose build --push ${name})`,
       );
     if (image.value.trim() !== "") return image;
     report.refuse(image.at, "image is empty");
@@ -30,18 +35,18 @@ export function imageOf(
     report.refuse(service.at, "image is missing");
     return undefined;
   }
-  const reference = `registry.example.com/${project}/${name}:1`;
+  const reference = `registry.example.com/${project.name}/${name}:1`;
   const word = (key: string, flag: string): string => {
     const text = textOf(memberOf(build.value, key));
     return text === undefined ? "" : ` ${flag} ${quotedWord(text)}`;
   };
-  const context = textOf(build.value) ?? textOf(memberOf(build.value, "context")) ?? ".";
+  const directory = textOf(build.value) ?? textOf(memberOf(build.value, "context")) ?? ".";
   const { folder } = build.value.at.source;
   const file = textOf(memberOf(build.value, "dockerfile"));
-  const dockerfile = file === undefined ? "" : ` -f ${quotedWord(`${context.replace(/\/$/, "")}/${file}`)}`;
+  const dockerfile = file === undefined ? "" : ` -f ${quotedWord(`${directory.replace(/\/$/, "")}/${file}`)}`;
   report.refuse(
     build.key,
-    `Muster does not build images. In ${describe(shownPath(folder, ""))}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(context)} && docker push ${reference}; then write image: ${reference}`,
+    `${name} has no image: use muster apply --build, or a registry. In ${describe(shownPath(folder, ""))}: docker build -t ${reference}${dockerfile}${word("target", "--target")} ${quotedWord(directory)} && docker push ${reference}; then write image: ${reference}`,
   );
   return undefined;
 }

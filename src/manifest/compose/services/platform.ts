@@ -14,12 +14,17 @@ const sameAs: Readonly<Record<string, string>> = {
   "amd64/v1": "amd64",
 };
 
+/** Returns the architecture of a platform, such as `arm64` for `linux/aarch64`. */
+export function architectureOf(platform: string): string {
+  const processor = platform.toLowerCase().replace(/^linux\//, "");
+  return Object.hasOwn(sameAs, processor) ? (sameAs[processor] ?? processor) : processor;
+}
+
 export function checkPlatform(tree: Tree | undefined, { surroundings, report }: ServiceContext): void {
   const platform = expectText(tree, "a platform such as linux/amd64", report);
   if (platform === undefined || platform.value === "" || platform.value === "linux") return;
-  const processor = platform.value.toLowerCase().replace(/^linux\//, "");
   const { architecture } = surroundings;
-  if ((sameAs[processor] ?? processor) === architecture)
+  if (architectureOf(platform.value) === architecture)
     report.note(
       platform.at,
       "platform does not affect placement: each node runs the image for its own architecture",

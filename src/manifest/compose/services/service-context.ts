@@ -1,5 +1,6 @@
 /** The inputs and collectors that all the functions that translate a Compose service share. */
 import type { MissingPath } from "../volumes/inline-files.ts";
+import type { ImageBuild } from "./build.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
@@ -10,4 +11,7 @@ export interface ServiceContext {
   readonly report: Report;
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;
+  readonly namespace: string;
+  /** Collects the images to build, by deployment name. Undefined if the caller builds no images. */
+  readonly builds: Map<string, ImageBuild> | undefined;
 }

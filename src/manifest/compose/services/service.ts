@@ -38,13 +38,14 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   }
   const draft = new Draft(service);
   draft.set("name", name, service);
-  const image = imageOf(name, service, project.name, report);
+  const image = imageOf(name, service, context);
   // A missing image is already reported, so a placeholder avoids a second error.
   draft.set("image", asRegistryImage(image?.value ?? "none"), image ?? service);
   setProgram(service, draft, report);
   setPlainKeys(service, draft, report);
   setStopTimeout(service, draft, report);
-  setPull(service, draft, report);
+  // A registry has no newer version of an image that was just built.
+  if (context.builds?.has(name) !== true) setPull(service, draft, report);
   setKernel(service, draft, report);
   setPrivileges(service, draft, report);
   checkPlatform(memberOf(service, "platform"), context);
@@ -95,8 +96,7 @@ function setStopTimeout(service: MapTree, draft: Draft, report: Report): void {
 function setPull(service: MapTree, draft: Draft, report: Report): void {
   const pull = expectText(memberOf(service, "pull_policy"), "a policy", report);
   if (pull === undefined || pull.value === "") return;
-  // `pull_policy: build` needs no warning here, because `imageOf` already reports that Muster does not build
-  // images.
+  // `pull_policy: build` needs no warning here, because `imageOf` already reports an ignored `build`.
   if (/^(missing|if_not_present|build)$/.test(pull.value)) draft.set("pull", "missing", pull);
   else if (/^(always|never)$/.test(pull.value)) draft.set("pull", pull.value, pull);
   else if (/^(daily|weekly|every_.+)$/.test(pull.value)) {

@@ -1,0 +1,89 @@
+/** The first half of `apply --build`: builds the images of Compose services, and loads them into the fleet. */
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import type { Declared } from "../../../applying/declared.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { loadedImagesOf } from "../../../client/queries/loaded-images.ts";
+import type { ImageBuild } from "../../../manifest/compose/services/build.ts";
+import { deploymentsIn } from "../../../model/deployment/declaration.ts";
+import { canonicalReference } from "../../../model/images/image-name.ts";
+import { taggedOf } from "../../../model/images/pin.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import { buildArchive, findBuilder, type BuilderName } from "../../images/builder.ts";
+import { loadArchive, printLoadWarnings } from "../../images/image-archive.ts";
+import { formatImage } from "../../images/image-pull.ts";
+import type { CliContext } from "../../terminal/console.ts";
+import { usageFailure } from "../../terminal/failure.ts";
+
+/** Returns the digest to pin for each canonical image name. Loads nothing unless every build succeeds. */
+export async function buildImages(
+  client: MusterClient,
+  declared: Declared,
+  builderName: BuilderName | undefined,
+  context: CliContext,
+): Promise<ReadonlyMap<string, string>> {
+  const builds = neededBuilds(declared);
+  const digests = new Map<string, string>();
+  if (builds.length === 0) {
+    await context.console.writeError("note: nothing to build: no selected service has a build section\n");
+    return digests;
+  }
+  if ((await client.self()).role !== "operator")
+    throw new ProblemError({
+      code: "forbidden",
+      message: "--build needs the operator role, because all namespaces share the images that it loads",
+      next: "push the images to a registry, and apply without --build",
+    });
+  const builder = await findBuilder(builderName, context);
+  const directory = mkdtempSync(join(tmpdir(), "muster-build-"));
+  try {
+    const archives: { readonly image: string; readonly path: string }[] = [];
+    for (const build of builds)
+      for (const architecture of build.architectures) {
+        const { image } = build;
+        await context.console.writeError(
+          `building ${image} for linux/${architecture} with ${builder.name}\n`,
+        );
+        const folder = join(directory, String(archives.length));
+        archives.push({ image, path: await buildArchive(builder, build, { architecture, folder }, context) });
+      }
+    for (const [at, { image, path }] of archives.entries()) {
+      const loaded = await loadArchive(client, { path, label: image }, {}, context);
+      await context.console.writeError(loaded.map((one) => `loaded ${formatImage(one)}`).join(""));
+      // An earlier load would warn about the architectures that are still to come.
+      if (archives[at + 1]?.image !== image) await printLoadWarnings(loaded, context);
+      for (const { digest } of loaded) digests.set(canonicalReference(image), digest);
+    }
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+  for (const { reference, pinDigest } of await loadedImagesOf(client))
+    if (pinDigest !== undefined && digests.has(canonicalReference(reference)))
+      digests.set(canonicalReference(reference), pinDigest);
+  return digests;
+}
+
+/** Returns one build for each image that a selected deployment uses, in the order of `depends_on`. */
+function neededBuilds({ declarations, composed }: Declared): readonly ImageBuild[] {
+  const used = new Set(
+    deploymentsIn(declarations).flatMap(({ template }) =>
+      taggedOf(template).map(({ image }) => canonicalReference(image)),
+    ),
+  );
+  const needed = new Map<string, { readonly service: string; readonly build: ImageBuild }>();
+  for (const { name: service } of composed?.specs ?? []) {
+    const build = composed?.builds.get(service);
+    if (build === undefined) continue;
+    const image = canonicalReference(build.image);
+    if (!used.has(image)) continue;
+    const first = needed.get(image) ?? { service, build };
+    if (!Bun.deepEquals({ ...first.build, image }, { ...build, image }))
+      throw usageFailure(
+        `${first.service} and ${service} both build ${build.image}, with different settings`,
+        "give one of them another image name",
+      );
+    needed.set(image, first);
+  }
+  return [...needed.values()].map(({ build }) => build);
+}
