@@ -192,6 +192,10 @@ run_real() {
   fi
   suite real "${shared_lab[@]}" "${bun_test[@]}" --parallel="$lanes" --files-from="$queue" \
     --timings=test/timings.json ${TIMINGS:+--update-timings}
+  # A long run repeats the fleet, kill and volume-move tests over the WebSocket transport.
+  if [ -n "$load" ] && grep -E '/e2e/(fleet|death|agent-kill|moving-power)\.' "$queue" >"$queue.websocket"; then
+    suite websocket env LAB_TRANSPORT=websocket 'no_proxy=*' "${bun_test[@]}" --parallel="$lanes" --files-from="$queue.websocket"
+  fi
   [ -z "$load" ] || kill "$load"
   [[ " ${real[*]} " != *" $alone "* ]] || suite real-alone "${bun_test[@]}" "./$alone"
 }

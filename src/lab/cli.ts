@@ -14,6 +14,7 @@ import {
   parseMirror,
   parseRegistry,
 } from "../cli/terminal/flags.ts";
+import { parseTransport } from "../cli/machine/agent/transport-settings.ts";
 import { show, type Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
 import { reportLabErrors } from "./failure.ts";
@@ -163,6 +164,11 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
       flag(parseFailureTimeoutFactor),
     )
     .option(
+      "--transport <name>",
+      "transport of all machines: tls or websocket (default: tls)",
+      flag(parseTransport),
+    )
+    .option(
       "--program <machine=path>",
       "run a different muster binary on this machine; may be repeated",
       flags(parseMachineProgram),
@@ -190,6 +196,7 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
           empty: options.empty.flat(),
           vmDir: options.vmDir,
           failureTimeoutFactor: options.failureTimeoutFactor,
+          transport: options.transport === undefined ? undefined : [options.transport],
           programs: new Map(options.program),
           signal,
         });

@@ -29,6 +29,8 @@ export interface LabUpOptions {
    * run.
    */
   readonly failureTimeoutFactor?: number | undefined;
+  /** The transports of every agent. */
+  readonly transport?: readonly string[] | undefined;
   /** Absolute paths of the binaries that override `binary`, by machine name. */
   readonly programs?: ReadonlyMap<string, string>;
   /** Gives each machine a disk that loses unsynced writes at a power cut. */
@@ -52,6 +54,7 @@ export function labFileOf(name: string, up: LabUpOptions): LabFile {
     registryMirrors: [...registryMirrors],
     ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir, hasLossyDisks: up.hasLossyDisks }),
     failureTimeoutFactor: up.failureTimeoutFactor,
+    transport: up.transport?.slice(),
     behindNat: [...(up.behindNat ?? [])],
     hasRandomPorts: up.hasRandomPorts ?? false,
     empty: [...(up.empty ?? [])],
@@ -91,6 +94,7 @@ export function agentFlags(file: LabFile): readonly string[] {
     ...(file.registryMirrors ?? []).flatMap((mirror) => ["--registry-mirror", mirror]),
     ...(file.metricsListen === undefined ? [] : ["--metrics-listen", file.metricsListen]),
     ...(file.vmDir === undefined ? [] : ["--vm-dir", file.vmDir]),
+    ...(file.transport === undefined ? [] : ["--transport", file.transport.join()]),
     ...(factor === undefined ? [] : ["--failure-timeout-factor", String(factor)]),
   ];
 }
@@ -98,5 +102,12 @@ export function agentFlags(file: LabFile): readonly string[] {
 /** Returns the same values as `agentFlags`, for a settings file. */
 export function agentSettings(file: LabFile): object {
   const { plainHttpRegistries, registryMirrors, metricsListen, vmDir, failureTimeoutFactor } = file;
-  return { plainHttpRegistries, registryMirrors, metricsListen, vmDir, failureTimeoutFactor };
+  return {
+    plainHttpRegistries,
+    registryMirrors,
+    metricsListen,
+    vmDir,
+    failureTimeoutFactor,
+    transport: file.transport,
+  };
 }

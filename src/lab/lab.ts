@@ -422,7 +422,8 @@ export class Lab {
     if (rest.length === 0) return;
     const invite = await command(this.commandFor(first.name, ["muster", "invite", "--ttl", "1h", "--json"]));
     const { token }: { token: string } = JSON.parse(invite);
-    const join = ["--join", `${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
+    const scheme = this.#file.transport?.includes("tls") === false ? "ws://" : "";
+    const join = ["--join", `${scheme}${machineAddress4(first.index)}:${agentPort}`, "--invite", token];
     await Promise.all(rest.map((one) => this.#startAgent(one, join)));
     await untilAllJoined(members.map((one) => this.#agentPlace(one, this.#mustBeOn(one))));
   }

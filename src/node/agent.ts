@@ -3,6 +3,7 @@
  * All I/O goes through ports, so the simulator runs this same class.
  */
 import { renewOwnImages } from "./promises/spec/own-image.ts";
+import type { MemberRecord } from "../model/fleet/member.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -179,6 +180,10 @@ export class Agent implements NodeApi {
       )
       .slice(0, seedsMax)
       .map(({ id, addresses }) => ({ id, addresses }));
+  }
+
+  members(): readonly MemberRecord[] {
+    return this.#modules.membership.members();
   }
 
   /** The cohorts that this node is a member of. */

@@ -31,7 +31,6 @@ import { SystemClock } from "../adapters/system/system-clock.ts";
 import { SystemEntropy } from "../adapters/system/system-entropy.ts";
 import { parseAddress } from "../adapters/transports/tls/address.ts";
 import { requestJoin } from "../adapters/transports/tls/tls-join.ts";
-import { reachableAt } from "../adapters/transports/tls/own-addresses.ts";
 import { TlsTransport } from "../adapters/transports/tls/tls-transport.ts";
 import { fleetPrefix } from "../model/network/address.ts";
 import { advise } from "../model/problems/advice-text.ts";
@@ -61,6 +60,7 @@ import type { Keyring } from "./identity/keyring.ts";
 import { openKeyring } from "./identity/own-keyring.ts";
 import { InviteStore } from "./identity/invite-store.ts";
 import { readRestored, type SavedDeployment } from "./identity/pending-restore.ts";
+import { webSocketRefusal } from "./fleet/membership/websocket-limits.ts";
 import { restoreFleet } from "./cohorts/restore-fleet.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { NodeOptions } from "./options.ts";
@@ -297,8 +297,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),
       failureTimeoutFactor: options.failureTimeoutFactor,
       policy: { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes },
-      addresses:
-        options.advertise === undefined ? reachableAt(options.listen, interfacePrefix) : [options.advertise],
+      addresses: transport.addresses(),
       ...omitUndefined({ metricsListen: options.metricsListen }),
       capacity: capacityOf(options),
       fleetPrefix: fleetPrefix(fingerprintOf(identity.chain.founding.rootPem)),
@@ -306,6 +305,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       seeds,
       admittedBy: parts.admittedBy,
       outboundOnly: options.outboundOnly,
+      isWebSocketOnly: options.webSocket?.isOnly,
       joinAt: options.join,
       log: logDefaults,
       awaitsEdge: true,
@@ -352,6 +352,7 @@ function openTransport(
       inviteStore: invites,
       isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
       chain: () => keyring.chain,
+      refusal: (joining) => webSocketRefusal(agentNow()?.members() ?? [], joining),
     },
     { identity, name: options.name },
   );
@@ -360,7 +361,8 @@ function openTransport(
     {
       identity,
       keys: { chain: keyring.chain, proofPem: proof() },
-      listen: [options.listen],
+      listen: options.webSocket?.isOnly === true ? [] : [options.listen],
+      webSocket: options.webSocket,
       advertise: options.advertise === undefined ? [] : [options.advertise],
       inwardInterfaces: interfacePrefix,
     },
@@ -410,9 +412,9 @@ function networkOf(
 }
 
 /** Returns the ports of this node that its replicas must not reach. */
-function closedPorts({ listen }: NodeOptions): readonly number[] {
-  const port = parseAddress(listen)?.port ?? 0;
-  return port === 0 ? [] : [port];
+function closedPorts({ listen, webSocket }: NodeOptions): readonly number[] {
+  const ports = [listen, webSocket?.listen ?? listen].map((address) => parseAddress(address)?.port ?? 0);
+  return [...new Set(ports)].filter((port) => port !== 0);
 }
 
 function openStore(dataDirectory: string): SqliteStore {

@@ -2,6 +2,7 @@
  * Constructs a node's modules and wires them together, without starting them.
  * A module that depends on one constructed later gets a callback, which looks it up when called.
  */
+import { machineHosts } from "../model/fleet/websocket-address.ts";
 import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, outdatedNodeNames } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
@@ -60,7 +61,6 @@ import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 import { CsiVolumes } from "./csi/csi-volumes.ts";
 import { Documents } from "./documents/documents.ts";
-import { hostOf } from "./network/peers/peer-table.ts";
 import { openLoadedImages } from "./images/loaded/open-loaded-images.ts";
 import type { LoadedImages } from "./images/loaded/loaded-images.ts";
 
@@ -126,7 +126,7 @@ export class Modules {
     const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
-    this.transport = new RelayTransport({ ...ports, through: (id) => this.membership.through(id) });
+    this.transport = new RelayTransport({ ...ports, through: (id) => this.reachability.detourTo(id) });
     this.membership = this.#createMembership(seed());
     const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
@@ -249,6 +249,8 @@ export class Modules {
         ...ports,
         relaysOf: (node) => this.reachability.reachable.relaysOf(node),
         isResponding: (id) => this.membership.record(id)?.status === "alive" && !this.membership.isCutOff(id),
+        gateways: () => this.reachability.gateways,
+        isAnyBehind: () => this.reachability.isAnyBehind,
         received: (from) => this.reachability.received(from),
       },
       this.#options.id,
@@ -286,7 +288,7 @@ export class Modules {
         sharesPorts: () => this.network?.block !== undefined,
         namesAt: async () => this.network?.dnsServerAddress(),
         nodeAddress: () => {
-          const hosts = this.ports.transport.addresses().map(hostOf);
+          const hosts = machineHosts(this.ports.transport.addresses());
           return hosts.find((host) => !host.includes(":")) ?? hosts[0] ?? "127.0.0.1";
         },
         hasEditor: (namespace) => this.access.hasEditor(namespace),

@@ -15,6 +15,14 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly advertise?: Address;
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
+  /** Present if the node has the WebSocket transport. */
+  readonly webSocket?: {
+    /** True if the node has no TLS listener and no UDP socket. */
+    readonly isOnly: boolean;
+    readonly listen: Address;
+    /** The URL of a reverse proxy in front of `listen`. */
+    readonly url: Address | undefined;
+  };
   readonly join: readonly Address[];
   readonly invite?: string;
   readonly name: string;
@@ -87,6 +95,7 @@ export interface AgentOptions {
   readonly replicaRange?: Ipv4Range;
   /** Makes the node outbound-only without a dial-back. */
   readonly outboundOnly?: boolean | undefined;
+  readonly isWebSocketOnly?: boolean | undefined;
   readonly seeds: readonly PeerAddress[];
   /** The member that admitted this node to the fleet. Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter | undefined;

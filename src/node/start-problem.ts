@@ -11,7 +11,7 @@ import type { NodeOptions } from "./options.ts";
 /** Returns a ProblemError for a known startup error, and any other error unchanged. */
 export function startProblem(
   error: unknown,
-  options: Pick<NodeOptions, "listen" | "dataDirectory">,
+  options: Pick<NodeOptions, "listen" | "webSocket" | "dataDirectory">,
 ): unknown {
   if (error instanceof IdentityError) return identityProblem(error);
   if (error instanceof FabricError)
@@ -23,12 +23,15 @@ export function startProblem(
       },
       { cause: error },
     );
+  const failed = error instanceof Error && "isWebSocket" in error ? options.webSocket?.listen : undefined;
+  const [address, flag] =
+    failed === undefined ? [options.listen, "--listen"] : [failed, "--websocket-listen"];
   if (error instanceof Error && "code" in error && error.code === "EADDRINUSE") {
     return new ProblemError(
       {
         code: "conflict",
-        message: `${options.listen} is in use by another program`,
-        next: "choose another address with --listen",
+        message: `${address} is in use by another program`,
+        next: `choose another address with ${flag}`,
       },
       { cause: error },
     );
@@ -37,8 +40,8 @@ export function startProblem(
     return new ProblemError(
       {
         code: "invalid-request",
-        message: `${options.listen} is not an address of this machine`,
-        next: "set --listen to a local address, and use --advertise for the address that other nodes connect to",
+        message: `${address} is not an address of this machine`,
+        next: `set ${flag} to a local address, and use --advertise for the address that other nodes connect to`,
       },
       { cause: error },
     );

@@ -312,3 +312,13 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
   const third = await start("n2", defined(await loadIdentity(join(directory, "n2")), "an identity"));
   expect([await call(third, n1), await call(n1, third)]).toEqual(["hello", "hello"]);
 });
+
+test("forgetting a node closes its reverse connections in both directions, and no others", async () => {
+  const [n1, n2, n3] = await fleet();
+  await n2.transport.listenThrough(n1.peer, longTimeout);
+  const inbound = await n3.transport.listenThrough(n1.peer, longTimeout);
+  const outbound = await n1.transport.listenThrough(n3.peer, longTimeout);
+  await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
+  await Promise.all([inbound.closed, outbound.closed]);
+  expect(await n1.transport.probe({ id: n2.peer.id, addresses: [] }, longTimeout)).toBe("answered");
+});

@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
+import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
@@ -114,20 +115,27 @@ async function silentServer(host: string): Promise<{ server: Server; address: st
   return { server, address: host.includes(":") ? `[${host}]:${port}` : `${host}:${port}` };
 }
 
-async function tlsHarness(host: string): Promise<TransportHarness> {
+/** The nodes take the schemes of their addresses from `schemes`, in turn. */
+async function tlsHarness(
+  host: string,
+  schemes: readonly ("" | "ws://")[] = [""],
+): Promise<TransportHarness> {
   const started: TlsTransport[] = [];
   const servers: Server[] = [];
   const hostname = host.replace(/[[\]]/g, "");
+  const scheme = (): string => schemes[started.length % schemes.length] ?? "";
   /** No other socket gets this port while it is closed, or before a node restarts on it. */
-  const freeAddress = (): string => `${host}:${freePort(hostname)}`;
+  const freeAddress = (): string => `${scheme()}${host}:${freePort(hostname)}`;
   const node = async (
     handlers: TransportHandlers,
     identity: Identity,
     listen: string,
   ): Promise<SuiteNode> => {
     const transport = new TlsTransport(
-      { logger: silentLogger, join: undefined },
-      { identity, listen: [listen], advertise: [] },
+      { logger: silentLogger, join: undefined, streams: async () => new WebSocketStreams({}) },
+      listen.startsWith("ws://")
+        ? { identity, listen: [], advertise: [], webSocket: { listen: listen.slice("ws://".length) } }
+        : { identity, listen: [listen], advertise: [] },
     );
     await transport.start(handlers);
     started.push(transport);
@@ -144,7 +152,7 @@ async function tlsHarness(host: string): Promise<TransportHarness> {
     silentAddress: async () => {
       const { server, address } = await silentServer(hostname);
       servers.push(server);
-      return address;
+      return `${scheme()}${address}`;
     },
     close: async () => {
       for (const transport of started) await transport.close();
@@ -156,3 +164,6 @@ async function tlsHarness(host: string): Promise<TransportHarness> {
 transportSuite("TLS transport over IPv4", () => tlsHarness("127.0.0.1"));
 transportSuite("TLS transport over IPv6", () => tlsHarness("[::1]"));
 reverseConnectionSuite("TLS transport", () => tlsHarness("127.0.0.1"));
+transportSuite("WebSocket transport", () => tlsHarness("127.0.0.1", ["ws://"]));
+transportSuite("WebSocket and TLS nodes in one fleet, over IPv6", () => tlsHarness("[::1]", ["ws://", ""]));
+reverseConnectionSuite("WebSocket transport", () => tlsHarness("127.0.0.1", ["ws://"]));

@@ -13,10 +13,12 @@ import { defined } from "../../src/model/assert.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { deadlineMs, notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run } from "./binary.ts";
-import { Fleet, registryHost, retried } from "./fleet.ts";
+import { Fleet, labTransport, registryHost, retried } from "./fleet.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
+
+const scheme = labTransport === "websocket" ? "ws://" : "";
 
 interface Written {
   readonly name: string;
@@ -61,7 +63,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
         expect(node.self).toBe(node.name === machine);
         expect(node.capacity.cpuMillis).toBeGreaterThan(0);
         expect(node.capacity.memoryBytes).toBeGreaterThan(2 ** 20);
-        expect(node.addresses[0]).toMatch(/^10\.99\.0\.\d:7440$/);
+        expect(node.addresses[0]).toMatch(new RegExp(String.raw`^${scheme}10\.99\.0\.\d:7440$`));
       }
     }
   });
@@ -193,7 +195,7 @@ describe.skipIf(missing.length > 0)("fleet", () => {
           "--listen",
           "10.99.0.1:7999",
           "--join",
-          "10.99.0.2:7440",
+          `${scheme}10.99.0.2:7440`,
           "--invite",
           invite,
         ],

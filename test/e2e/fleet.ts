@@ -23,6 +23,9 @@ export const registryHost = "10.99.255.254:5000";
 /** The environment variable with the directory of the shared lab (scripts/with-shared-lab.ts). */
 export const sharedLabVariable = "SHARED_LAB";
 
+/** The transport of all labs, if not the default. The long run repeats some files with `websocket`. */
+export const labTransport = process.env["LAB_TRANSPORT"];
+
 /** Several labs run at a time on a saturated machine, where a ping can take longer than its 80 ms. */
 const stretchedTimers = ["--failure-timeout-factor", "3"];
 
@@ -99,6 +102,7 @@ export class Fleet {
         ...(options.nat ?? []).map((machine) => `--nat=${machine}`),
         ...(options.randomPorts === true ? ["--random-ports"] : []),
         ...(options.empty ?? []).map((machine) => `--empty=${machine}`),
+        ...(labTransport === undefined ? [] : ["--transport", labTransport]),
         ...flags,
       );
       await fleet.#findSockets();

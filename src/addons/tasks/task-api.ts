@@ -4,6 +4,7 @@
  * in `/raft` as `null`.
  */
 import { createHash, timingSafeEqual } from "node:crypto";
+import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import { apply } from "../../applying/apply.ts";
 import { parseManifests } from "../../applying/manifests.ts";
 import { readAtMost } from "../../client/bounded-input.ts";
@@ -93,8 +94,8 @@ export class TaskApi {
     const members = (await this.#running.client.nodes()).filter(
       ({ status }) => status === "alive" || status === "suspect",
     );
-    return members.map(({ name, addresses: [address = ""] }) => ({
-      ip: address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1"),
+    return members.map(({ name, addresses }) => ({
+      ip: machineHosts(addresses)[0] ?? "",
       name,
       role: "worker",
       status: "alive",

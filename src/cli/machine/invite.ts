@@ -1,3 +1,4 @@
+import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { InvitesView } from "../../model/views.ts";
 import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity/invite.ts";
@@ -44,8 +45,7 @@ export function registerInvite(program: Program, context: CliContext): void {
         options.token === true
           ? `${token}\n`
           : [
-              "# run this on the machine that should join:",
-              `muster up --detach --join ${shellWord(join.join(","))} --invite ${token}`,
+              ...joinCommands(join, token),
               `# valid until ${new Date(expiresAtMs).toISOString()}; ${options.once === true ? "the first machine to use the token" : "any machine with the token"} can join`,
               "",
             ].join("\n"),
@@ -84,6 +84,21 @@ function parseTtl(text: string): Outcome<number, string> {
     ok: false,
     error: `is not between ${formatDuration(inviteTtlMsMin)} and ${formatDuration(inviteTtlMsMax)}`,
   };
+}
+
+/** Returns the command for each transport of the inviting node. */
+function joinCommands(join: readonly string[], token: string): readonly string[] {
+  const command = (addresses: readonly string[]): string =>
+    `muster up --detach --join ${shellWord(addresses.join(","))} --invite ${token}`;
+  const usual = preferredAddresses(join, ["tls"]);
+  const urls = join.filter((address) => !usual.includes(address));
+  // The alternative is a comment, so that pasting all lines starts one agent.
+  const alternative = ["# or, if its network allows only HTTPS:", `#   ${command(urls)}`];
+  return [
+    "# run this on the machine that should join:",
+    command(usual),
+    ...(urls.length > 0 ? alternative : []),
+  ];
 }
 
 /** Quotes IPv6 addresses, because zsh treats their brackets as a glob pattern. */

@@ -68,6 +68,9 @@ export const reportedProblemsSince = 4;
 /** The first protocol version whose ingress serves the host `*`. */
 export const anyHostSince = 4;
 
+/** The protocol version that added WebSocket addresses, and datagrams as frames. */
+export const webSocketSince = 4;
+
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 

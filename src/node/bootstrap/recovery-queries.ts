@@ -2,6 +2,7 @@
  * The I/O of recovery after quorum loss. Executes the recovery state machine's queries with RPCs, directory
  * lookups and calls to this node's cohort member.
  */
+import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type {
@@ -92,9 +93,7 @@ export async function runRecoveryQuery(
       await ports.promiseTable.reportAgain(group);
       return { kind };
     case "check-link": {
-      const own = ports.transport
-        .addresses()
-        .map((address) => address.replace(/:\d+$/, "").replace(/^\[|\]$/g, ""));
+      const own = machineHosts(ports.transport.addresses());
       return { kind, isLinked: ports.machineNetwork.isLinked(own) };
     }
     case "gather":

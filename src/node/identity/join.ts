@@ -6,6 +6,7 @@ import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
 import { formatOutdated } from "../../model/fleet/protocol.ts";
+import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
@@ -76,6 +77,7 @@ const requestSchema = v.object({
    * as outdated.
    */
   knowsKeyChanges: v.exactOptional(v.boolean()),
+  isWebSocketOnly: v.exactOptional(v.boolean()),
 });
 const responseSchema = v.object({
   certificatePem: v.string(),
@@ -103,6 +105,7 @@ export interface JoinOptions {
    * identity.
    */
   readonly known?: Identity | undefined;
+  readonly isWebSocketOnly?: boolean;
 }
 
 export interface Joined {
@@ -117,7 +120,7 @@ export interface Joined {
  * with IdentityError.
  */
 export async function joinFleet(ports: { readonly dial: JoinDial }, options: JoinOptions): Promise<Joined> {
-  const { known } = options;
+  const { known, isWebSocketOnly = false } = options;
   if (known === undefined && (await loadIdentity(options.dataDirectory)) !== undefined)
     throw new IdentityError("exists", `${options.dataDirectory} already holds an identity`);
   // Leave the expiry check to the member, because the clock of a newly installed machine may be wrong.
@@ -130,9 +133,11 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
       publicKey: Buffer.from(publicKeyOf(keyPem)).toString("base64url"),
       proof: Buffer.from(signText(keyPem, purpose, token)).toString("base64url"),
       knowsKeyChanges: true,
+      ...(isWebSocketOnly ? { isWebSocketOnly } : {}),
     }),
   );
-  const addresses = [...new Set(options.addresses.length > 0 ? options.addresses : invite.addresses)];
+  const invited = preferredAddresses(invite.addresses, [isWebSocketOnly ? "websocket" : "tls"]);
+  const addresses = [...new Set(options.addresses.length > 0 ? options.addresses : invited)];
   const { fingerprint } = invite;
   const formerRoot = known === undefined ? {} : { kin: fingerprintOf(known.chain.founding.rootPem) };
   const { address, response } = await requestWithRetries(addresses, (target) =>
@@ -291,6 +296,11 @@ export interface JoinServicePorts {
   readonly isTakenBack: (inviteId: string) => Promise<boolean>;
   /** Returns the fleet's current key chain. */
   readonly chain: () => KeyChain;
+  /** Returns the reason why the fleet cannot take a machine that has a valid invite, if any. */
+  readonly refusal?: (joining: {
+    readonly id: string;
+    readonly isWebSocketOnly: boolean;
+  }) => string | undefined;
 }
 
 /**
@@ -310,7 +320,7 @@ export class JoinService {
 
   /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
-    const { token, publicKey, proof, knowsKeyChanges } = parseRequest(request);
+    const { token, publicKey, proof, knowsKeyChanges, isWebSocketOnly = false } = parseRequest(request);
     if (knowsKeyChanges !== true) throw new IdentityError("refused", formatOutdated("the joining machine"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
@@ -333,6 +343,8 @@ export class JoinService {
       );
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
+    const refusal = this.#ports.refusal?.({ id: nodeIdOf(raw), isWebSocketOnly });
+    if (refusal !== undefined) throw new IdentityError("refused", refusal, { isObjection: true });
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const response: v.InferOutput<typeof responseSchema> = {
       certificatePem: await issueNodeCertificate({

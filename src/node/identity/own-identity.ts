@@ -41,7 +41,7 @@ export interface OwnIdentityPorts {
  */
 export async function identityFor(
   { dial, logger }: OwnIdentityPorts,
-  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly">,
+  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket">,
   fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
   const { dataDirectory, invite } = options;
@@ -68,7 +68,8 @@ export async function identityFor(
     return { identity, seeds: [], isFounder: true };
   }
   try {
-    const joining = { dataDirectory, addresses: options.join, token: invite, known };
+    const isWebSocketOnly = options.webSocket?.isOnly === true;
+    const joining = { dataDirectory, addresses: options.join, token: invite, known, isWebSocketOnly };
     const { identity, members, admittedBy } = await joinFleet({ dial }, joining);
     logger.info("joined the fleet", { by: admittedBy.name, at: admittedBy.address });
     return { identity, seeds: members, isFounder: false, admittedBy };

@@ -4,12 +4,13 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import { isRelayed } from "../../model/fleet/relayed-address.ts";
+import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { PeerAddress, ProbeOutcome, TransportHandlers } from "../../ports/transport.ts";
+import type { Address, PeerAddress, ProbeOutcome, TransportHandlers } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { RelayTransport, type RelayTransportPorts, type Route } from "./relay-transport.ts";
+import { detourName, RelayTransport, type RelayTransportPorts, type Route } from "./relay-transport.ts";
 
 /** An outbound-only node posts an empty message on this channel to each of its relays, at this interval. */
 export const heartbeatChannel = "relay.heartbeat";
@@ -27,6 +28,10 @@ export interface NatTransportPorts extends Omit<RelayTransportPorts, "through"> 
   readonly relaysOf: (node: PeerAddress) => readonly PeerAddress[];
   /** Returns true if the member is alive and responds to this node directly. */
   readonly isResponding: (id: NodeId) => boolean;
+  /** Returns this node's relays if they carry all its outgoing traffic, as behind an HTTP proxy. */
+  readonly gateways: () => readonly PeerAddress[];
+  /** Returns true if a member's release does not know WebSocket addresses. */
+  readonly isAnyBehind: () => boolean;
 }
 
 export class NatTransport extends RelayTransport {
@@ -35,6 +40,8 @@ export class NatTransport extends RelayTransport {
   /** For each outbound-only node, the relay through which it last responded to a probe. */
   readonly #lastWorking = new Map<NodeId, NodeId>();
   readonly #heartbeatAt = new Map<NodeId, Instant>();
+  /** The gateways that did not respond to the last probe request. */
+  readonly #silentGateways = new Set<NodeId>();
   #startedAt: Instant = 0;
 
   constructor(ports: NatTransportPorts, self: NodeId) {
@@ -57,7 +64,16 @@ export class NatTransport extends RelayTransport {
     });
   }
 
+  /** Holds URLs back from members on an earlier release, which would look them up as host names. */
+  override addresses(): readonly Address[] {
+    const all = super.addresses();
+    const plain = preferredAddresses(all, ["tls"]);
+    return plain.length < all.length && this.#ports.isAnyBehind() ? plain : all;
+  }
+
   override probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
+    const gateways = this.#ports.gateways();
+    if (gateways.length > 0) return this.#probeThroughGateways(gateways, to, options.timeoutMs);
     return isRelayed(to) ? this.#probeThroughRelays(to, options.timeoutMs) : super.probe(to, options);
   }
 
@@ -65,9 +81,12 @@ export class NatTransport extends RelayTransport {
   forget(id: NodeId): void {
     this.#lastWorking.delete(id);
     this.#heartbeatAt.delete(id);
+    this.#silentGateways.delete(id);
   }
 
   protected override route(to: PeerAddress): Route {
+    const gateways = this.#ports.gateways();
+    if (gateways.length > 0) return this.#routeThroughGateways(gateways, to);
     if (!isRelayed(to)) return { to, relay: undefined };
     const relays = this.#ports.relaysOf(to);
     const usable = relays.filter(({ id }) => this.#ports.isResponding(id));
@@ -79,25 +98,54 @@ export class NatTransport extends RelayTransport {
     return { to: { id: to.id, addresses: [] }, relay: relay?.id === this.#self ? undefined : relay };
   }
 
+  /** Uses the gateway's detour layer, which can forward to any member, including an outbound-only one. */
+  #routeThroughGateways(gateways: readonly PeerAddress[], to: PeerAddress): Route {
+    const usable = gateways.filter(({ id }) => !this.#silentGateways.has(id));
+    const candidates = usable.length > 0 ? usable : gateways;
+    const own = candidates.find(({ id }) => id === to.id);
+    return own === undefined ? { to, relay: candidates[0], name: detourName } : { to: own, relay: undefined };
+  }
+
+  /**
+   * Asks the gateways to probe a member, even if the member is a gateway: an HTTP proxy hides whether an
+   * agent or its machine has stopped. Without any response the outcome is `refused`, which has a grace period.
+   */
+  #probeThroughGateways(
+    gateways: readonly PeerAddress[],
+    to: PeerAddress,
+    timeoutMs: number,
+  ): Promise<ProbeOutcome> {
+    const { name, response } = methods.relayProbe;
+    const request = encode({
+      node: to.id,
+      addresses: to.addresses,
+      timeoutMs: Math.ceil(timeoutMs * relayShare),
+    });
+    return combinedOutcome(
+      gateways.map(async (gateway) => {
+        try {
+          const bytes = await this.#ports.transport.call(gateway, name, request, { timeoutMs });
+          this.#silentGateways.delete(gateway.id);
+          return decodeAs(response, bytes).outcome;
+        } catch {
+          this.#silentGateways.add(gateway.id);
+          return "unknown";
+        }
+      }),
+    );
+  }
+
   /**
    * Asks all relays at once. If no relay knows anything, the outcome is `refused`, which gives the node the
    * grace period of a restarting agent to find another relay.
    */
   #probeThroughRelays(to: PeerAddress, timeoutMs: number): Promise<ProbeOutcome> {
-    const { promise, resolve } = Promise.withResolvers<ProbeOutcome>();
     const asked = this.#ports.relaysOf(to).map(async (relay) => {
-      const outcome = await this.#askRelay(relay, to.id, timeoutMs).catch(() => "unknown");
-      if (outcome === "answered") {
-        this.#lastWorking.set(to.id, relay.id);
-        resolve(outcome);
-      }
+      const outcome = await this.#askRelay(relay, to.id, timeoutMs).catch(() => "unknown" as const);
+      if (outcome === "answered") this.#lastWorking.set(to.id, relay.id);
       return outcome;
     });
-    void Promise.all(asked).then((outcomes) => {
-      const known = outcomes.filter((outcome) => outcome !== "unknown");
-      resolve(known.length > 0 && known.every((outcome) => outcome === "timeout") ? "timeout" : "refused");
-    });
-    return promise;
+    return combinedOutcome(asked);
   }
 
   async #askRelay(relay: PeerAddress, node: NodeId, timeoutMs: number): Promise<ProbeOutcome | "unknown"> {
@@ -108,7 +156,10 @@ export class NatTransport extends RelayTransport {
   }
 
   async #serveProbe(payload: Uint8Array): Promise<Uint8Array> {
-    const { node, timeoutMs } = decodeAs(methods.relayProbe.request, payload);
+    const { node, addresses, timeoutMs } = decodeAs(methods.relayProbe.request, payload);
+    if (node === this.#self) return encode({ outcome: "answered" });
+    if (addresses !== undefined)
+      return encode({ outcome: await this.probe({ id: node, addresses }, { timeoutMs }) });
     return encode({ outcome: await this.#probeAsRelay(node, timeoutMs) });
   }
 
@@ -124,4 +175,18 @@ export class NatTransport extends RelayTransport {
   #hasHeartbeat(id: NodeId): boolean {
     return this.#ports.clock.now() - (this.#heartbeatAt.get(id) ?? -Infinity) < heartbeatValidMs;
   }
+}
+
+/** Returns `answered` as soon as one relay does, and `timeout` only if all relays that know anything agree. */
+function combinedOutcome(asked: readonly Promise<ProbeOutcome | "unknown">[]): Promise<ProbeOutcome> {
+  const { promise, resolve } = Promise.withResolvers<ProbeOutcome>();
+  for (const one of asked)
+    void one.then((outcome) => {
+      if (outcome === "answered") resolve(outcome);
+    });
+  void Promise.all(asked).then((outcomes) => {
+    const known = outcomes.filter((outcome) => outcome !== "unknown");
+    resolve(known.length > 0 && known.every((outcome) => outcome === "timeout") ? "timeout" : "refused");
+  });
+  return promise;
 }

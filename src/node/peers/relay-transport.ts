@@ -25,7 +25,11 @@ import { relayResponseSchema, relayRequestSchema, relayedMessageSchema } from ".
 export interface Route {
   readonly to: PeerAddress;
   readonly relay: PeerAddress | undefined;
+  /** The name of the layer that serves the request on the relay. Defaults to the sender's own layer. */
+  readonly name?: string;
 }
+
+export const detourName = "detour";
 
 export interface RelayTransportPorts {
   readonly transport: Transport;
@@ -42,7 +46,7 @@ export class RelayTransport implements Transport {
   readonly #relayName: string;
   readonly #relayedName: string;
 
-  constructor(ports: RelayTransportPorts, name = "detour") {
+  constructor(ports: RelayTransportPorts, name = detourName) {
     this.#relayName = name;
     this.#relayedName = `${name}.passed-on`;
     this.#ports = ports;
@@ -88,9 +92,9 @@ export class RelayTransport implements Transport {
 
   post(peer: PeerAddress, channel: string, payload: Uint8Array): void {
     const { transport } = this.#ports;
-    const { to, relay } = this.route(peer);
+    const { to, relay, name = this.#relayName } = this.route(peer);
     if (relay === undefined) transport.post(to, channel, payload);
-    else transport.post(relay, this.#relayName, encode({ to, name: channel, payload, timeoutMs: 0 }));
+    else transport.post(relay, name, encode({ to, name: channel, payload, timeoutMs: 0 }));
   }
 
   async call(
@@ -100,13 +104,10 @@ export class RelayTransport implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Uint8Array> {
     const { transport } = this.#ports;
-    const { to, relay } = this.route(peer);
+    const { to, relay, name = this.#relayName } = this.route(peer);
     if (relay === undefined) return transport.call(to, method, payload, options);
     const request = encode({ to, name: method, payload, timeoutMs: Math.ceil(options.timeoutMs) });
-    const response = decodeAs(
-      relayResponseSchema,
-      await transport.call(relay, this.#relayName, request, options),
-    );
+    const response = decodeAs(relayResponseSchema, await transport.call(relay, name, request, options));
     if (response.kind === "answer") return response.payload;
     const { code, detail } = response;
     throw new TransportError(detail, { code, peer: to.id, detail });
@@ -119,15 +120,10 @@ export class RelayTransport implements Transport {
     options: { readonly timeoutMs: number },
   ): Promise<Duplex> {
     const { transport } = this.#ports;
-    const { to, relay } = this.route(peer);
+    const { to, relay, name = this.#relayName } = this.route(peer);
     if (relay === undefined) return transport.open(to, method, header, options);
     const timeoutMs = Math.ceil(options.timeoutMs);
-    return transport.open(
-      relay,
-      this.#relayName,
-      encode({ to, name: method, payload: header, timeoutMs }),
-      options,
-    );
+    return transport.open(relay, name, encode({ to, name: method, payload: header, timeoutMs }), options);
   }
 
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {

@@ -30,7 +30,12 @@ export const relayMethods = {
   /** Asks a relay to probe an outbound-only node. `unknown`: the relay has only just started. */
   relayProbe: {
     name: "relay.probe",
-    request: v.object({ node: idSchema, timeoutMs: countSchema }),
+    request: v.object({
+      node: idSchema,
+      timeoutMs: countSchema,
+      /** The addresses of a member that the caller cannot dial, for the relay to probe instead. */
+      addresses: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(64))),
+    }),
     response: v.object({ outcome: v.picklist([...probeOutcomes, "unknown"]) }),
   },
   /** Asks a member to connect to the caller. `behind` names the members whose release has no relays. */

@@ -17,6 +17,7 @@ import { JoinRateLimit } from "./join-rate-limit.ts";
 import { JoinRefusals } from "./join-refusals.ts";
 import type { FleetRoots } from "./peer-check.ts";
 import { ServerSession } from "./server-session.ts";
+import type { TlsSettings, TlsSocket, TlsSocketEvents } from "./tls-socket.ts";
 
 /**
  * Handles a guest's join request. If the handler throws, the guest receives the error's message and its
@@ -35,6 +36,8 @@ export interface AcceptorPorts {
   memberSeen(id: NodeId): void;
   /** Called when a peer sends a `reverse` frame. The callee must call `setHandlers` immediately. */
   reversed(id: NodeId, connection: Connection): void;
+  /** Like `reversed`, for a connection that begins with the datagram `first`. */
+  datagrams(connection: Connection, first: Uint8Array): void;
 }
 
 /**
@@ -42,7 +45,7 @@ export interface AcceptorPorts {
  * certificates.
  */
 export interface ServerCredentials {
-  readonly tls: Bun.TLSOptions;
+  readonly tls: TlsSettings;
   readonly roots: FleetRoots;
   /** The PEM certificates sent to guests, newest root first. */
   readonly greeting: string;
@@ -61,14 +64,13 @@ const quietStreamMs = 4_000;
 const relistenMs = 50;
 
 interface Accepted {
-  readonly socket: AcceptedSocket;
+  readonly socket: TlsSocket;
+  readonly remoteAddress: string;
   connection: Connection | undefined;
   session: ServerSession | undefined;
   peer: NodeId | undefined;
   deadline: ReturnType<typeof setTimeout> | undefined;
 }
-
-type AcceptedSocket = Bun.Socket<Accepted>;
 
 interface Bound {
   readonly host: string;
@@ -142,12 +144,12 @@ export class Acceptor {
       port,
       tls: this.#credentials.tls,
       socket: {
-        open: (socket) => this.#open(socket),
-        handshake: (socket) => this.#handshake(socket),
-        data: (socket, bytes) => {
-          if (socket.data.connection === undefined) socket.terminate();
-          else socket.data.connection.received(bytes);
+        open: (socket) => {
+          socket.setNoDelay(true);
+          socket.data = this.#open(socket, socket.remoteAddress);
         },
+        handshake: (socket) => this.#handshake(socket.data),
+        data: (socket, bytes) => this.#received(socket.data, bytes),
         drain: (socket) => socket.data.connection?.drained(),
         close: (socket) => this.#closed(socket.data),
         error: (socket, error) => {
@@ -156,6 +158,20 @@ export class Acceptor {
         },
       },
     });
+  }
+
+  /** Serves a client of another listener. `startTls` begins the handshake on the client's stream. */
+  accept(
+    remoteAddress: string,
+    startTls: (settings: TlsSettings, events: TlsSocketEvents) => TlsSocket,
+  ): void {
+    const socket = startTls(this.#credentials.tls, {
+      handshake: () => this.#handshake(accepted),
+      data: (bytes) => this.#received(accepted, bytes),
+      drain: () => accepted.connection?.drained(),
+      close: () => this.#closed(accepted),
+    });
+    const accepted = this.#open(socket, remoteAddress);
   }
 
   /** Releases a port that `listen` returned. */
@@ -187,15 +203,15 @@ export class Acceptor {
     }
   }
 
-  #open(socket: AcceptedSocket): void {
+  #open(socket: TlsSocket, remoteAddress: string): Accepted {
     const accepted: Accepted = {
       socket,
+      remoteAddress,
       connection: undefined,
       session: undefined,
       peer: undefined,
       deadline: undefined,
     };
-    socket.data = accepted;
     this.#accepted.add(accepted);
     const [oldest] = this.#unauthenticated;
     if (oldest !== undefined && this.#unauthenticated.size >= unauthenticatedMax) {
@@ -203,8 +219,13 @@ export class Acceptor {
       oldest.socket.terminate();
     }
     this.#unauthenticated.add(accepted);
-    socket.setNoDelay(true);
     this.#setDeadline(accepted);
+    return accepted;
+  }
+
+  #received({ socket, connection }: Accepted, bytes: Uint8Array): void {
+    if (connection === undefined) socket.terminate();
+    else connection.received(bytes);
   }
 
   #setDeadline(accepted: Accepted): void {
@@ -212,11 +233,11 @@ export class Acceptor {
     accepted.deadline = setTimeout(() => accepted.socket.terminate(), authTimeoutMs);
   }
 
-  #handshake(socket: AcceptedSocket): void {
-    const accepted = socket.data;
+  #handshake(accepted: Accepted): void {
+    const { socket } = accepted;
     const certificate: X509Certificate | undefined = socket.getPeerX509Certificate();
     if (certificate === undefined) {
-      const guest = this.#guest(socket);
+      const guest = this.#guest(accepted);
       accepted.connection = new Connection(socket, guest, joinBytesMax);
       // Send the fleet's root certificates, so that the guest can verify the fleet before revealing the
       // invite.
@@ -234,7 +255,7 @@ export class Acceptor {
     this.#admit(accepted, socket, verdict.id);
   }
 
-  #admit(accepted: Accepted, socket: AcceptedSocket, peer: NodeId): void {
+  #admit(accepted: Accepted, socket: TlsSocket, peer: NodeId): void {
     this.#clearUnauthenticated(accepted);
     let isFirst = true;
     const connection: Connection = new Connection(socket, {
@@ -242,6 +263,9 @@ export class Acceptor {
         if (isFirst && message.type === frameTypes.reverse) {
           accepted.session = undefined;
           this.#ports.reversed(peer, connection);
+        } else if (isFirst && message.type === frameTypes.datagram) {
+          accepted.session = undefined;
+          this.#ports.datagrams(connection, message.body);
         } else session.message(message);
         isFirst = false;
       },
@@ -276,12 +300,12 @@ export class Acceptor {
     connection.send("urgent", frameTypes.hello, 0, new Uint8Array(protocolVersions));
   }
 
-  #guest(socket: AcceptedSocket): ConnectionEvents {
+  #guest(accepted: Accepted): ConnectionEvents {
     let hasRequested = false;
     return {
       ...this.#noopEvents(),
       message: (message) => {
-        const { connection } = socket.data;
+        const { connection } = accepted;
         if (
           connection === undefined ||
           hasRequested ||
@@ -292,14 +316,14 @@ export class Acceptor {
           return;
         }
         hasRequested = true;
-        void this.#join(this.#ports.join, socket.data, message.body);
+        void this.#join(this.#ports.join, accepted, message.body);
       },
     };
   }
 
   async #join(join: JoinHandler, accepted: Accepted, request: Uint8Array): Promise<void> {
-    const { connection, socket } = accepted;
-    const from = formatAddress(socket.remoteAddress, 0);
+    const { connection, remoteAddress } = accepted;
+    const from = formatAddress(remoteAddress, 0);
     // The authentication deadline limits the time for the guest to send its request, not the time that this
     // node takes to handle it.
     clearTimeout(accepted.deadline);

@@ -102,7 +102,8 @@ export class Connection {
     if (type !== frameTypes.pong && type !== frameTypes.ping) {
       const nowMs = performance.now();
       this.usedAtMs = nowMs;
-      const calmUntilMs = type === frameTypes.post ? this.receivedAtMs + postKeepaliveMs : 0;
+      const isOneWay = type === frameTypes.post || type === frameTypes.datagram;
+      const calmUntilMs = isOneWay ? this.receivedAtMs + postKeepaliveMs : 0;
       this.#dueAtMs = Math.min(this.#dueAtMs, Math.max(nowMs + tickMs, calmUntilMs));
       this.#watch(this.#dueAtMs);
     }

@@ -1,10 +1,14 @@
-/** One connection attempt to one address: TCP, TLS, peer verification and the hello frame. */
+/** One connection attempt to one address: TCP or WebSocket, TLS, peer verification and the hello frame. */
 import type { X509Certificate } from "node:crypto";
+import { errorMessage } from "../../../model/error-message.ts";
+import { isWebSocketAddress } from "../../../model/fleet/websocket-address.ts";
 import type { Address } from "../../../ports/transport.ts";
 import { parseAddress } from "./address.ts";
+import type { LoadStreams } from "./byte-streams.ts";
 import { Connection, type ConnectionEvents } from "./connection.ts";
 import { decodeText, frameTypes, type Message } from "./frames.ts";
 import { certificateName } from "./peer-check.ts";
+import type { TlsSocket, TlsSocketEvents, TlsSettings } from "./tls-socket.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface DialFailure {
@@ -20,7 +24,9 @@ export interface DialFailure {
 
 export interface DialOptions {
   readonly address: Address;
-  readonly tls: Bun.TLSOptions;
+  readonly tls: TlsSettings;
+  /** Opens WebSocket addresses. */
+  readonly streams?: LoadStreams | undefined;
   /** Returns the reason to reject the peer's certificate, or undefined to accept it. */
   readonly fault: (certificate: X509Certificate, isAuthorized: boolean) => string | undefined;
   /** Timeout from TCP connect to the hello frame. */
@@ -33,15 +39,27 @@ export interface DialOptions {
 
 export interface DialEvents {
   /** Called when TCP has connected, before it is known whether an agent responds. */
-  accepted?(): void;
+  readonly accepted?: () => void;
   /** Called when the first attempt is refused, before the single retry. */
-  refusedOnce?(): void;
+  readonly refusedOnce?: () => void;
   /**
    * Called with a verified connection. The callee owns the connection and must call `setHandlers` on it
    * immediately.
    */
   connected(connection: Connection): void;
   failed(failure: DialFailure): void;
+}
+
+/** The callbacks for the code that opens the socket of an attempt. */
+export interface SocketAttempt {
+  /** Aborted when the attempt has succeeded, failed or been cancelled. */
+  readonly signal: AbortSignal;
+  readonly accepted: DialEvents["accepted"];
+  readonly refusedOnce: DialEvents["refusedOnce"];
+  readonly fail: Fail;
+  /** Must be called before any of the socket's `events`. */
+  opened(socket: TlsSocket): void;
+  readonly events: TlsSocketEvents;
 }
 
 /** The lowest and highest supported version of the frame protocol. */
@@ -55,13 +73,14 @@ const listenerChangeMs = 2;
  * attempt first.
  */
 export function dial(options: DialOptions, events: DialEvents): () => void {
-  let isOver = false;
-  let socket: Bun.Socket<undefined> | undefined;
+  const over = new AbortController();
+  const { signal } = over;
+  let socket: TlsSocket | undefined;
   let connection: Connection | undefined;
   let timer: ReturnType<typeof setTimeout> | undefined;
   const end = (): boolean => {
-    if (isOver) return false;
-    isOver = true;
+    if (signal.aborted) return false;
+    over.abort("the attempt has ended");
     clearTimeout(timer);
     return true;
   };
@@ -70,81 +89,96 @@ export function dial(options: DialOptions, events: DialEvents): () => void {
     socket?.terminate();
     events.failed({ kind, detail, ...omitUndefined({ verdict }) });
   };
+  const failLater = (detail: string): void => {
+    clearTimeout(timer);
+    timer = setTimeout(() => fail("unreachable", detail), options.helloMs);
+  };
   const ready = (): void => {
     if (connection !== undefined && end()) events.connected(connection);
   };
-  const target = parseAddress(options.address);
-  if (target === undefined) {
-    queueMicrotask(() => fail("unreachable", `${options.address} is not a valid host:port address`));
-    return end;
-  }
   const greeting: ConnectionEvents = {
     message: (message) => greet(message, ready, fail),
     silent: () => undefined,
     awake: () => undefined,
     closed: (reason) => fail("refused", reason),
   };
-  const connect = (isSecond: boolean): void => {
-    Bun.connect<undefined>({
-      hostname: target.host,
-      port: target.port,
-      tls: { ...options.tls, serverName: certificateName },
-      socket: {
-        open: (opened) => {
-          socket = opened;
-          if (isOver) {
-            opened.terminate();
-            return;
-          }
-          events.accepted?.();
-          opened.setNoDelay(true);
-          clearTimeout(timer);
-          timer = setTimeout(
-            () => fail("unreachable", "connected, but timed out waiting for the hello message"),
-            options.helloMs,
-          );
-        },
-        handshake: (shaken, _, error) => {
-          if (isOver) return;
-          if (error !== null && error !== undefined && shaken.getPeerX509Certificate() === undefined) {
-            fail("refused", `TLS failed: ${error.message}`);
-            return;
-          }
-          const fault = options.fault(shaken.getPeerX509Certificate(), shaken.authorized);
-          if (fault !== undefined) {
-            fail("stranger", fault);
-            return;
-          }
-          connection = new Connection(shaken, greeting, options.messageBytesMax);
-          if (!options.expectsHello) ready();
-        },
-        data: (from, bytes) => (connection === undefined ? from.terminate() : connection.received(bytes)),
-        drain: () => connection?.drained(),
-        close: () => {
-          connection?.lost("the peer closed the connection");
-          fail("refused", "the peer closed the connection");
-        },
-        error: (broken) => {
-          broken.terminate();
-        },
-        connectError: () => undefined,
+  const attempt: SocketAttempt = {
+    signal,
+    fail,
+    accepted: events.accepted,
+    refusedOnce: events.refusedOnce,
+    opened: (opened) => {
+      socket = opened;
+      if (signal.aborted) opened.terminate();
+      else failLater("connected, but timed out waiting for the hello message");
+    },
+    events: {
+      handshake: (error) => {
+        if (signal.aborted || socket === undefined) return;
+        const certificate = socket.getPeerX509Certificate();
+        if (certificate === undefined)
+          return fail("refused", `TLS failed: ${error?.message ?? "no certificate"}`);
+        const fault = options.fault(certificate, socket.authorized);
+        if (fault !== undefined) return fail("stranger", fault);
+        connection = new Connection(socket, greeting, options.messageBytesMax);
+        if (!options.expectsHello) ready();
       },
-    }).catch((error: unknown) => {
-      const code = error instanceof Error && "code" in error ? String(error.code) : String(error);
-      const isRefused = code === "ECONNREFUSED" || code === "ECONNRESET";
-      if (isRefused && !isSecond) {
-        events.refusedOnce?.();
-        setTimeout(() => {
-          if (!isOver) connect(true);
-        }, listenerChangeMs);
-      } else if (code === "ECONNREFUSED") fail("refused", "connection refused");
-      else fail("unreachable", `cannot connect (${code})`);
-    });
+      data: (bytes) => (connection === undefined ? socket?.terminate() : connection.received(bytes)),
+      drain: () => connection?.drained(),
+      close: () => {
+        connection?.lost("the peer closed the connection");
+        fail("refused", "the peer closed the connection");
+      },
+    },
   };
-  connect(false);
+  if (options.streams !== undefined && isWebSocketAddress(options.address)) {
+    failLater("timed out while connecting");
+    Promise.all([options.streams(), import("./stream-dial.ts")])
+      .then(([streams, { connectStream }]) => connectStream(streams, options, attempt))
+      .catch((error: unknown) => fail("unreachable", errorMessage(error)));
+  } else connectTcp(options, attempt, false);
   return () => {
     if (end()) socket?.terminate();
   };
+}
+
+function connectTcp(options: DialOptions, attempt: SocketAttempt, isSecond: boolean): void {
+  const { signal, events, fail } = attempt;
+  const target = parseAddress(options.address);
+  if (target === undefined) {
+    queueMicrotask(() => fail("unreachable", `${options.address} is not a valid host:port address`));
+    return;
+  }
+  Bun.connect<undefined>({
+    hostname: target.host,
+    port: target.port,
+    tls: { ...options.tls, serverName: certificateName },
+    socket: {
+      open: (opened) => {
+        opened.setNoDelay(true);
+        if (!signal.aborted) attempt.accepted?.();
+        attempt.opened(opened);
+      },
+      handshake: (_, __, error) => events.handshake(error),
+      data: (_, bytes) => events.data(bytes),
+      drain: () => events.drain(),
+      close: () => events.close(),
+      error: (broken) => {
+        broken.terminate();
+      },
+      connectError: () => undefined,
+    },
+  }).catch((error: unknown) => {
+    const code = error instanceof Error && "code" in error ? String(error.code) : String(error);
+    const isRefused = code === "ECONNREFUSED" || code === "ECONNRESET";
+    if (isRefused && !isSecond) {
+      attempt.refusedOnce?.();
+      setTimeout(() => {
+        if (!signal.aborted) connectTcp(options, attempt, true);
+      }, listenerChangeMs);
+    } else if (code === "ECONNREFUSED") fail("refused", "connection refused");
+    else fail("unreachable", `cannot connect (${code})`);
+  });
 }
 
 type Fail = (kind: DialFailure["kind"], detail: string, verdict?: string) => void;

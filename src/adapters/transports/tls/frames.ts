@@ -16,6 +16,8 @@ export const frameTypes = {
   more: 6,
   /** Swaps the roles of the two ends. Since protocol 4. */
   reverse: 7,
+  /** An encrypted datagram, where UDP is not available. Since protocol 4. */
+  datagram: 8,
   post: 10,
   call: 11,
   answer: 12,

@@ -1,7 +1,49 @@
-/** The addresses that an agent advertises when it listens on a wildcard address. */
+/** The addresses that an agent advertises. */
 import { ownAddresses } from "../../../linux/network/own-interfaces.ts";
 import type { Address } from "../../../ports/transport.ts";
 import { formatAddress, isIpv6, isWildcard, parseAddress } from "./address.ts";
+
+export interface Listeners {
+  /** Listen addresses with numeric hosts. Port 0 picks a free port. If empty, the node uses no UDP. */
+  readonly listen: readonly Address[];
+  /**
+   * Overrides the bound addresses. If empty, the bound addresses are used, with a wildcard expanded to
+   * the machine's addresses.
+   */
+  readonly advertise: readonly Address[];
+  /** Name prefix of the interfaces to this machine's replicas. Their addresses are not advertised. */
+  readonly inwardInterfaces?: string;
+  readonly webSocket?:
+    | {
+        readonly listen: Address;
+        /** The URL of a reverse proxy in front of `listen`. */
+        readonly url?: Address | undefined;
+      }
+    | undefined;
+}
+
+/** The most addresses that a member record may contain. */
+const addressesMax = 16;
+
+/** Returns the addresses at which other nodes reach the listeners, with all `host:port` addresses first. */
+export function advertisedAddresses({
+  listen,
+  advertise,
+  inwardInterfaces,
+  webSocket,
+}: Listeners): readonly Address[] {
+  const plain =
+    advertise.length > 0 ? advertise : listen.flatMap((bound) => reachableAt(bound, inwardInterfaces));
+  if (webSocket === undefined) return plain;
+  const port = webSocket.listen.slice(webSocket.listen.lastIndexOf(":"));
+  const hosts = advertise.length > 0 ? advertise : reachableAt(webSocket.listen, inwardInterfaces);
+  const direct = hosts.map((address) => `ws://${address.replace(/:\d+$/, port)}`).slice(0, addressesMax / 2);
+  const { url } = webSocket;
+  if (listen.length > 0)
+    return [...plain.slice(0, addressesMax / 2), ...(url === undefined ? direct : [url])];
+  // Probes and the overlay network need the machine's own addresses.
+  return url === undefined ? direct : [url, ...direct.filter((one) => !/^ws:\/\/(127\.|\[::1\])/.test(one))];
+}
 
 /**
  * Expands a wildcard to the addresses of the machine's interfaces, using loopback only if there are no other

@@ -7,6 +7,7 @@ import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
 import { exclusionOf, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import { nodeIdOf } from "../../../wire/encoding/digest.ts";
+import type { TlsSettings } from "./tls-socket.ts";
 
 /** The name in all node certificates. A node is identified by its key, not by this name. */
 export const certificateName = "muster";
@@ -90,7 +91,7 @@ export function rawPublicKey(key: KeyObject): Uint8Array {
 export function tlsOptions(
   identity: TlsIdentity,
   roots: readonly string[] = [identity.rootPem],
-): Bun.TLSOptions & { readonly minVersion: number } {
+): TlsSettings & { readonly minVersion: number } {
   return {
     key: identity.keyPem,
     cert: identity.certificatePem,

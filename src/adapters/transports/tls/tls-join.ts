@@ -5,6 +5,7 @@ import type { Connection } from "./connection.ts";
 import { dial } from "./dial.ts";
 import { decodeText, FrameError, frameTypes, joinRefusals, type Message } from "./frames.ts";
 import { FleetRoot } from "./peer-check.ts";
+import { loadWebSockets } from "./websocket/load.ts";
 
 type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
 
@@ -97,6 +98,7 @@ export function requestJoin(address: Address, options: JoinDialOptions): Promise
     const cancel = dial(
       {
         address,
+        streams: loadWebSockets,
         tls: { rejectUnauthorized: false },
         fault: (presented) => {
           certificate = presented;

@@ -1,11 +1,18 @@
 /**
  * The transport between real machines: mutual TLS 1.3 for connections and encrypted UDP datagrams, on the
- * same port number. Callers must not modify a payload after passing it in.
+ * same port number. Both can also travel inside a WebSocket.
+ *
+ * Callers must not modify a payload after passing it in.
  */
 import { X509Certificate } from "node:crypto";
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { forgottenIn, isKnownTo, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import {
+  isWebSocketAddress,
+  preferredAddresses,
+  type TransportName,
+} from "../../../model/fleet/websocket-address.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import {
   datagramBytesMax,
@@ -19,37 +26,34 @@ import {
   type TransportHandlers,
 } from "../../../ports/transport.ts";
 import { Acceptor, type ServerCredentials, type JoinHandler } from "./acceptor.ts";
-import { formatAddress, parseAddress } from "./address.ts";
+import { formatAddress, parseAddress, type HostPort } from "./address.ts";
+import type { LoadStreams, StreamListener } from "./byte-streams.ts";
+import { DatagramConnections } from "./datagram-connections.ts";
 import { DatagramKeys } from "./datagram-keys.ts";
 import type { DatagramKind } from "./datagram-seal.ts";
 import { DatagramSockets } from "./datagram-sockets.ts";
 import { dial, type DialEvents } from "./dial.ts";
 import { brokenError, closedError, tooLarge } from "./errors.ts";
-import { reachableAt } from "./own-addresses.ts";
+import { advertisedAddresses, type Listeners } from "./own-addresses.ts";
 import { FleetRoots, tlsOptions, type TlsIdentity } from "./peer-check.ts";
 import { PeerLink } from "./peer-link.ts";
+import { probeAddresses } from "./probe.ts";
 import { ReverseLink } from "./reverse-link.ts";
 import { ReverseListener } from "./reverse-listener.ts";
+import { loadWebSockets } from "./websocket/load.ts";
 
 export interface TlsTransportPorts {
   readonly logger: Logger;
   /** Handles join requests. If undefined, they are rejected. */
   readonly join: JoinHandler | undefined;
+  /** Defaults to WebSockets with the proxy variables of this process. */
+  readonly streams?: LoadStreams;
 }
 
-export interface TlsTransportOptions {
+export interface TlsTransportOptions extends Listeners {
   readonly identity: TlsIdentity;
   /** If undefined, the fleet's keys are those in `identity` and have never been rotated. */
   readonly keys?: TransportKeys;
-  /** Listen addresses with numeric hosts. Port 0 picks a free port. */
-  readonly listen: readonly Address[];
-  /**
-   * Overrides the result of `addresses`. If empty, the bound addresses are used, with a wildcard expanded to
-   * the machine's addresses.
-   */
-  readonly advertise: readonly Address[];
-  /** Name prefix of the interfaces to this machine's replicas. Their addresses are not advertised. */
-  readonly inwardInterfaces?: string;
 }
 
 export interface TransportKeys {
@@ -63,6 +67,7 @@ export interface TransportKeys {
 
 const sweepMs = 4_000;
 const helloMs = 10_000;
+const warningPauseMs = 60_000;
 const bindTriesMax = 20;
 
 export class TlsTransport implements Transport {
@@ -73,6 +78,8 @@ export class TlsTransport implements Transport {
   #tls: ReturnType<typeof tlsOptions>;
   readonly #seals: DatagramKeys;
   readonly #datagrams: DatagramSockets;
+  readonly #datagramConnections: DatagramConnections;
+  readonly #transports: TransportName[] = [];
   readonly #links = new Map<NodeId, PeerLink>();
   /** The newest reverse connection of each node that uses this node as its relay. */
   readonly #reverseLinks = new Map<NodeId, ReverseLink>();
@@ -80,7 +87,9 @@ export class TlsTransport implements Transport {
   readonly #reverseListeners = new Set<ReverseListener>();
   #acceptor: Acceptor | undefined;
   #handlers: TransportHandlers | undefined;
-  #bound: Address[] = [];
+  #bound: Listeners;
+  #streamListener: StreamListener | undefined;
+  #warnedAtMs = -Infinity;
   #sweeping: ReturnType<typeof setInterval> | undefined;
 
   constructor(ports: TlsTransportPorts, options: TlsTransportOptions) {
@@ -99,6 +108,13 @@ export class TlsTransport implements Transport {
       bootMs: Date.now(),
     });
     this.#datagrams = new DatagramSockets({ received: (from, bytes) => this.#received(from, bytes) });
+    this.#datagramConnections = new DatagramConnections({
+      dial: (address, events) => this.#dial(address, () => undefined, events),
+      received: (from, bytes) => this.#received(from, bytes),
+    });
+    this.#bound = options;
+    if (options.listen.length > 0) this.#transports.push("tls");
+    if (options.webSocket !== undefined) this.#transports.push("websocket");
   }
 
   /** Starts listening. If an address is in use, releases all addresses and throws the system error. */
@@ -111,6 +127,7 @@ export class TlsTransport implements Transport {
         handlers,
         join: this.#ports.join,
         memberSeen: (id) => this.#links.get(id)?.markAlive(),
+        datagrams: (connection, first) => this.#datagramConnections.accept(connection, first),
         reversed: (id, connection) => {
           this.#reverseLinks.get(id)?.close(brokenError(id, "the node opened a newer connection"));
           this.#reverseLinks.set(id, new ReverseLink(connection, id));
@@ -120,13 +137,12 @@ export class TlsTransport implements Transport {
     );
     this.#acceptor = acceptor;
     try {
+      const listen: Address[] = [];
       for (const address of this.#options.listen) {
-        const { host, port } = defined(
-          parseAddress(address),
-          `a listening address host:port, not ${address}`,
-        );
-        this.#bound.push(formatAddress(host, await this.#bind(acceptor, host, port)));
+        const { host, port } = listenAddress(address);
+        listen.push(formatAddress(host, await this.#bind(acceptor, host, port)));
       }
+      this.#bound = { ...this.#options, listen, webSocket: await this.#listenForStreams(acceptor) };
     } catch (error) {
       await this.close();
       throw error;
@@ -146,6 +162,7 @@ export class TlsTransport implements Transport {
     this.#tls = tlsOptions(this.#options.identity, rootsOf(keys.chain));
     this.#seals.change(datagramKeyOf(keys.chain), performance.now());
     this.#acceptor?.change(this.#credentials(), (id) => isKnownTo(keys.chain, id));
+    this.#datagramConnections.close();
     for (const listener of this.#reverseListeners)
       if (!isKnownTo(keys.chain, listener.relay)) listener.close();
     for (const [peer, link] of this.#links) {
@@ -175,21 +192,19 @@ export class TlsTransport implements Transport {
   }
 
   addresses(): readonly Address[] {
-    return this.#options.advertise.length > 0
-      ? this.#options.advertise
-      : this.#bound.flatMap((bound) => reachableAt(bound, this.#options.inwardInterfaces));
+    return advertisedAddresses(this.#bound);
   }
 
   datagram(to: Address, payload: Uint8Array): void {
     if (payload.byteLength > datagramBytesMax) throw tooLarge(payload.byteLength, datagramBytesMax);
-    if (this.#handlers !== undefined) this.#datagrams.send(to, this.#seal("payload", payload));
+    if (this.#handlers !== undefined) this.#sendDatagram(to, this.#seal("payload", payload));
   }
 
   post(to: PeerAddress, channel: string, payload: Uint8Array): void {
     if (payload.byteLength > frameBytesMax) throw tooLarge(payload.byteLength, frameBytesMax);
     if (this.#handlers === undefined) return;
     const reverse = this.#reverseLink(to);
-    if (reverse === undefined) this.#link(to.id).post(to.addresses, channel, payload);
+    if (reverse === undefined) this.#link(to.id).post(this.#preferred(to), channel, payload);
     else reverse.post(channel, payload);
   }
 
@@ -202,7 +217,7 @@ export class TlsTransport implements Transport {
     this.#check(payload);
     return (
       this.#reverseLink(to)?.call(method, payload, options.timeoutMs) ??
-      this.#link(to.id).call(to.addresses, method, payload, options.timeoutMs)
+      this.#link(to.id).call(this.#preferred(to), method, payload, options.timeoutMs)
     );
   }
 
@@ -215,7 +230,7 @@ export class TlsTransport implements Transport {
     this.#check(header);
     return (
       this.#reverseLink(to)?.open(method, header, options.timeoutMs) ??
-      this.#link(to.id).open(to.addresses, method, header, options.timeoutMs)
+      this.#link(to.id).open(this.#preferred(to), method, header, options.timeoutMs)
     );
   }
 
@@ -223,38 +238,11 @@ export class TlsTransport implements Transport {
   probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {
     if (to.addresses.length === 0)
       return this.#reverseLinks.get(to.id)?.probe(options.timeoutMs) ?? Promise.resolve("timeout");
-    return new Promise((resolve) => {
-      let left = to.addresses.length;
-      let isRefused = false;
-      const accepted = new Set<Address>();
-      const cancels: (() => void)[] = [];
-      const end = (outcome: ProbeOutcome): void => {
-        clearTimeout(timer);
-        for (const cancel of cancels) cancel();
-        resolve(outcome);
-      };
-      const verdict = (): ProbeOutcome =>
-        accepted.size > 0 ? "accepted" : isRefused ? "refused" : "timeout";
-      // Read any data that arrived while this process was stalled before judging the peer.
-      const timer = setTimeout(() => setImmediate(() => end(verdict())), options.timeoutMs);
-      for (const address of to.addresses)
-        cancels.push(
-          this.#dial(address, (id) => identityMismatch(to.id, id), {
-            accepted: () => void accepted.add(address),
-            refusedOnce: () => void (isRefused = true),
-            connected: (connection) => {
-              connection.close("a probe");
-              end("answered");
-            },
-            failed: ({ kind }) => {
-              left -= 1;
-              accepted.delete(address);
-              isRefused ||= kind === "refused";
-              if (left === 0 && isRefused) end("refused");
-            },
-          }),
-        );
-    });
+    return probeAddresses(
+      (address, events) => this.#dial(address, (id) => identityMismatch(to.id, id), events),
+      this.#preferred(to),
+      options.timeoutMs,
+    );
   }
 
   whoIsAt(address: Address, options: { readonly timeoutMs: number }): Promise<NodeId | undefined> {
@@ -295,7 +283,7 @@ export class TlsTransport implements Transport {
           }
         },
       },
-      relay,
+      { id: relay.id, addresses: this.#preferred(relay) },
     );
     this.#reverseListeners.add(listener);
     void listener.closed.then(() => this.#reverseListeners.delete(listener));
@@ -311,7 +299,45 @@ export class TlsTransport implements Transport {
     for (const link of this.#reverseLinks.values()) link.close(closedError());
     for (const listener of this.#reverseListeners) listener.close();
     this.#acceptor?.close();
+    this.#streamListener?.close();
     this.#datagrams.close();
+    this.#datagramConnections.close();
+  }
+
+  /** Starts the WebSocket listener, if any, and returns its settings with the bound port. */
+  async #listenForStreams(acceptor: Acceptor): Promise<Listeners["webSocket"]> {
+    const { webSocket } = this.#options;
+    if (webSocket === undefined) return undefined;
+    const streams = await (this.#ports.streams ?? loadWebSockets)();
+    const { startTls } = await import("./stream-tls.ts");
+    const at = listenAddress(webSocket.listen);
+    try {
+      this.#streamListener = streams.listen(at, (stream, from) =>
+        acceptor.accept(from, (settings, events) => startTls(stream, "server", settings, events)),
+      );
+    } catch (error) {
+      // The caller's message names the setting that is at fault.
+      throw error instanceof Error ? Object.assign(error, { isWebSocket: true }) : error;
+    }
+    return { ...webSocket, listen: formatAddress(at.host, this.#streamListener.port) };
+  }
+
+  #preferred({ addresses }: PeerAddress): readonly Address[] {
+    return preferredAddresses(addresses, this.#transports);
+  }
+
+  #sendDatagram(to: Address, bytes: Uint8Array): void {
+    const hasUdp = this.#options.listen.length > 0;
+    if (hasUdp && !isWebSocketAddress(to) && !this.#datagramConnections.has(to))
+      this.#datagrams.send(to, bytes);
+    else this.#datagramConnections.send(to, bytes);
+  }
+
+  /** Logs why a proxy refuses, for example after its password has changed. Gossip reports no errors. */
+  #warnOfProxy(address: Address, cause: string): void {
+    if (!isWebSocketAddress(address) || performance.now() - this.#warnedAtMs < warningPauseMs) return;
+    this.#warnedAtMs = performance.now();
+    this.#ports.logger.warn("cannot connect to a WebSocket address", { address, cause });
   }
 
   /**
@@ -340,6 +366,7 @@ export class TlsTransport implements Transport {
       {
         address,
         tls: this.#tls,
+        streams: this.#ports.streams ?? loadWebSockets,
         fault: (certificate, isAuthorized) => {
           const verdict = this.#roots.memberOf(certificate, Date.now());
           if ("fault" in verdict) return verdict.fault;
@@ -349,7 +376,13 @@ export class TlsTransport implements Transport {
         expectsHello: true,
         messageBytesMax: 1_024,
       },
-      events,
+      {
+        ...events,
+        failed: (failure) => {
+          this.#warnOfProxy(address, failure.detail);
+          events.failed(failure);
+        },
+      },
     );
   }
 
@@ -366,7 +399,7 @@ export class TlsTransport implements Transport {
       {
         dial: (address, events) => this.#dial(address, (id) => identityMismatch(peer, id), events),
         knock: (addresses) => {
-          for (const address of addresses) this.#datagrams.send(address, this.#seal("knock"));
+          for (const address of addresses) this.#sendDatagram(address, this.#seal("knock"));
         },
       },
       peer,
@@ -384,7 +417,7 @@ export class TlsTransport implements Transport {
     const opened = handlers === undefined ? undefined : this.#seals.open(bytes, performance.now());
     if (opened === undefined || forgottenIn(this.#keys.chain, opened.sender) !== undefined) return;
     this.#links.get(opened.sender)?.markAlive();
-    if (opened.kind === "knock") this.#datagrams.send(from, this.#seal("answer"));
+    if (opened.kind === "knock") this.#sendDatagram(from, this.#seal("answer"));
     if (opened.kind !== "payload") return;
     try {
       handlers?.datagram(from, opened.payload);
@@ -399,6 +432,7 @@ export class TlsTransport implements Transport {
   #sweep(): void {
     const nowMs = performance.now();
     this.#acceptor?.sweep(nowMs);
+    this.#datagramConnections.sweep(nowMs);
     for (const [peer, link] of this.#reverseLinks) if (link.sweep(nowMs)) this.#reverseLinks.delete(peer);
     for (const [peer, link] of this.#links) {
       if (!link.sweep(nowMs)) continue;
@@ -416,6 +450,10 @@ export class TlsTransport implements Transport {
 /** Returns the newest datagram key. */
 function datagramKeyOf({ founding, changes }: KeyChain): Uint8Array {
   return new Uint8Array(Buffer.from((changes.at(-1) ?? founding).datagramKey, "hex"));
+}
+
+function listenAddress(address: Address): HostPort {
+  return defined(parseAddress(address), `a listening address host:port, not ${address}`);
 }
 
 function identityMismatch(wanted: NodeId, id: NodeId): string | undefined {

@@ -4,6 +4,7 @@
  * several hosts at a time. All state is in the ingress's store, so the next holder of the lock can resume the
  * work.
  */
+import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import { withLock, type HeldLock } from "../../../client/locks/with-lock.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { httpsPort } from "../../../model/ingress/site.ts";
@@ -145,7 +146,7 @@ class CertificateManager {
     await this.#ordering.mirror.refresh(kinds);
     this.#machines = (await this.#running.client.nodes()).map(({ name, addresses, status }) => ({
       name,
-      addresses: addresses.map((one) => one.replace(/^\[(.*)\]:\d+$|^([\d.]+):\d+$/, "$1$2")),
+      addresses: machineHosts(addresses),
       isUp: status === "alive",
     }));
   }

@@ -36,6 +36,12 @@ import {
   parseRegistry,
 } from "../../terminal/flags.ts";
 import { parseReplicaRange, parseServiceRange } from "./address-ranges.ts";
+import {
+  parseJoinAddress,
+  parseTransport,
+  parseWebSocketUrl,
+  webSocketPortDefault,
+} from "./transport-settings.ts";
 import { refusableRuntimes, type RefusableRuntime } from "../../../model/fleet/node-policy.ts";
 
 /** The `muster up` flag for a setting. */
@@ -134,9 +140,25 @@ const entries = {
     flag: "--outbound-only",
     help: "other nodes cannot connect to this one, as behind NAT, and must use relays (default: detected)",
   }),
-  join: listSetting("addresses", parseAddress, {
+  transport: listSetting("tls or websocket", parseTransport, {
+    flag: "--transport <names>",
+    help: "tls, websocket (for networks that allow only HTTPS), or tls,websocket (default: tls, or websocket if --join has only URLs)",
+  }),
+  websocketListen: scalarSetting(
+    "an address such as 127.0.0.1:7480",
+    (text) => (/^\d+$/.test(text) ? parseBind(text) : parseListen(text)),
+    {
+      flag: "--websocket-listen <address>",
+      help: `address to bind for WebSocket connections (default: as --listen, with port ${webSocketPortDefault} if both transports are on)`,
+    },
+  ),
+  websocketUrl: scalarSetting("a URL such as wss://fleet.example.com/n1", parseWebSocketUrl, {
+    flag: "--websocket-url <url>",
+    help: "URL at which a reverse proxy forwards to this node's WebSocket listener",
+  }),
+  join: listSetting("addresses", parseJoinAddress, {
     flag: "--join <addresses>",
-    help: "comma-separated addresses of fleet members to join; may be repeated",
+    help: "comma-separated addresses or wss:// URLs of fleet members to join; may be repeated",
   }),
   invite: scalarSetting("a token", ok, {
     flag: "--invite <token>",

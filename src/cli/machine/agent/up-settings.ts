@@ -15,6 +15,7 @@ import { usersDirectoryDefault } from "../../../api/socket-names.ts";
 import { defaultPort, parseRecoverAfter } from "../../terminal/flags.ts";
 import { readSetting } from "../../terminal/input.ts";
 import { rangeConflict } from "./address-ranges.ts";
+import { transportsOf, webSocketOptions } from "./transport-settings.ts";
 import { childCommand } from "../self-command.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { settingNames, type SettingName, type UpConfig } from "./up-config.ts";
@@ -91,6 +92,7 @@ export function mergeLayers(layers: readonly Layer[]): Settings {
       message: clash,
       next: "choose ranges that do not overlap",
     });
+  config = { ...config, transport: [...transportsOf(config)] };
   return { config: withOrderedThresholds(config, origins), origins };
 }
 
@@ -123,6 +125,9 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     imageDiskLow,
     apiPort: _apiPort,
     peopleDir: _peopleDir,
+    transport: _transport,
+    websocketListen: _websocketListen,
+    websocketUrl: _websocketUrl,
     recoverAfter,
     ...same
   } = { ...defaults(), ...config };
@@ -134,6 +139,7 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     labels: labelsOf(config),
     ...omitUndefined({ cpuMillis: cpu, memoryBytes: memory }),
     ...recoveryOf(recoverAfter),
+    ...webSocketOptions(config, same.listen),
     selfCommand: childCommand(),
     registryMirrors: mirrorsOf(config),
     imageDiskHighPercent: imageDiskHigh,

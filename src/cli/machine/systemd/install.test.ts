@@ -9,11 +9,13 @@ import { systemdUnit, unitMark } from "./service-unit.ts";
 const directory = mkdtempSync(join(tmpdir(), "muster-install-"));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-async function muster(...args: readonly string[]) {
+const muster = (...args: readonly string[]) => musterWith({}, args);
+
+async function musterWith(env: CliContext["env"], args: readonly string[]) {
   let out = "";
   let errors = "";
   const context: CliContext = {
-    env: { MUSTER_CONFIG: "/dev/null" },
+    env: { MUSTER_CONFIG: "/dev/null", ...env },
     exitCode: 0,
     console: {
       write: async (data) => void (out += String(data)),
@@ -118,3 +120,19 @@ test.skipIf(analyze === null)(
     expect([own, await child.exited]).toEqual([[], 0]);
   },
 );
+
+test("a service with the WebSocket transport gets the proxy in a file that only root can read", async () => {
+  const unit = join(directory, "proxy.service");
+  const file = `${unit}.d/proxy.env`;
+  const install = ["install", "--no-start", "--unit", unit, "--"];
+  const env = { HTTPS_PROXY: "http://ann:hunter$2@proxy:3128" };
+  await musterWith(env, install);
+  expect(existsSync(file)).toBe(false);
+  const { out } = await musterWith(env, [...install, "--join", "wss://example.com/n1"]);
+  expect(out + readFileSync(unit, "utf8")).not.toContain("hunter");
+  expect(statSync(file).mode & 0o777).toBe(0o600);
+  // A later shell without the variables must not disconnect the machine.
+  await muster(...install, "--transport", "websocket");
+  expect(readFileSync(unit, "utf8")).toContain(`\nEnvironmentFile=-${file}\n`);
+  expect(readFileSync(file, "utf8")).toBe('HTTPS_PROXY="http://ann:hunter\\$2@proxy:3128"\n');
+});

@@ -1,5 +1,5 @@
 /** `install` and `uninstall`: manage the agent's systemd service. */
-import { chmod, mkdir, readFile, rename, unlink, writeFile } from "node:fs/promises";
+import { chmod, mkdir, readFile, rename, rm, unlink, writeFile } from "node:fs/promises";
 import { existsSync } from "node:fs";
 import { dirname, isAbsolute, join, resolve } from "node:path";
 import { runProgram } from "../../../linux/run-program.ts";
@@ -10,8 +10,10 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import { createRoot, dataDirectoryOf, show, socketOf, type Program } from "../../root.ts";
 import { selfCommand } from "../self-command.ts";
+import { proxyFileOf, proxyFileText } from "./proxy-file.ts";
 import { systemdUnit, unitMark } from "./service-unit.ts";
-import { registerUp } from "../agent/up.ts";
+import { registerUp, settingsOf } from "../agent/up.ts";
+import { shownSettings, type ShownSetting } from "../agent/up-settings.ts";
 
 const unitPathDefault = "/etc/systemd/system/muster.service";
 const systemctlTimeoutMs = 60_000;
@@ -44,16 +46,21 @@ export function registerInstall(program: Program, context: CliContext): void {
         throw usageFailure(
           `${JSON.stringify(control)} contains a control character, which is not allowed in a systemd unit`,
         );
-      await checkFlags(flags, context);
-      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args })}`;
+      const proxy = await proxyVariables(await checkFlags(flags, context), context);
+      const proxyPath = proxyFileOf(options.unit);
+      const proxyFile = proxy !== "" || existsSync(proxyPath) ? proxyPath : undefined;
+      const unit = `${unitMark}\n${systemdUnit({ command: selfCommand(), dataDirectory, flags: args, proxyFile })}`;
       if (options.dryRun === true) {
         await context.console.write(parsedFlags.json === true ? `${JSON.stringify({ unit })}\n` : unit);
         return;
       }
-      const result = await install(unit, options.unit, options.start);
+      const result = await install(unit, proxy, options.unit, options.start);
       await show(context, parsedFlags, result, ({ started, note, changed }) =>
         [
           `${options.unit}: ${changed ? "written" : "unchanged"}`,
+          ...(proxy === ""
+            ? []
+            : [`${proxyPath}: has this shell's proxy variables, which apply from the agent's next start`]),
           started ? "the agent is enabled and started; check it with muster status" : (note ?? "not started"),
           "",
         ].join("\n"),
@@ -78,9 +85,13 @@ export function registerUninstall(program: Program, context: CliContext): void {
 
 /**
  * Validates the flags for `up`. An invalid flag would otherwise put the service into an endless restart loop.
+ * Returns the resulting settings if there are flags.
  */
-async function checkFlags(flags: readonly string[], context: CliContext): Promise<void> {
-  if (flags.length === 0) return;
+async function checkFlags(
+  flags: readonly string[],
+  context: CliContext,
+): Promise<readonly ShownSetting[] | undefined> {
+  if (flags.length === 0) return undefined;
   if (flags.includes("--detach"))
     throw usageFailure("a systemd service must run the agent in the foreground", "remove --detach");
   if (flags.includes("--show-config"))
@@ -93,9 +104,14 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
       "a systemd service cannot use --restore: the flag would apply at every restart, but a fleet can be restored only once",
       "run muster up --detach --restore FILE, then muster down --keep, then install without --restore",
     );
+  let shown = "";
   const quiet: CliContext = {
     ...context,
-    console: { ...context.console, write: async () => {}, writeError: async () => {} },
+    console: {
+      ...context.console,
+      write: async (data) => void (shown += String(data)),
+      writeError: async () => {},
+    },
   };
   let errorOutput = "";
   const program = createRoot(context.env);
@@ -104,7 +120,7 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
     .configureOutput({ writeOut: () => {}, writeErr: (text: string) => (errorOutput += text) });
   registerUp(program, quiet);
   try {
-    await program.parseAsync(["up", ...flags, "--show-config"], { from: "user" });
+    await program.parseAsync(["up", ...flags, "--show-config", "--json"], { from: "user" });
     const parsedFlags = program.commands[0]?.opts() ?? {};
     if ((program.opts().host ?? program.opts().context) !== undefined)
       throw usageFailure(
@@ -122,6 +138,8 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
           `a systemd service cannot resolve the relative path ${path}`,
           "use an absolute path",
         );
+    const settings: readonly ShownSetting[] = JSON.parse(shown);
+    return settings;
   } catch (error) {
     if (errorOutput === "") throw error;
     throw usageFailure(
@@ -136,11 +154,31 @@ async function checkFlags(flags: readonly string[], context: CliContext): Promis
   }
 }
 
-async function install(unit: string, path: string, isToStart: boolean): Promise<ServiceResult> {
+/** Returns the text of the proxy file, which is empty unless the agent has the WebSocket transport. */
+async function proxyVariables(
+  flagged: readonly ShownSetting[] | undefined,
+  context: CliContext,
+): Promise<string> {
+  const text = proxyFileText(context.env);
+  if (text === "") return "";
+  // The service itself reports an invalid settings file.
+  const settings = flagged ?? (await settingsOf({}, {}, context).then(shownSettings, () => []));
+  return settings.some(({ setting, value }) => setting === "transport" && value.includes("websocket"))
+    ? text
+    : "";
+}
+
+async function install(
+  unit: string,
+  proxy: string,
+  path: string,
+  isToStart: boolean,
+): Promise<ServiceResult> {
   const before = await unitAt(path);
   const changed = before !== unit;
   try {
-    if (changed) await replaceFile(path, unit);
+    if (proxy !== "") await replaceFile(proxyFileOf(path), proxy, 0o600);
+    if (changed) await replaceFile(path, unit, 0o644);
   } catch (error) {
     throw new ProblemError(
       {
@@ -176,6 +214,7 @@ async function uninstall(path: string): Promise<ServiceResult> {
     };
   if (hasSystemd()) await systemctl("disable", "--now", nameOf(path));
   await unlink(path);
+  await rm(proxyFileOf(path), { force: true });
   if (hasSystemd()) await systemctl("daemon-reload");
   return { unit: path, changed: true, started: false };
 }
@@ -193,11 +232,11 @@ async function unitAt(path: string): Promise<string | undefined> {
 }
 
 /** Replaces the file atomically. */
-async function replaceFile(path: string, text: string): Promise<void> {
+async function replaceFile(path: string, text: string, mode: number): Promise<void> {
   await mkdir(dirname(path), { recursive: true });
   const temporaryPath = `${path}.${process.pid}.new`;
-  await writeFile(temporaryPath, text, { mode: 0o644 });
-  await chmod(temporaryPath, 0o644);
+  await writeFile(temporaryPath, text, { mode });
+  await chmod(temporaryPath, mode);
   await rename(temporaryPath, path);
 }
 

@@ -7,6 +7,8 @@ export interface UnitOptions {
   readonly dataDirectory: string;
   /** Extra arguments for `muster up`. */
   readonly flags: readonly string[];
+  /** The file with the proxy variables, if any. */
+  readonly proxyFile?: string | undefined;
 }
 
 /** The first line of every unit that `muster install` writes. A unit without this line is never modified. */
@@ -28,6 +30,7 @@ export const unitMark = "# Written by muster install; muster uninstall removes i
  */
 export function systemdUnit(options: UnitOptions): string {
   const start = [...options.command, "up", "--data-dir", options.dataDirectory, ...options.flags];
+  const files = [options.proxyFile ?? [], "/etc/muster/muster.env"].flat();
   return `[Unit]
 Description=Muster agent
 ConditionFileIsExecutable=${options.command[0]?.replaceAll("%", "%%")}
@@ -38,7 +41,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 ExecStart=${start.map(quoted).join(" ")}
-EnvironmentFile=-/etc/muster/muster.env
+${files.map((path) => `EnvironmentFile=-${path.replaceAll("%", "%%")}`).join("\n")}
 UnsetEnvironment=BUN_OPTIONS BUN_INSPECT BUN_BE_BUN BUN_CONFIG NODE_OPTIONS NODE_EXTRA_CA_CERTS LD_PRELOAD LD_LIBRARY_PATH
 Environment=DO_NOT_TRACK=1
 ${Object.entries(agentEnvironment)

@@ -30,7 +30,7 @@ const confirmPauseMs = 300;
 export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly transport: NatTransport;
   readonly peers: Pick<Peers, "handle">;
-  readonly membership: Pick<Membership, "record" | "listen" | "own">;
+  readonly membership: Pick<Membership, "record" | "listen" | "own" | "through">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   /** Returns the names of the members whose release has no relays. */
   readonly behind: () => readonly string[];
@@ -38,7 +38,10 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly changed: () => void;
 }
 
-type ReachabilityOptions = Pick<AgentOptions, "id" | "seeds" | "joinAt" | "admittedBy" | "outboundOnly">;
+type ReachabilityOptions = Pick<
+  AgentOptions,
+  "id" | "seeds" | "joinAt" | "admittedBy" | "outboundOnly" | "isWebSocketOnly"
+>;
 
 export class Reachability {
   readonly reachable: ReachableMembers;
@@ -58,7 +61,11 @@ export class Reachability {
     this.#ports = ports;
     this.#options = options;
     const { membership, transport } = ports;
-    const reachable = (this.reachable = new ReachableMembers((id) => membership.record(id), options.id));
+    const reachable = (this.reachable = new ReachableMembers(
+      (id) => membership.record(id),
+      options.id,
+      options.isWebSocketOnly,
+    ));
     this.#relays = new RelayConnections({ ...ports, reachable, changed: (relays) => this.#announce(relays) });
     this.#record = new PersistedRecord(ports, {
       key: "relays",
@@ -78,6 +85,21 @@ export class Reachability {
   /** True if this node is outbound-only and has no connection to a relay. */
   get lacksRelay(): boolean {
     return this.#relays.isRunning && !this.#relays.isConnected;
+  }
+
+  /** The relays of an outbound-only node with only the WebSocket transport, which dials no other member. */
+  get gateways(): readonly PeerAddress[] {
+    return this.#options.isWebSocketOnly === true && this.#relays.isRunning ? this.#relays.announced : [];
+  }
+
+  /** True if a member's release has neither relays nor WebSocket addresses. */
+  get isAnyBehind(): boolean {
+    return this.#ports.behind().length > 0;
+  }
+
+  /** Returns the member that relays around a broken link. A path through a gateway is already a detour. */
+  detourTo(id: NodeId): PeerAddress | undefined {
+    return this.gateways.length > 0 ? undefined : this.#ports.membership.through(id);
   }
 
   /**

@@ -4,15 +4,18 @@
  */
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { isRelayed, relayAddressIn } from "../../../model/fleet/relayed-address.ts";
+import { isWebSocketAddress } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { PeerAddress } from "../../../ports/transport.ts";
 
 export class ReachableMembers {
   readonly #record: (id: NodeId) => MemberRecord | undefined;
   readonly #self: NodeId;
+  readonly #isWebSocketOnly: boolean;
   readonly #others = new Map<NodeId, PeerAddress>();
 
-  constructor(record: (id: NodeId) => MemberRecord | undefined, self: NodeId) {
+  constructor(record: (id: NodeId) => MemberRecord | undefined, self: NodeId, isWebSocketOnly = false) {
+    this.#isWebSocketOnly = isWebSocketOnly;
     this.#record = record;
     this.#self = self;
   }
@@ -31,9 +34,16 @@ export class ReachableMembers {
     return this.#others.get(id);
   }
 
-  /** Returns the other members in an order that differs between nodes (rendezvous hashing). */
+  /**
+   * Returns the other members in an order that differs between nodes (rendezvous hashing). A node with only the
+   * WebSocket transport gets the members with a WebSocket address, if there are any.
+   */
   others(): readonly PeerAddress[] {
-    return [...this.#others.values()]
+    const all = [...this.#others.values()];
+    const preferred = this.#isWebSocketOnly
+      ? all.filter(({ addresses }) => addresses.some(isWebSocketAddress))
+      : [];
+    return (preferred.length > 0 ? preferred : all)
       .map((peer) => ({ peer, weight: Bun.hash.murmur32v3(this.#self + peer.id) }))
       .sort((a, b) => a.weight - b.weight)
       .map(({ peer }) => peer);

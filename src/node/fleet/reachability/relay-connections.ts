@@ -46,6 +46,10 @@ export class RelayConnections {
     return this.#cancel !== undefined;
   }
 
+  get announced(): readonly PeerAddress[] {
+    return this.#announced;
+  }
+
   get isConnected(): boolean {
     return this.#open.size > 0;
   }

@@ -3,6 +3,7 @@
  * overlay packets.
  */
 import { isIP } from "node:net";
+import { machineHosts } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { OverlayPeer } from "../../../ports/overlay.ts";
@@ -132,8 +133,8 @@ export class PeerTable {
    * member has no other address, because their host may be a reverse proxy.
    */
   #machineAddresses(addresses: readonly Address[], hostNames: Set<string>): readonly string[] {
-    const plain = addresses.filter((address) => !address.includes("://"));
-    const found = (plain.length > 0 ? plain : addresses).map(hostOf).flatMap((host) => {
+    const plain = machineHosts(addresses);
+    const found = (plain.length > 0 ? plain : addresses.map(hostOf)).flatMap((host) => {
       if (isIP(host) !== 0) return host;
       hostNames.add(host);
       return this.#ports.hosts.of(host) ?? [];

@@ -1,12 +1,13 @@
 /** The fleet's machines as Nodes. */
 import { isIP } from "node:net";
+import { machineHosts } from "../../../../model/fleet/websocket-address.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { canonicalQuantity } from "../../../../kubernetes/schema/quantity.ts";
 import type { NodeView } from "../../../../model/views.ts";
 import { condition, uidOf } from "./metadata.ts";
 
 function hostsOf({ addresses }: NodeView): readonly string[] {
-  return addresses.map((address) => address.replace(/:\d+$/, "").replace(/^\[|\]$/g, ""));
+  return machineHosts(addresses);
 }
 
 /** Returns the status of a LoadBalancer Service or an Ingress: an address of each live machine. */

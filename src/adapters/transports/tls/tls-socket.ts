@@ -1,0 +1,24 @@
+/** The part of Bun's TLS socket that the transport uses. `stream-tls.ts` provides it over any byte stream. */
+import type { X509Certificate } from "node:crypto";
+import type { ByteSocket } from "./connection.ts";
+
+export interface TlsSocket extends ByteSocket {
+  readonly authorized: boolean;
+  getPeerX509Certificate(): X509Certificate | undefined;
+}
+
+export interface TlsSocketEvents {
+  handshake(error?: Error | null): void;
+  data(bytes: Uint8Array): void;
+  drain(): void;
+  close(): void;
+}
+
+/** The options that `Bun.connect` and `node:tls` have in common. */
+export interface TlsSettings {
+  readonly key?: string;
+  readonly cert?: string;
+  readonly ca?: string[];
+  readonly requestCert?: boolean;
+  readonly rejectUnauthorized: boolean;
+}

@@ -1,0 +1,92 @@
+/** Tests of the WebSocket byte streams: back-pressure, and the responses of proxies. */
+import { afterEach, expect, test } from "bun:test";
+import type { Duplex } from "node:stream";
+import { dial } from "../../src/adapters/transports/tls/dial.ts";
+import { probeAddresses } from "../../src/adapters/transports/tls/probe.ts";
+import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
+import type { ProbeOutcome } from "../../src/ports/transport.ts";
+import { waitFor } from "../wait-for.ts";
+import { freePort } from "./free-port.ts";
+
+const host = "127.0.0.1";
+const { signal } = new AbortController();
+const direct = new WebSocketStreams({});
+const cleanups: (() => void)[] = [];
+afterEach(() => {
+  for (const cleanup of cleanups.splice(0)) cleanup();
+});
+
+/** Returns the address of a server that responds with `status`, or never. */
+function server(status?: number): string {
+  const response = `HTTP/1.1 ${status} No\r\ncontent-length: 0\r\n\r\n`;
+  const listener = Bun.listen({
+    hostname: host,
+    port: 0,
+    socket: {
+      data: (socket) => {
+        if (status !== undefined) socket.end(response);
+      },
+    },
+  });
+  cleanups.push(() => listener.stop(true));
+  return `${host}:${listener.port}`;
+}
+
+function probe(streams: WebSocketStreams, target: string): Promise<ProbeOutcome> {
+  const options = {
+    streams: async () => streams,
+    tls: { rejectUnauthorized: false },
+    fault: () => undefined,
+    helloMs: 60_000,
+    expectsHello: true,
+    messageBytesMax: 1_024,
+  };
+  return probeAddresses((address, events) => dial({ ...options, address }, events), [target], 200);
+}
+
+test.each(["client", "server"])(
+  "a %s that does not read stalls the writer, and loses nothing",
+  async (role) => {
+    const accepted = Promise.withResolvers<Duplex>();
+    const listener = direct.listen({ host, port: 0 }, accepted.resolve);
+    cleanups.push(() => listener.close());
+    const client = await direct.connect(`ws://${host}:${listener.port}`, signal);
+    const [reader, writer] =
+      role === "client" ? [client, await accepted.promise] : [await accepted.promise, client];
+    const megabyte = new Uint8Array(1024 * 1024);
+    const total = 128;
+    let written = 0;
+    for (let i = 0; i < total; i++) writer.write(megabyte, () => (written += 1));
+    const seen: number[] = [];
+    await waitFor("the writer stalls", () => seen.push(written) > 4 && seen.at(-5) === written);
+    // The kernel's socket buffers hold the written part.
+    expect(written).toBeLessThan(total / 2);
+    let bytes = 0;
+    reader.on("data", (chunk: Uint8Array) => (bytes += chunk.byteLength));
+    await waitFor("all bytes arrive", () => bytes === total * megabyte.byteLength);
+  },
+);
+
+test("a probe does not take the response of a proxy for a live machine", async () => {
+  const closed = `${host}:${freePort(host)}`;
+  const probes = [server(502), server(), closed].flatMap((proxy) => [
+    probe(new WebSocketStreams({ HTTP_PROXY: proxy }), `ws://${closed}`),
+    probe(direct, `ws://${proxy}/n1`),
+  ]);
+  expect(new Set(await Promise.all(probes))).toEqual(new Set(["timeout"]));
+});
+
+test("a direct probe shows that the machine of a stalled agent is up", async () => {
+  const stalled = `ws://${server()}`;
+  await waitFor("the probe is accepted", async () => (await probe(direct, stalled)) === "accepted");
+});
+
+test.each([
+  [403, "denies access"],
+  [404, "did not accept the WebSocket"],
+  [502, "cannot reach the agent"],
+])("the error for status %d of a reverse proxy names the cause", async (status, cause) => {
+  expect(await direct.connect(`ws://${server(status)}/n1`, signal).catch(String)).toContain(
+    `${cause} (HTTP ${status})`,
+  );
+});
