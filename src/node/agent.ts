@@ -144,6 +144,7 @@ export class Agent implements NodeApi {
     modules.groups.close();
     modules.requests.mail.close();
     modules.csi.close();
+    modules.blobSharing.close();
     modules.configs.close();
     this.namespaces.close();
     this.access.close();

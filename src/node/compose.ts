@@ -296,6 +296,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       labels: options.labels,
       ...omitUndefined({ recoverAfterMs: options.recoverAfterMs }),
       failureTimeoutFactor: options.failureTimeoutFactor,
+      layerSharing: options.layerSharing,
       policy: { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes },
       addresses: transport.addresses(),
       ...omitUndefined({ metricsListen: options.metricsListen }),

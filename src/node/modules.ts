@@ -149,7 +149,9 @@ export class Modules {
     this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
-    this.blobSharing = new BlobSharing({ ...dependencies, peers, membership: this.membership });
+    const isSupportedByAll = (version: number): boolean => this.#isSupportedByAll(version);
+    const sharingPorts = { ...dependencies, peers, directory, membership: this.membership, isSupportedByAll };
+    this.blobSharing = new BlobSharing(sharingPorts, options);
     this.images = new NodeImages({
       ...ports,
       promiseTable: this.promiseTable,
@@ -203,7 +205,7 @@ export class Modules {
         reporter: this.reporter,
         recovery: this.recovery,
         recover: (...of) => this.recovery.recoverManually(...of),
-        otherMetrics: () => [...this.meters.families(), ...ports.processMetrics()],
+        otherMetrics: () => [...this.meters.families(), this.blobSharing.metric(), ...ports.processMetrics()],
         refuseMoving: (volume) => this.moving.refuseMoving(volume),
         down: agent.down,
       },

@@ -39,6 +39,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   /** Disk usage at which unused images are deleted (high), and at which the deletion stops (low). */
   readonly imageDiskHighPercent: number;
   readonly imageDiskLowPercent: number;
+  /** Whether this node exchanges the layers of registry images with other nodes. */
+  readonly layerSharing: "on" | "off";
   /** Path of a CNI configuration list. Its plugins give each replica an additional interface. */
   readonly cniNetwork?: string;
   /**
@@ -85,6 +87,8 @@ export interface AgentOptions {
   readonly labels: Readonly<Record<string, string>>;
   /** If undefined, the node accepts any replica that fits. */
   readonly policy?: NodePolicy;
+  /** Defaults to `on`. */
+  readonly layerSharing?: NodeOptions["layerSharing"];
   readonly addresses: readonly Address[];
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;

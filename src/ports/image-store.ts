@@ -97,13 +97,31 @@ export interface BlobRange {
   readonly length: number;
 }
 
+/** A blob that the store is downloading. Other nodes can already read its first `received` bytes. */
+export interface PartialBlob {
+  readonly digest: string;
+  readonly size: number;
+  /** The registry in the image's reference. */
+  readonly registry: string;
+  readonly received: number;
+  append(chunk: Uint8Array): Promise<void>;
+  /** Completes the blob. If the appended bytes have another digest, discards them and returns false. */
+  verify(): Promise<boolean>;
+  /** Completes and verifies the blob with the remaining bytes from the registry or its mirrors. */
+  finishFromRegistry(onBytes: (bytes: number) => void): Promise<void>;
+}
+
 export interface LocalBlobs {
+  /** Returns how many bytes of the blob this node has. */
+  sizeOf(digest: string): Promise<number>;
   /** Yields as much of the range as this node has. The blob is not pruned during the read. */
   read(range: BlobRange): AsyncIterable<Uint8Array>;
 }
 
 /** The other nodes, as a source of blobs. The store verifies everything that they send. */
 export interface BlobPeers {
+  /** Completes a blob of a registry's image. The store runs at most one download per digest. */
+  download(blob: PartialBlob, signal: AbortSignal): Promise<void>;
   /** Returns a reader for the blobs on `nodes`. `image` is the name for error messages. */
   holders(image: string, nodes: readonly NodeId[]): BlobHolders;
 }

@@ -1,4 +1,6 @@
 /** Images with any number of layers, and a loopback registry whose responses a test controls. */
+import { createCipheriv } from "node:crypto";
+import { join } from "node:path";
 import { goArchitecture } from "./oci-store-harness.ts";
 import { type ArchiveEntry, tarArchive } from "./tar-archive.ts";
 
@@ -83,4 +85,25 @@ function honest(image: ServedImage, path: string): Response {
     return new Response(image.manifest, { headers: { "docker-content-digest": image.digest } });
   const blob = image.blobs.get(name);
   return blob === undefined ? new Response("no", { status: 404 }) : new Response(new Uint8Array(blob));
+}
+
+/** Returns an image with one incompressible layer, whose content depends on `seed`. */
+export function largeImage(mebibytes: number, seed: number): ServedImage {
+  const cipher = createCipheriv("aes-128-ctr", Buffer.alloc(16, seed), Buffer.alloc(16));
+  return serveImage([[{ path: "data", data: cipher.update(Buffer.alloc(mebibytes * 1024 * 1024)) }]]);
+}
+
+/** Writes an OCI layout whose tag `1` points to the image, or to `index` if given. */
+export async function writeLayout(directory: string, image: ServedImage, index?: string): Promise<void> {
+  const top = index ?? image.manifest;
+  for (const content of [...image.blobs.values(), image.manifest, top])
+    await Bun.write(join(directory, "blobs", digestOf(content).replace(":", "/")), content);
+  const entry = {
+    mediaType: `application/vnd.oci.image.${index === undefined ? "manifest" : "index"}.v1+json`,
+    digest: digestOf(top),
+    size: top.length,
+    annotations: { "org.opencontainers.image.ref.name": "1" },
+  };
+  await Bun.write(join(directory, "index.json"), JSON.stringify({ schemaVersion: 2, manifests: [entry] }));
+  await Bun.write(join(directory, "oci-layout"), JSON.stringify({ imageLayoutVersion: "1.0.0" }));
 }

@@ -77,8 +77,8 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   }
 
   /** Returns the live nodes responsible for `key`, nearest first. */
-  directoryNodesOf(key: string): readonly NodeId[] {
-    return this.#replicator.directoryNodesOf(key);
+  directoryNodesOf(key: string, count?: number): readonly NodeId[] {
+    return this.#replicator.directoryNodesOf(key, count);
   }
 
   /** Returns the local copy of a record, which may be stale. */

@@ -65,8 +65,8 @@ export class Replicator {
     this.#store = new RecordStore(options.tombstoneMs, (key) => this.directoryNodesOf(key));
   }
 
-  directoryNodesOf(key: string): readonly NodeId[] {
-    return nearestIds(key, this.#live, this.#options.directoryNodes);
+  directoryNodesOf(key: string, count: number = this.#options.directoryNodes): readonly NodeId[] {
+    return nearestIds(key, this.#live, count);
   }
 
   get(ref: RecordRef): StoredRecord | undefined {

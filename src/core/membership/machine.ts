@@ -133,6 +133,10 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     return this.#roundTrips.leewayMs(id);
   }
 
+  minRoundTripMs(id: NodeId): number | undefined {
+    return this.#view.get(id)?.minRoundTripMs;
+  }
+
   /**
    * Returns whether `id` is reachable only through other members. The events `member-cut-off` and
    * `member-reached` report changes.

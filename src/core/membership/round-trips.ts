@@ -48,6 +48,7 @@ export class RoundTrips {
     const lastMs = now - member.timed.sentAt;
     member.timed = undefined;
     if (lastMs > ROUND_TRIP_MAX_MS) return;
+    member.minRoundTripMs = Math.min(lastMs, member.minRoundTripMs ?? lastMs);
     const before = member.roundTrip;
     const decayedMs = (before?.provenMs ?? 0) * DECAY_FACTOR;
     member.roundTrip =

@@ -44,6 +44,7 @@ export interface Member {
    * round-trips.ts).
    */
   roundTrip?: { readonly lastMs: number; readonly provenMs?: number };
+  minRoundTripMs?: number;
 }
 
 /** Number of consecutive probes with only indirect acks after which the direct link counts as down. */

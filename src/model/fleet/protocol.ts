@@ -37,6 +37,9 @@ export const protocolVersions: readonly [min: number, max: number] = [oldestProt
 /** The protocol version that added the RPC `node.port-holders`. */
 export const portHoldersSince = 4;
 
+/** The protocol version that added the `layer.*` RPCs and the stream `image.blob`. */
+export const layerSharingSince = 4;
+
 /** The protocol version that added the field `keepsCopies` to `undo` log entries. */
 export const keepsCopiesSince = 4;
 

@@ -1,29 +1,92 @@
-/** Connects this node's image store to those of the other nodes. */
+/** The connection between this node's image store and those of the other nodes. */
+import type { Layer } from "../../core/tracker/machine.ts";
+import { layerSharingSince } from "../../model/fleet/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
+import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { BlobHolders, BlobPeers, ImageStore } from "../../ports/image-store.ts";
+import type { BlobHolders, BlobPeers, ImageStore, PartialBlob } from "../../ports/image-store.ts";
+import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
 import type { Peers } from "../peers/peers.ts";
 import { BlobStreams } from "./blob-streams.ts";
-import { NamedHolders } from "./named-holders.ts";
+import { LayerDownload } from "./layer-download.ts";
+import { NamedHolders, type Members } from "./named-holders.ts";
+import { TrackerDriver, type TrackerPorts } from "./tracker-driver.ts";
 
 export interface BlobSharingPorts {
   readonly images: Pick<ImageStore, "share">;
   readonly peers: Peers;
-  readonly membership: Pick<Membership, "record">;
+  readonly membership: Members;
+  readonly directory: Pick<Directory, "directoryNodesOf">;
+  readonly isSupportedByAll: (protocol: number) => boolean;
   readonly clock: Clock;
+  readonly logger: Logger;
 }
 
-export class BlobSharing implements BlobPeers {
-  readonly #ports: BlobSharingPorts;
-  readonly #streams: BlobStreams;
+export interface BlobSharingOptions {
+  readonly layerSharing?: "on" | "off" | undefined;
+  readonly failureTimeoutFactor?: number | undefined;
+}
 
-  constructor(ports: BlobSharingPorts) {
-    this.#ports = ports;
+/** Smaller blobs always come from the registry. */
+const sharedBytesMin = 16 * 1024 * 1024;
+const callTimeoutMs = 2_000;
+
+export class BlobSharing implements BlobPeers {
+  readonly #ports: BlobSharingPorts & TrackerPorts;
+  readonly #isEnabled: boolean;
+  readonly #timeoutMs: number;
+  readonly #streams: BlobStreams;
+  readonly #tracker: TrackerDriver;
+  readonly #downloads = new Map<string, LayerDownload>();
+  readonly #closed = new AbortController();
+  #registryBytes = 0;
+
+  constructor(ports: BlobSharingPorts, options: BlobSharingOptions) {
+    const nearest = ({ digest }: Layer, count: number): readonly NodeId[] =>
+      ports.directory.directoryNodesOf(digest.slice("sha256:".length), count);
+    this.#ports = { ...ports, nearest };
+    this.#isEnabled = options.layerSharing !== "off";
+    this.#timeoutMs = callTimeoutMs * (options.failureTimeoutFactor ?? 1);
     this.#streams = new BlobStreams(ports);
+    this.#tracker = new TrackerDriver(this.#ports, this.#timeoutMs);
     const blobs = ports.images.share?.(this);
     if (blobs !== undefined) this.#streams.serve(blobs);
+    ports.peers.handle(methods.layerStatus, async (_from, { digest }) => {
+      if (!this.#isEnabled || blobs === undefined) return { bytes: 0 };
+      return this.#downloads.get(digest)?.copy ?? { bytes: await blobs.sizeOf(digest) };
+    });
+  }
+
+  close(): void {
+    this.#closed.abort();
+    this.#tracker.close();
+  }
+
+  async download(blob: PartialBlob, signal: AbortSignal): Promise<void> {
+    const { nearest, isSupportedByAll } = this.#ports;
+    const onRegistryBytes = (bytes: number): void => void (this.#registryBytes += bytes);
+    const isShared =
+      this.#isEnabled &&
+      blob.size >= sharedBytesMin &&
+      nearest(blob, 2).length > 1 &&
+      isSupportedByAll(layerSharingSince);
+    if (!isShared) return blob.finishFromRegistry(onRegistryBytes);
+    const ports = { ...this.#ports, streams: this.#streams, onRegistryBytes };
+    const download = new LayerDownload(
+      ports,
+      blob,
+      AbortSignal.any([signal, this.#closed.signal]),
+      this.#timeoutMs,
+    );
+    this.#downloads.set(blob.digest, download);
+    try {
+      await download.run();
+    } finally {
+      this.#downloads.delete(blob.digest);
+    }
   }
 
   holders(image: string, nodes: readonly NodeId[]): BlobHolders {
@@ -34,5 +97,17 @@ export class BlobSharing implements BlobPeers {
       .filter((node) => node !== peers.self)
       .toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1));
     return new NamedHolders({ streams: this.#streams, membership }, image, others);
+  }
+
+  metric(): MetricFamily {
+    return {
+      type: "counter",
+      name: "muster_image_received_bytes_total",
+      help: "Bytes of image blobs that this node received, by source.",
+      samples: [
+        { labels: { source: "registry" }, value: this.#registryBytes },
+        { labels: { source: "peer" }, value: this.#streams.receivedBytes },
+      ],
+    };
   }
 }

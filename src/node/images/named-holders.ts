@@ -1,12 +1,17 @@
 /** Reads the blobs of one image from a given list of nodes, for an image that no registry has. */
 import { shortId, type NodeId } from "../../model/ids.ts";
 import { ImageError, type BlobHolders } from "../../ports/image-store.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
 import { HolderError, type BlobStreams } from "./blob-streams.ts";
+
+/** The part of the membership module that transfers use. */
+export interface Members {
+  record(id: NodeId): { readonly name: string; readonly status: string } | undefined;
+  minRoundTripMs(id: NodeId): number | undefined;
+}
 
 interface NamedHoldersPorts {
   readonly streams: BlobStreams;
-  readonly membership: Pick<Membership, "record">;
+  readonly membership: Members;
 }
 
 /** The first round skips a silent node quickly. The second round allows for a slow link or disk. */
@@ -28,7 +33,7 @@ export class NamedHolders implements BlobHolders {
   async has(digest: string, signal: AbortSignal): Promise<boolean> {
     const failures = new Map<NodeId, string>();
     const queries = this.#nodes
-      .filter((node) => this.#isUp(node))
+      .filter((node) => isUp(this.#ports.membership, node))
       .map(async (node) => {
         const firstByte = this.#ports.streams.read(
           node,
@@ -60,7 +65,7 @@ export class NamedHolders implements BlobHolders {
     const withoutCopy = new Set<NodeId>();
     for (const silenceMs of silencesMs) {
       for (const node of this.#nodes) {
-        if (withoutCopy.has(node) || !this.#isUp(node)) continue;
+        if (withoutCopy.has(node) || !isUp(this.#ports.membership, node)) continue;
         try {
           return await receive(this.#ports.streams.read(node, range, silenceMs, signal));
         } catch (error) {
@@ -76,11 +81,6 @@ export class NamedHolders implements BlobHolders {
     throw this.#unavailable(failures);
   }
 
-  #isUp(node: NodeId): boolean {
-    const status = this.#ports.membership.record(node)?.status;
-    return status === "alive" || status === "suspect";
-  }
-
   #unavailable(failures: ReadonlyMap<NodeId, string>): ImageError {
     const reasons = this.#nodes.map(
       (node) =>
@@ -92,4 +92,9 @@ export class NamedHolders implements BlobHolders {
       detail,
     });
   }
+}
+
+export function isUp(membership: Members, node: NodeId): boolean {
+  const status = membership.record(node)?.status;
+  return status === "alive" || status === "suspect";
 }

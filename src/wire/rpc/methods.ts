@@ -55,6 +55,7 @@ import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
 import { storeMethods } from "../stores/methods.ts";
 import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
+import { layerMethods } from "./image-blobs.ts";
 import { readDocuments } from "./documents.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
 
@@ -354,6 +355,7 @@ export const methods = {
     response: shareVolumeResponseSchema,
   },
   ...movingMethods,
+  ...layerMethods,
   ...replicationMethods,
   ...storeMethods,
   ...loadedImageMethods,

@@ -1,12 +1,15 @@
 /** Writes a blob to a file while hashing it, and rejects content that does not match the descriptor. */
+import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { digestMismatch } from "./digest.ts";
 import type { BlobSink, ImageFiles, ImageSource } from "./image-source.ts";
 import type { Descriptor } from "./manifest.ts";
 
+const readBytes = 256 * 1024;
+
 /**
- * Creates `path` and calls `fill` to write it. On success the file is complete and synced; a failure may
- * leave a partial file.
+ * Calls `fill` to write `path`, after the bytes that the file already has. On success the file is complete
+ * and synced; a failure may leave a partial file.
  */
 export async function writeBlob(
   path: string,
@@ -14,9 +17,10 @@ export async function writeBlob(
   fill: (sink: BlobSink) => Promise<void>,
   onBytes: (bytes: number) => void = () => {},
 ): Promise<void> {
-  const file = await open(path, "wx", 0o600);
+  const file = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
   try {
     const writer = new BlobWriter(file, onBytes);
+    await writer.resume();
     await fill(writer);
     const actual = writer.digest();
     if (actual !== descriptor.digest || writer.received !== descriptor.size)
@@ -36,7 +40,7 @@ export function asFiles(source: ImageSource): ImageFiles {
   };
 }
 
-class BlobWriter implements BlobSink {
+export class BlobWriter implements BlobSink {
   readonly #file: FileHandle;
   readonly #onBytes: (bytes: number) => void;
   #hasher = new Bun.CryptoHasher("sha256");
@@ -49,6 +53,17 @@ class BlobWriter implements BlobSink {
 
   get received(): number {
     return this.#received;
+  }
+
+  /** Hashes the file's existing content, and continues after it. */
+  async resume(): Promise<void> {
+    const buffer = Buffer.allocUnsafe(readBytes);
+    for (;;) {
+      const { bytesRead } = await this.#file.read(buffer, 0, buffer.length, this.#received);
+      if (bytesRead === 0) return;
+      this.#hasher.update(buffer.subarray(0, bytesRead));
+      this.#received += bytesRead;
+    }
   }
 
   async restart(): Promise<void> {

@@ -11,6 +11,7 @@ import type { Descriptor } from "./manifest.ts";
 export class BlobStore {
   readonly #directory: string;
   readonly #staging: string;
+  readonly #partialPaths = new Map<string, string>();
   readonly #trash: string[] = [];
 
   /**
@@ -28,6 +29,11 @@ export class BlobStore {
 
   path(digest: string): string {
     return join(this.#directory, digest.replace("sha256:", ""));
+  }
+
+  /** Returns the temporary path of a blob that is being added. The content is not verified yet. */
+  partialPath(digest: string): string | undefined {
+    return this.#partialPaths.get(digest);
   }
 
   async has(descriptor: Descriptor): Promise<boolean> {
@@ -63,12 +69,15 @@ export class BlobStore {
   /** Calls `make` to write a verified and synced blob to a temporary path, then renames it into the store. */
   async add(digest: string, make: (path: string) => Promise<void>): Promise<void> {
     const part = join(this.#staging, `${Bun.randomUUIDv7()}.part`);
+    this.#partialPaths.set(digest, part);
     try {
       await make(part);
       await renameDurably(part, this.path(digest));
     } catch (error) {
       await rm(part, { force: true });
       throw error;
+    } finally {
+      this.#partialPaths.delete(digest);
     }
   }
 }

@@ -46,7 +46,7 @@ import { LayerStore, sweepStaging, visibleLayers } from "./layers/layer-store.ts
 import type { Platform } from "./manifest.ts";
 import { formatReference, type ImageReference, parseReference } from "./reference.ts";
 import { OwnImage } from "./own/own-image.ts";
-import { fromHolders } from "./peer-source.ts";
+import { fromHolders, withPeers } from "./peer-source.ts";
 import { ServedBlobs } from "./served-blobs.ts";
 import { SharedTask } from "./shared-task.ts";
 
@@ -326,7 +326,8 @@ export class OciImageStore implements ImageStore, ImageExchange {
   ): Promise<ImageRecord> {
     const commit = (record: ImageRecord) => this.#index.put(record);
     return this.#registries.during(async (source) => {
-      const request = { reference, source, origin: "registry", report, commit } as const;
+      const files = withPeers(source, this.#peers);
+      const request = { reference, source: files, origin: "registry", report, commit } as const;
       if (digest !== undefined) {
         const currentDigest = await source.digestOf(reference, signal).catch(unlessNotFound);
         if (currentDigest === digest) return this.#puller.pull({ ...request, digest }, signal);

@@ -1,10 +1,15 @@
 /** Image sources that read from other nodes. Every manifest and blob is verified against its digest. */
-import { rm } from "node:fs/promises";
-import type { BlobHolders } from "../../../ports/image-store.ts";
-import { writeBlob } from "./blob-file.ts";
+import { type FileHandle, open, rm } from "node:fs/promises";
+import {
+  ImageError,
+  type BlobHolders,
+  type BlobPeers,
+  type PartialBlob,
+} from "../../../ports/image-store.ts";
+import { BlobWriter, writeBlob } from "./blob-file.ts";
 import { digestMismatch, sha256 } from "./digest.ts";
-import type { BlobSink, ImageFiles } from "./image-source.ts";
-import { manifestBytesMax } from "./manifest.ts";
+import type { BlobSink, ImageFiles, TransferOptions } from "./image-source.ts";
+import { type Descriptor, manifestBytesMax } from "./manifest.ts";
 
 /** Returns a source that reads everything from `holders`. Manifests must be requested by digest. */
 export function fromHolders(holders: BlobHolders): ImageFiles {
@@ -34,4 +39,86 @@ export function fromHolders(holders: BlobHolders): ImageFiles {
         }
       }),
   };
+}
+
+/** Returns a source whose blobs may come from other nodes. Manifests always come from `registry`. */
+export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): ImageFiles {
+  if (peers === undefined) return registry;
+  return {
+    manifest: (reference, version, signal) => registry.manifest(reference, version, signal),
+    blob: async (reference, descriptor, path, { signal, onBytes }) => {
+      const download = (count: OnBytes): Promise<void> =>
+        registry.blob(reference, descriptor, path, { signal, onBytes: count });
+      const file = await open(path, "wx", 0o600);
+      try {
+        await peers.download(
+          new PartialFile({ file, download, onBytes }, descriptor, reference.registry),
+          signal,
+        );
+      } finally {
+        await file.close();
+      }
+    },
+  };
+}
+
+type OnBytes = TransferOptions["onBytes"];
+
+interface PartialFilePorts {
+  readonly file: FileHandle;
+  /** Has the registry process complete and verify the same file. */
+  readonly download: (onBytes: OnBytes) => Promise<void>;
+  readonly onBytes: OnBytes;
+}
+
+class PartialFile implements PartialBlob {
+  readonly digest: string;
+  readonly size: number;
+  readonly registry: string;
+  received = 0;
+  readonly #ports: PartialFilePorts;
+  readonly #writer: BlobWriter;
+
+  constructor(ports: PartialFilePorts, { digest, size }: Descriptor, registry: string) {
+    this.#ports = ports;
+    this.digest = digest;
+    this.size = size;
+    this.registry = registry;
+    this.#writer = new BlobWriter(ports.file, (bytes) => this.#count(bytes));
+  }
+
+  append(chunk: Uint8Array): Promise<void> {
+    return this.#writer.write(chunk);
+  }
+
+  async verify(): Promise<boolean> {
+    const isValid = this.#writer.digest() === this.digest;
+    await (isValid ? this.#ports.file.sync() : this.#discard());
+    return isValid;
+  }
+
+  async finishFromRegistry(onBytes: OnBytes): Promise<void> {
+    const hasPeerBytes = this.received > 0;
+    try {
+      await this.#ports.download((bytes) => {
+        this.#count(bytes);
+        if (bytes > 0) onBytes(bytes);
+      });
+    } catch (error) {
+      if (!(hasPeerBytes && error instanceof ImageError && error.info.code === "digest-mismatch"))
+        throw error;
+      await this.#discard();
+      await this.finishFromRegistry(onBytes);
+    }
+  }
+
+  #count(bytes: number): void {
+    this.received += bytes;
+    this.#ports.onBytes(bytes);
+  }
+
+  #discard(): Promise<void> {
+    this.#count(-this.received);
+    return this.#ports.file.truncate(0);
+  }
 }

@@ -1,4 +1,4 @@
-/** Reads this node's blobs for other nodes. */
+/** This node's complete and partial blobs, as other nodes read them. */
 import { type FileHandle, open } from "node:fs/promises";
 import { isErrno } from "../../../linux/files.ts";
 import type { BlobRange, LocalBlobs } from "../../../ports/image-store.ts";
@@ -15,6 +15,15 @@ export class ServedBlobs implements LocalBlobs {
   constructor(blobs: BlobStore, holds: Holds) {
     this.#blobs = blobs;
     this.#holds = holds;
+  }
+
+  async sizeOf(digest: string): Promise<number> {
+    const file = await this.#open(digest);
+    try {
+      return (await file?.stat())?.size ?? 0;
+    } finally {
+      await file?.close();
+    }
   }
 
   async *read({ digest, offset, length }: BlobRange): AsyncGenerator<Uint8Array> {
@@ -38,7 +47,10 @@ export class ServedBlobs implements LocalBlobs {
 
   async #open(digest: string): Promise<FileHandle | undefined> {
     if (!isDigest(digest)) return undefined;
-    return openIfPresent(this.#blobs.path(digest));
+    // The partial file comes first, because it may be renamed between the two attempts.
+    const partial = this.#blobs.partialPath(digest);
+    const file = partial === undefined ? undefined : await openIfPresent(partial);
+    return file ?? openIfPresent(this.#blobs.path(digest));
   }
 }
 

@@ -141,8 +141,10 @@ class ByteCount {
   }
 
   add(bytes: number): void {
+    // A restart is reported separately, so that it does not cancel out downloaded bytes.
+    if (bytes < 0) this.flush();
     this.#bytes += bytes;
-    if (performance.now() - this.#reportedAt >= reportIntervalMs) this.flush();
+    if (bytes < 0 || performance.now() - this.#reportedAt >= reportIntervalMs) this.flush();
   }
 
   flush(): void {

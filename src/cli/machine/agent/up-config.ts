@@ -106,6 +106,10 @@ function parseSwitch(text: string): Outcome<boolean, string> {
     : refused("is neither true nor false");
 }
 
+function parseLayerSharing(text: string): Outcome<"on" | "off", string> {
+  return text === "on" || text === "off" ? ok(text) : refused("is not one of on, off");
+}
+
 function parseAbsolutePath(text: string): Outcome<string, string> {
   return isAbsolute(text) ? ok(resolve(text)) : refused("is not an absolute path");
 }
@@ -207,6 +211,11 @@ const entries = {
   }),
   imageDiskHigh: scalarSetting("a percentage", parsePercent),
   imageDiskLow: scalarSetting("a percentage", parsePercent),
+  layerSharing: scalarSetting("on or off", parseLayerSharing, {
+    flag: "--layer-sharing <mode>",
+    help: "download large image layers from other machines, and serve them (default: on)",
+    choices: ["on", "off"],
+  }),
   cgroupParent: scalarSetting("a cgroup such as /muster", ok, {
     flag: "--cgroup-parent <path>",
     help: "parent cgroup of all containers (default: a systemd scope, or /muster/NODE)",

@@ -46,6 +46,7 @@ const defaults = () =>
     registryMirrors: [],
     imageDiskHigh: 95,
     imageDiskLow: 85,
+    layerSharing: "on",
     // A lab machine has a private /run, so these defaults never reach the daemons of the lab's host.
     containerdSocket: "/run/containerd/containerd.sock",
     dockerSocket: "/run/docker.sock",

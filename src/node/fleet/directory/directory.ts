@@ -319,9 +319,9 @@ export class Directory {
     this.#listeners.set(key, listener);
   }
 
-  /** Returns the directory nodes of a key, nearest first. */
-  directoryNodesOf(key: string): readonly NodeId[] {
-    return this.#machine.directoryNodesOf(key);
+  /** Returns the directory nodes of a key, nearest first. A larger `count` adds the next live nodes. */
+  directoryNodesOf(key: string, count?: number): readonly NodeId[] {
+    return this.#machine.directoryNodesOf(key, count);
   }
 
   async #put(record: DirectoryRecord): Promise<DirectoryRecord | undefined> {

@@ -353,6 +353,11 @@ export class Membership {
     return this.#machine.leewayMs(id) + (failureTimeoutFactor - 1) * leewayPerFactorMs;
   }
 
+  /** Returns the shortest round trip to a member so far. */
+  minRoundTripMs(id: NodeId): number | undefined {
+    return this.#machine.minRoundTripMs(id);
+  }
+
   /** Returns true if other nodes reach the member but this node does not. */
   isCutOff(id: NodeId): boolean {
     return this.#machine.isCutOff(id);
