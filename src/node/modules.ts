@@ -149,9 +149,7 @@ export class Modules {
     this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
-    const isSupportedByAll = (version: number): boolean => this.#isSupportedByAll(version);
-    const sharingPorts = { ...dependencies, peers, directory, membership: this.membership, isSupportedByAll };
-    this.blobSharing = new BlobSharing(sharingPorts, options);
+    this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = new NodeImages({
       ...ports,
       promiseTable: this.promiseTable,
@@ -413,6 +411,12 @@ export class Modules {
     });
     namespaces.listen(() => watching.namespacesChanged());
     return watching;
+  }
+
+  #createBlobSharing(ports: AgentPorts): BlobSharing {
+    const { peers, directory, membership } = this;
+    const isSupportedByAll = (version: number): boolean => this.#isSupportedByAll(version);
+    return new BlobSharing({ ...ports, peers, directory, membership, isSupportedByAll }, this.#options);
   }
 
   #createTwins(): CloneDetector {

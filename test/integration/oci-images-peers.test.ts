@@ -56,7 +56,8 @@ function blobPath(node: Node, digest: string): string {
 }
 
 function bytesFromPeers({ sharing }: Node): number | undefined {
-  return sharing.metric().samples.find(({ labels }) => labels?.["source"] === "peer")?.value;
+  const sample = sharing.metric().samples.find(({ labels }) => labels?.["source"] === "peer");
+  return sample !== undefined && "value" in sample ? sample.value : undefined;
 }
 
 function copy(to: Node, digest: string, from: readonly Node[], isTagged: boolean = true): Promise<Image> {
