@@ -188,6 +188,17 @@ test("a deployment that waits for a missing image starts when the image is loade
   expect(await builds()).toBe("1111");
 });
 
+test("the secondary of a replicated volume fetches the image before a failover", async () => {
+  await fleet(5);
+  await load(world.node(1), 1);
+  const on = having(1).map(({ name }) => `node!=${name}`);
+  const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false } as const];
+  const template = singleContainer({ image: "web", mounts }, { copies: 2 });
+  await declare(1, {}, { template, storageBytes: 64 * 1024 * 1024, place: { on } });
+  expect(await builds()).toBe("1");
+  expect(having(1)).toHaveLength(5);
+});
+
 test("holders that die or leave are replaced", async () => {
   await fleet(7);
   await load(world.node(1), 1);

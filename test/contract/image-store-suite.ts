@@ -80,6 +80,22 @@ export function runImageStoreSuite(name: string, setup: () => Promise<ImageStore
       expect(await ensure(reference)).toEqual(image);
     });
 
+    test("a copy from nodes contacts no registry, and moves the tag only on request", async () => {
+      const reference = await harness.publish("suite/copied", config);
+      const { signal } = new AbortController();
+      const digest = await store.digestOf(reference, signal);
+      const copy = (isTagged: boolean) =>
+        store.ensure(reference, { signal, digest, from: { nodes: [], isTagged } });
+      expect(await copy(true).catch((error: unknown) => error)).toBeInstanceOf(ImageError);
+      const first = await ensure(reference);
+      await harness.publish("suite/copied", { ...config, user: "7" });
+      const second = await ensureBy(reference, "always");
+      expect(await copy(false)).toEqual(first);
+      expect(await store.find(reference)).toEqual(second);
+      await copy(true);
+      expect(await store.find(reference)).toEqual(first);
+    });
+
     test("several images can be pulled concurrently", async () => {
       const references = await Promise.all(
         ["suite/a", "suite/b", "suite/c"].map((n) => harness.publish(n, config)),

@@ -85,7 +85,7 @@ describe.skipIf(missing.length > 0)("image load", () => {
     });
 
     test("image rm deletes all builds from all running machines", async () => {
-      await fleet.text("n2", "delete", "app", "job", "--wait");
+      for (const name of ["app", "job"]) await fleet.text("n2", "delete", name, "--wait");
       await fleet.text("n3", "image", "rm", image);
       for (const machine of ["n2", "n3", "n4"]) expect(await fleet.client(machine).images()).toEqual([]);
     });

@@ -70,6 +70,9 @@ beforeAll(async () => {
     await root.client.stores.put(spec, "key", password);
     await root.client.documents.put({ ...spec, content: password, secret: true });
   }
+  const { signal } = new AbortController();
+  const archive = await Array.fromAsync(await root.client.saveImages(["shop-app", "bank-app"], signal));
+  await Array.fromAsync(root.client.uploadImages(new Blob([Buffer.concat(archive)]).stream(), { signal }));
   // Wait for the next sample, so that the usage history contains both namespaces.
   await pause(node.world.clock, pastStepMs);
 });

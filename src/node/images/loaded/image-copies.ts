@@ -61,6 +61,8 @@ export class ImageCopies {
       const key = `${slot} ${digest}`;
       const copying = this.#incoming.get(key) ?? this.#receive(from, slot, digest);
       this.#incoming.set(key, copying);
+      // Only a failure waits for the next call. A stored success could outlive the image.
+      void copying.then(({ failure }) => failure === undefined && this.#incoming.delete(key));
       const result = await Promise.race([copying, pause(ports.clock, copyWaitMs).then(() => undefined)]);
       if (result !== undefined) this.#incoming.delete(key);
       return { isDone: result !== undefined, ...result };
