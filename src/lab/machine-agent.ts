@@ -1,6 +1,8 @@
 /** Starts, finds and kills a lab machine's agent from the host. */
 import { openSync, closeSync, existsSync, readFileSync } from "node:fs";
 import { agentEnvironment } from "../cli/machine/agent/environment.ts";
+import { MusterClient } from "../client/muster-client.ts";
+import { noOverlayTaint } from "../model/fleet/labels-and-taints.ts";
 import { LabError } from "./errors.ts";
 import { inMachine } from "./machine.ts";
 import { allPids, argumentsOf, isAlive, killProcess, pidNamespace } from "./processes.ts";
@@ -111,6 +113,15 @@ export async function untilAllJoined(agents: readonly AgentLocation[]): Promise<
       await Bun.sleep(5);
     }
   }
+  // A machine behind NAT takes no replicas before its first WireGuard handshake. Without WireGuard the taint
+  // stays, which is no error.
+  for (const { socketPath } of agents)
+    while (performance.now() < until && (await seesNoOverlayTaint(socketPath))) await Bun.sleep(100);
+}
+
+async function seesNoOverlayTaint(socketPath: string): Promise<boolean> {
+  const nodes = await new MusterClient(socketPath).nodes().catch(() => []);
+  return nodes.some(({ taints = [] }) => taints.includes(noOverlayTaint));
 }
 
 /** Returns the number of live nodes that the agent sees, including itself, or 0 if it does not respond. */
