@@ -373,13 +373,10 @@ export class Modules {
   #createNetwork(): Network | undefined {
     const { overlay } = this.ports;
     if (overlay === undefined) return undefined;
+    const { membership, following, promiseTable, namespaces, peers } = this;
     const parts = {
-      membership: this.membership,
-      following: this.following,
-      promiseTable: this.promiseTable,
-      namespaces: this.namespaces,
+      ...{ membership, following, promiseTable, namespaces, peers },
       gossip: this.metaGossip,
-      peers: this.peers,
       setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
       deploymentsOf: async (namespace: string) =>
         (await this.directory.get(indexRefOf(namespace))).entries.flatMap(({ id, isPresent }) =>

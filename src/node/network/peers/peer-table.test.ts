@@ -119,18 +119,20 @@ test("an outbound-only peer has no address, and each path names its outbound-onl
   expect(table.peers).toMatchObject([{ nat: "local" }, { nat: "both", relays }]);
 });
 
-test("a URL's host is used only if the member has no other address", () => {
+test("a reverse proxy's host is used only if the member has no other address", () => {
   const table = tableOf((host) => (host === "fleet.example.com" ? "10.0.0.9" : undefined));
   table.update(
     [
       member("1", 2, "alive", ["10.0.0.1:7440", "wss://fleet.example.com"]),
       member("2", 3, "alive", ["wss://fleet.example.com/muster", "ws://[fd00::2]:7442"]),
+      member("3", 4, "alive", ["wss://fleet.example.com/muster"]),
     ],
     1,
     false,
   );
   expect(table.peers).toMatchObject([
     { address: "10.0.0.1", otherAddresses: [] },
-    { address: "10.0.0.9", otherAddresses: ["fd00::2"] },
+    { address: "fd00::2", otherAddresses: [] },
+    { address: "10.0.0.9", otherAddresses: [] },
   ]);
 });

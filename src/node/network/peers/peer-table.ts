@@ -129,8 +129,8 @@ export class PeerTable {
   }
 
   /**
-   * Resolves a member's advertised addresses to IP addresses, preserving their order. URLs count only if the
-   * member has no other address, because their host may be a reverse proxy.
+   * Resolves a member's advertised addresses to IP addresses, preserving their order. A reverse proxy's host
+   * counts only if the member has no other address.
    */
   #machineAddresses(addresses: readonly Address[], hostNames: Set<string>): readonly string[] {
     const plain = machineHosts(addresses);
