@@ -3,7 +3,6 @@
  * All I/O goes through ports, so the simulator runs this same class.
  */
 import { renewOwnImages } from "./promises/spec/own-image.ts";
-import type { MemberRecord } from "../model/fleet/member.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -183,8 +182,10 @@ export class Agent implements NodeApi {
       .map(({ id, addresses }) => ({ id, addresses }));
   }
 
-  members(): readonly MemberRecord[] {
-    return this.#modules.membership.members();
+  /** Returns the reason why the fleet cannot take another machine, if any. */
+  joinRefusal(isWebSocketOnly: boolean): string | undefined {
+    const { alive, suspect } = this.fleet.status().members;
+    return this.#modules.reachability.joinRefusal(alive + suspect, isWebSocketOnly);
   }
 
   /** The cohorts that this node is a member of. */

@@ -60,7 +60,6 @@ import type { Keyring } from "./identity/keyring.ts";
 import { openKeyring } from "./identity/own-keyring.ts";
 import { InviteStore } from "./identity/invite-store.ts";
 import { readRestored, type SavedDeployment } from "./identity/pending-restore.ts";
-import { webSocketRefusal } from "./fleet/membership/websocket-limits.ts";
 import { restoreFleet } from "./cohorts/restore-fleet.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { NodeOptions } from "./options.ts";
@@ -353,7 +352,7 @@ function openTransport(
       inviteStore: invites,
       isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
       chain: () => keyring.chain,
-      refusal: (joining) => webSocketRefusal(agentNow()?.members() ?? [], joining),
+      refusal: (isWebSocketOnly) => agentNow()?.joinRefusal(isWebSocketOnly),
     },
     { identity, name: options.name },
   );

@@ -71,9 +71,6 @@ export const reportedProblemsSince = 4;
 /** The first protocol version whose ingress serves the host `*`. */
 export const anyHostSince = 4;
 
-/** The protocol version that added WebSocket addresses, and datagrams as frames. */
-export const webSocketSince = 4;
-
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 
@@ -83,7 +80,7 @@ export const loadedImagesSince = 4;
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 
-/** The protocol version that added outbound-only nodes and their relays. */
+/** The protocol version that added outbound-only nodes, their relays, and WebSocket addresses. */
 export const relaysSince = 4;
 
 /** The protocol version that added the RPC `cohort.storage`, and the records that it changes. */

@@ -297,10 +297,7 @@ export interface JoinServicePorts {
   /** Returns the fleet's current key chain. */
   readonly chain: () => KeyChain;
   /** Returns the reason why the fleet cannot take a machine that has a valid invite, if any. */
-  readonly refusal?: (joining: {
-    readonly id: string;
-    readonly isWebSocketOnly: boolean;
-  }) => string | undefined;
+  readonly refusal?: (isWebSocketOnly: boolean) => string | undefined;
 }
 
 /**
@@ -343,7 +340,7 @@ export class JoinService {
       );
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
-    const refusal = this.#ports.refusal?.({ id: nodeIdOf(raw), isWebSocketOnly });
+    const refusal = this.#ports.refusal?.(isWebSocketOnly);
     if (refusal !== undefined) throw new IdentityError("refused", refusal, { isObjection: true });
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const response: v.InferOutput<typeof responseSchema> = {

@@ -19,6 +19,7 @@ import type { Membership } from "../membership/membership.ts";
 import { dialBackTimeoutMs, requestDialBack } from "./dial-back.ts";
 import { ReachableMembers } from "./reachable-members.ts";
 import { RelayConnections } from "./relay-connections.ts";
+import { webSocketRefusal } from "./websocket-limits.ts";
 
 /** Time between a reason for a dial-back and the dial-back, in which a member may connect unasked. */
 const checkDelayMs = 3_000;
@@ -95,6 +96,16 @@ export class Reachability {
   /** True if a member's release has neither relays nor WebSocket addresses. */
   get isAnyBehind(): boolean {
     return this.#ports.behind().length > 0;
+  }
+
+  /** Returns the reason why a machine cannot join a fleet of `size` live members, if any. */
+  joinRefusal(size: number, isWebSocketOnly: boolean): string | undefined {
+    const { membership, behind } = this.#ports;
+    const reachable = () =>
+      [this.#options, ...this.reachable.others()]
+        .flatMap(({ id }) => membership.record(id) ?? [])
+        .filter(({ status }) => status === "alive");
+    return webSocketRefusal({ size, behind: behind(), reachable }, isWebSocketOnly);
   }
 
   /** Returns the member that relays around a broken link. A path through a gateway is already a detour. */
