@@ -25,6 +25,8 @@ const patterns: Readonly<Record<string, RegExp>> = {
   "a failing version": /^failing version /,
   "a change of labels and taints": /^labels and taints /,
   "power loss": /^power-off /,
+  "a machine behind NAT": / is now outbound-only /,
+  "a relay that loses power": / was a relay$/,
   "a killed agent": /^kill-agent /,
   "a kill at an acknowledgement": /^kill at acknowledgement /,
   "a stopped process": /^stop /,

@@ -5,6 +5,7 @@
  *   heartbeat every 200 ms and gets a response.
  * - Nodes that share a Raft group but exchange no heartbeats send each other a keepalive ("greeting") every
  *   500 ms.
+ * - An outbound-only node sends each of its relays a heartbeat every 400 ms.
  *
  * All other traffic is rare.
  */
@@ -18,6 +19,7 @@ interface Reading {
 
 const datagramsPerSecondMax = 11;
 const heartbeatsPerSecond = 5;
+const relayHeartbeatsPerSecond = 2.5;
 const greetingsPerSecond = 2;
 const otherPostsPerSecondMax = 4;
 const callsPerSecondMax = 2;
@@ -64,7 +66,7 @@ export class QuietChecker {
  * if the leader drops it first, another member takes over.
  */
 function expectedPostRateOf(node: SimulatedNode): number {
-  let heartbeats = 0;
+  let heartbeats = (node.agent?.fleet.status().relays?.length ?? 0) * relayHeartbeatsPerSecond;
   const partners = new Set<string>();
   const peers = new Set<string>();
   for (const group of node.agent?.cohorts() ?? []) {

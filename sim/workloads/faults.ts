@@ -290,6 +290,11 @@ export class Faults {
     if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
       return false;
     if (!this.#canSpare(node)) return false;
+    // Machines behind NAT need a reachable machine, and are sure to know only the initial ones.
+    const { behindNat, nodes } = world.options;
+    const isRelay = ({ index }: SimulatedNode): boolean =>
+      index <= nodes && behindNat?.includes(index) === false;
+    if (isRelay(node) && staying.filter(isRelay).length === 1) return false;
     this.#lastLossAt = now;
     if (kind === "leave") world.leave(node);
     else world.destroy(node);

@@ -119,6 +119,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     link: options.profile === undefined ? linkOf(options.seed) : lanLink,
     runtimeFailures: profile.runtimeFailures,
     log: profile.log,
+    behindNat: options.profile === undefined ? natOf(options.seed, profile) : undefined,
     ...(profile.recoverAfterMs === undefined ? {} : { recoverAfterMs: profile.recoverAfterMs }),
     ...(doubles === undefined ? {} : { doubles }),
     ...(options.trace === undefined ? {} : { trace: options.trace }),
@@ -132,6 +133,18 @@ export async function storm(options: StormOptions): Promise<StormResult> {
   } finally {
     await world.close();
   }
+}
+
+/**
+ * Returns the machines behind NAT, in two of eleven fleets. Lower seeds have none, so that the regression seeds
+ * among them keep their storms.
+ */
+function natOf(seed: number, { nodes }: Profile): readonly number[] | undefined {
+  if (seed < 22_000 || ![2, 3].includes(seed % 11)) return undefined;
+  const rng = createRng(seed ^ 0x4e4154);
+  return Array.from({ length: nodes - 1 }, (_, at) => at + 2).filter(
+    (index) => index === nodes || rng.int(5) < 2,
+  );
 }
 
 /** Returns the network conditions. Every seventh fleet has an RTT of 10 to 400 ms. */

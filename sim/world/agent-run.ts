@@ -7,6 +7,9 @@ import type { Clock } from "../../src/ports/clock.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
 import type { Transport } from "../../src/ports/transport.ts";
+import { datagramChannel } from "../../src/node/fleet/membership/membership.ts";
+import { decodeAs } from "../../src/wire/encoding/codec.ts";
+import { relayRequestSchema } from "../../src/wire/rpc/relay.ts";
 
 export class AgentRun {
   isOver = false;
@@ -122,11 +125,12 @@ export function mortalTransport(transport: Transport, life: AgentRun, traffic: T
       transport.datagram(to, payload);
     },
     post: (to, channel, payload) => {
-      traffic.posts += 1;
+      const kind = kindOfPost(channel, payload);
+      if (kind !== undefined) traffic[kind] += 1;
       transport.post(to, channel, payload);
     },
     call: async (to, method, payload, options) => {
-      traffic.calls += 1;
+      if (method !== forwardedName) traffic.calls += 1;
       traffic.methods.add(method);
       return life.within(transport.call(to, method, payload, options));
     },
@@ -139,6 +143,15 @@ export function mortalTransport(transport: Transport, life: AgentRun, traffic: T
     },
     close: async () => transport.close(),
   };
+}
+
+/** A message that a relay forwards has already been counted at its sender. */
+const forwardedName = "relay.passed-on";
+
+function kindOfPost(channel: string, payload: Uint8Array): "datagrams" | "posts" | undefined {
+  if (channel === forwardedName) return undefined;
+  const name = channel === "relay" ? decodeAs(relayRequestSchema, payload).name : channel;
+  return name === datagramChannel ? "datagrams" : "posts";
 }
 
 /** How long the runtime takes, and how often it fails. */

@@ -441,6 +441,11 @@ export class World {
   /** Cuts the machine's power. The agent and containers die without notice, and the disk is kept. */
   powerOff(node: SimulatedNode): void {
     this.trace(`power-off ${node.name}`);
+    if (
+      this.options.behindNat !== undefined &&
+      this.live.some(({ agent }) => agent?.fleet.status().relays?.includes(node.name))
+    )
+      this.trace(`${node.name} was a relay`);
     this.net.powerOff(node.host);
     this.#endAgentRun(node);
     node.machine.losePower();

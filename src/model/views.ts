@@ -42,7 +42,10 @@ export interface NodeView extends RuntimesView {
   readonly life?: number;
   /** The node's self-reported condition, such as `leaving`, `stalled` or `lost`. */
   readonly condition?: MemberCondition;
+  /** The addresses at which the node accepts connections. Empty for an outbound-only node. */
   readonly addresses: readonly string[];
+  /** The names of the node's relays. Present only for an outbound-only node. */
+  readonly relays?: readonly string[];
   readonly version: string;
   /** The newest protocol version that the node supports. */
   readonly protocol?: number;
@@ -85,6 +88,8 @@ export interface StatusView {
   readonly refusal?: string;
   /** Undefined unless the node joined during this run of its agent. */
   readonly admittedBy?: Admitter;
+  /** The names of the connected relays. Present only for an outbound-only node. */
+  readonly relays?: readonly string[];
   readonly promises: number;
   readonly groups: number;
   readonly rssBytes: number;

@@ -194,7 +194,7 @@ export class Modules {
     this.requests = openRequests(
       {
         ...bootstrapPorts,
-        ...{ charterOf, portsOfOthers, replication: this.replication },
+        ...{ charterOf, portsOfOthers, replication: this.replication, reachability: this.reachability },
         quotas: this.quotas,
         csiVolumes: this.csi,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),

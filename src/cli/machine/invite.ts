@@ -36,7 +36,7 @@ export function registerInvite(program: Program, context: CliContext): void {
     });
   invite
     .option("--ttl <duration>", "how long the token is valid, at most 30d", flag(parseTtl), 3_600_000)
-    .option("--once", "allow only one machine to join, and only through this node")
+    .option("--once", "allow only one machine to join, and only through this node or its relay")
     .option("--token", "print only the token, for example to write it to a file")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();

@@ -1,3 +1,4 @@
+import { formatRelays } from "../../format/relays.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import type { StatusView } from "../../model/views.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -19,6 +20,7 @@ export function registerStatus(program: Program, context: CliContext): void {
           `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead`,
         ],
         ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
+        ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
         ["promises", `${status.promises}`],
         ["cohorts", `${status.groups}`],
         ["memory", formatBytes(status.rssBytes)],

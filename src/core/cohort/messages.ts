@@ -42,6 +42,8 @@ export interface NamedNode {
 export interface Candidate extends NamedNode {
   /** Free resources as last gossiped. This is only a hint. */
   readonly free: Resources;
+  /** Other nodes reach this node only through relays, so it is the last choice as a voter. */
+  readonly isOutboundOnly?: boolean;
   /** Total resources, or undefined while unknown. */
   readonly capacity?: Resources;
   /** Number of promised replicas as last gossiped, or undefined while unknown. */

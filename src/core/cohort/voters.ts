@@ -139,7 +139,8 @@ function promotion(
 
 /**
  * Returns the live nodes outside the Raft group whose protocol version supports the cohort's state. Nodes
- * with replicas come first, then those with the most free memory, then the lowest ID.
+ * with replicas come first, then those with the most free memory, then the lowest ID. Outbound-only nodes come
+ * last.
  */
 function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeId[] {
   const holders = new Set<NodeId>();
@@ -150,6 +151,7 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
     .filter((node) => !inGroup.has(node.id) && node.isLeaving !== true && supportsProtocol(node, protocol))
     .sort(
       (a, b) =>
+        Number(a.isOutboundOnly === true) - Number(b.isOutboundOnly === true) ||
         Number(holders.has(b.id)) - Number(holders.has(a.id)) ||
         b.free.memoryBytes - a.free.memoryBytes ||
         (a.id < b.id ? -1 : 1),

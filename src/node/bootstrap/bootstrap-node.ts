@@ -174,7 +174,9 @@ class BootstrapNode {
     const first = await initialPlacement(this.#ports, this.#request, offerResults);
     this.#offerResults = offerResults;
     this.#first = first;
-    const nodes = this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents));
+    const nodes = this.#reachableFirst(
+      this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents)),
+    );
     const isPlaceable = first.placeable > 0 || isStopped(spec) || first.mayWait;
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
@@ -201,6 +203,14 @@ class BootstrapNode {
       .filter(({ meta }) => meta.condition === "leaving");
     const withoutLeaving = nodes.filter((node) => !leaving.some(({ id }) => id === node));
     return withoutLeaving.length > 0 ? withoutLeaving : nodes;
+  }
+
+  /** Moves outbound-only nodes to the end, because their votes also depend on their relays. */
+  #reachableFirst(nodes: readonly NodeId[]): readonly NodeId[] {
+    const last = new Set(
+      this.#ports.fleet().alive.flatMap(({ id, isOutboundOnly }) => (isOutboundOnly === true ? id : [])),
+    );
+    return nodes.toSorted((a, b) => Number(last.has(a)) - Number(last.has(b)));
   }
 
   async #admit(): Promise<void> {

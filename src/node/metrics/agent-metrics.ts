@@ -42,6 +42,18 @@ export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts
         value,
       })),
     },
+    {
+      type: "gauge",
+      name: "muster_relays",
+      help: "Relays to which this node is connected. Only an outbound-only node has a sample.",
+      samples: status.relays === undefined ? [] : [{ labels: {}, value: status.relays.length }],
+    },
+    {
+      type: "gauge",
+      name: "muster_relay_info",
+      help: "1 for each relay of this outbound-only node.",
+      samples: [...new Set(status.relays)].map((relay) => ({ labels: { relay }, value: 1 })),
+    },
     promisesByPhase(promiseTable.entries().map(({ report }) => report.phase)),
     ...reservations(promiseTable.summary()),
     ...cohorts(groups.all()),

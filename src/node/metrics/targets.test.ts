@@ -15,7 +15,9 @@ function member(
 }
 
 const listed = (metricsListen: string, ...others: readonly MemberRecord[]): readonly string[] =>
-  machineTargets([member(1), ...others], { id: "1", metricsListen }).flatMap(({ targets }) => targets);
+  machineTargets([member(1), ...others], { id: "1", metricsListen, fleetPrefix: "fd000001" }).flatMap(
+    ({ targets }) => targets,
+  );
 
 test.each([
   ["[::]:9", ["[fd00::2]:9"]],
@@ -45,4 +47,14 @@ test("a machine that has not yet gossiped its port is listed with the responding
   const starting = { ...member(2), meta: unstarted };
   expect(listed("0.0.0.0:1", starting, member(3))).toEqual(["10.0.0.1:1", "10.0.0.2:1"]);
   expect(listed("127.0.0.1:1", starting)).toEqual(["127.0.0.1:1"]);
+});
+
+test("an outbound-only node is scraped at its overlay address, and not at its relay's address", () => {
+  const id = "a".repeat(32);
+  const home = {
+    ...member(2, { metricsListen: "[::]:9", relays: ["1"] }),
+    id,
+    addresses: [`10.0.0.1:7440/${id}`],
+  };
+  expect(listed("0.0.0.0:9", home)).toEqual(["10.0.0.1:9", "[fd00:1:1:aaaa:aaaa:aaaa:aaaa:aaaa]:9"]);
 });

@@ -1,6 +1,7 @@
 /** Prometheus service discovery targets for the fleet's machines and replicas. Pure. */
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
+import { nodeAddress } from "../../model/network/address.ts";
 import { scrapePlaceOf, type TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { fleetZone } from "../names/name-candidates.ts";
@@ -9,6 +10,7 @@ import { isAsleepOrWaking, scrapePort } from "../../model/deployment/sleep.ts";
 /** The node that serves the discovery request, and its metrics address. */
 interface Self {
   readonly id: NodeId;
+  readonly fleetPrefix: string;
   readonly metricsListen?: string;
 }
 
@@ -27,7 +29,8 @@ export function machineTargets(members: readonly MemberRecord[], self: Self): re
     const listen = isSelf
       ? self.metricsListen
       : (metricsListen ?? (isNotYetGossiped ? guessMetricsAddress(self) : undefined));
-    const target = listen === undefined ? undefined : scrapeAddress(listen, member, isSelf);
+    const target =
+      listen === undefined ? undefined : scrapeAddress(listen, hostsOf(member, self.fleetPrefix), isSelf);
     if (target === undefined) return [];
     return { targets: [target], labels: { __meta_muster_kind: "node", ...placeLabels(member.name, member) } };
   });
@@ -44,11 +47,10 @@ function guessMetricsAddress({ metricsListen }: Self): string | undefined {
 }
 
 /** Returns the address to scrape, or undefined if the scraper cannot reach the listener. */
-function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): string | undefined {
+function scrapeAddress(listen: string, hosts: readonly string[], isSelf: boolean): string | undefined {
   const { host, port } = split(listen);
   // With port 0 the kernel chooses the port, and only the listener knows it.
   if (port === "0") return undefined;
-  const hosts = hostsOf(member);
   // A loopback address of another machine is useless: the scraper would connect to the machine that it runs
   // on.
   if (isLoopback(host)) return isSelf || hosts.every(isLoopback) ? listen : undefined;
@@ -64,6 +66,7 @@ function scrapeAddress(listen: string, member: MemberRecord, isSelf: boolean): s
 export function replicaTargets(
   { namespace, name, spec: { template, sleep }, replicas }: DeploymentView,
   members: ReadonlyMap<NodeId, MemberRecord>,
+  fleetPrefix: string,
 ): readonly TargetGroup[] {
   const place = scrapePlaceOf(template);
   if (place?.ok !== true) return [];
@@ -73,7 +76,8 @@ export function replicaTargets(
   return awake.flatMap(({ replica, node, nodeName, phase, ipv4, address }) => {
     if (phase !== "running" && phase !== "backoff") return [];
     const member = members.get(node);
-    const host = template.networkMode === "host" ? member && hostsOf(member)[0] : (ipv4 ?? `[${address}]`);
+    const host =
+      template.networkMode === "host" ? member && hostsOf(member, fleetPrefix)[0] : (ipv4 ?? `[${address}]`);
     if (host === undefined) return [];
     const labels = {
       __metrics_path__: place.value.path,
@@ -94,7 +98,9 @@ function placeLabels(name: string, member: MemberRecord | undefined): TargetGrou
   return { __meta_muster_node: name, __meta_muster_zone: member?.meta.zone ?? "" };
 }
 
-function hostsOf({ addresses }: MemberRecord): readonly string[] {
+function hostsOf({ id, addresses, meta }: MemberRecord, fleetPrefix: string): readonly string[] {
+  // Only the overlay network reaches an outbound-only node.
+  if (meta.relays !== undefined) return [`[${nodeAddress(fleetPrefix, id, "machine")}]`];
   return addresses.map((address) => split(address).host);
 }
 

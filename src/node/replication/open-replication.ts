@@ -61,7 +61,11 @@ export function openReplication(
     addresses: () => ({
       overlay:
         network?.block === undefined ? undefined : nodeAddress(view.fleetPrefix, peers.self, "machine"),
-      peer: hostOf(options.addresses[0] ?? ""),
+      // The private address of an outbound-only node may belong to another machine in the primary's network.
+      peer:
+        view.member(peers.self)?.meta.relays === undefined
+          ? hostOf(options.addresses[0] ?? "")
+          : nodeAddress(view.fleetPrefix, peers.self, "machine"),
     }),
   };
   const replication = new Replication(ports);

@@ -28,6 +28,9 @@ import { NodeLabelRequests } from "../fleet/node-settings/label-requests.ts";
 import type { OwnAvailability } from "../fleet/node-settings/own-availability.ts";
 import { FleetInvites } from "../fleet/trust/invites.ts";
 import { ForgottenNodes, type ForgottenNodesPorts } from "../fleet/trust/forgotten-nodes.ts";
+import { InviteIssuer } from "../fleet/trust/invite-issuer.ts";
+import type { Reachability } from "../fleet/reachability/reachability.ts";
+import { shortId } from "../../model/ids.ts";
 import { NodeAvailabilities } from "../fleet/node-settings/availability-requests.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
@@ -43,8 +46,9 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly replication: Pick<Replication, "list"> | undefined;
   readonly membership: Pick<
     Membership,
-    "allKnownMembers" | "members" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
+    "allKnownMembers" | "members" | "record" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
+  readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -77,6 +81,7 @@ export class FleetRequests implements FleetApi {
   readonly labelsAndTaints: NodeLabelRequests;
   readonly down: FleetApi["down"];
   readonly #forgottenNodes: ForgottenNodes;
+  readonly #issuer: InviteIssuer;
   readonly #scraped: ScrapedDeployments;
   readonly #failovers = new FailoverMetrics();
 
@@ -85,6 +90,7 @@ export class FleetRequests implements FleetApi {
     this.#options = options;
     this.#startedAt = ports.clock.now();
     this.invites = new FleetInvites({ ...ports, inviteStore: ports.invites.inviteStore });
+    this.#issuer = new InviteIssuer(ports);
     this.availabilities = new NodeAvailabilities(ports);
     this.labelsAndTaints = new NodeLabelRequests(ports);
     this.down = ports.down;
@@ -116,7 +122,7 @@ export class FleetRequests implements FleetApi {
       uptimeMs: Math.round(clock.now() - this.#startedAt),
       fleet: fleetPrefix,
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
-      ...omitUndefined({ refusal, admittedBy }),
+      ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
       promises: promiseTable.held().length,
       groups: groups.all().length,
       rssBytes: residentBytes(),
@@ -150,7 +156,7 @@ export class FleetRequests implements FleetApi {
     const byId = new Map(members.map((member) => [member.id, member]));
     return [
       ...machineTargets(members, this.#options),
-      ...deployments.flatMap((one) => replicaTargets(one, byId)),
+      ...deployments.flatMap((one) => replicaTargets(one, byId, this.#options.fleetPrefix)),
     ];
   }
 
@@ -169,12 +175,19 @@ export class FleetRequests implements FleetApi {
           ...nodeView(withEffectiveStatus(member, id), id, labelsAndTaints.current),
           ...runtimesView(member.id === id ? runtimes.current : advertisedBy(member.meta).runtimes),
           ...(hasFirewall && { hasFirewall }),
+          ...omitUndefined({ relays: this.#relayNames(member) }),
           ...membership.deaths.of(member.id),
         };
         // The last gossiped condition is stale once a member stops responding.
         return condition === undefined || member.status !== "alive" ? view : { ...view, condition };
       })
       .sort((a, b) => (a.name < b.name ? -1 : a.name > b.name ? 1 : a.id < b.id ? -1 : 1));
+  }
+
+  #relayNames(member: MemberRecord | undefined): readonly string[] | undefined {
+    const { membership, reachability } = this.#ports;
+    if (member?.id === this.#options.id && reachability.lacksRelay) return [];
+    return member?.meta.relays?.map((id) => membership.record(id)?.name ?? shortId(id));
   }
 
   /**
@@ -189,11 +202,7 @@ export class FleetRequests implements FleetApi {
   async invite(
     wanted: InviteRequest,
   ): Promise<{ token: string; expiresAtMs: number; join: readonly string[] }> {
-    const self = this.#ports.membership.members().find(({ id }) => id === this.#options.id);
-    return {
-      ...(await this.#ports.invites.create(wanted)),
-      join: self?.addresses ?? this.#options.addresses,
-    };
+    return this.#issuer.create(wanted);
   }
 
   async promises(

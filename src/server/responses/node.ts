@@ -32,6 +32,9 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
       ),
     ),
     addresses: texts,
+    relays: exactOptional(
+      pipe(texts, description("The names of the relays of an outbound-only node, which has no addresses.")),
+    ),
     version: string(),
     architecture: string(),
     capacity: resources,

@@ -176,6 +176,7 @@ export const responses = {
       fleet: string(),
       members: strictObject({ alive: count, suspect: count, dead: count }),
       refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
+      relays: exactOptional(described(array(string()), "The connected relays of an outbound-only node.")),
       admittedBy: exactOptional(
         described(
           strictObject({ address: string(), name: exactOptional(string()) }),

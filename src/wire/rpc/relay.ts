@@ -44,4 +44,10 @@ export const relayMethods = {
     request: v.object({ addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),
     response: v.object({ outcome: v.picklist(probeOutcomes), behind: v.array(textSchema) }),
   },
+  /** Asks a relay to create an invite for an outbound-only node. */
+  relayInvite: {
+    name: "relay.invite",
+    request: v.object({ ttlMs: countSchema, isSingle: v.boolean() }),
+    response: v.object({ token: v.string(), expiresAtMs: countSchema, join: v.array(textSchema) }),
+  },
 } as const;

@@ -17,6 +17,7 @@ import {
 } from "./deployment-row.ts";
 import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-view-model.ts";
 import type { DashboardState } from "./dashboard-state.ts";
+import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
 
@@ -57,6 +58,8 @@ export interface NodeRow extends ResourceUsage {
   readonly zone: string;
   /** The runtimes, such as `runc,vm(kvm)`. Empty while unknown. */
   readonly runtimes: string;
+  /** Such as `outbound-only via n1`. Empty for a node that accepts connections. */
+  readonly relays: string;
   readonly version: string;
   readonly labels: readonly string[];
   readonly capacity: Resources;
@@ -177,6 +180,7 @@ function nodeRow(
     status: sanitize(is.condition ?? status),
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     runtimes: sanitize(formatNodeRuntimes(is)),
+    relays: sanitize(formatRelays(is)),
     zone: sanitize(is.zone ?? ""),
     version: sanitize(is.version),
     labels: Object.entries(is.labels).map((pair) => pair.map(sanitize).join("=")),

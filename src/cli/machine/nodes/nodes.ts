@@ -7,6 +7,7 @@ import { withoutControlChars } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
+import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 
 export function registerNodes(program: Program, context: CliContext): void {
@@ -43,7 +44,7 @@ function formatNodes(nodes: readonly NodeView[]): string {
       node.self ? `${node.name} *` : node.name,
       shortId(node.id),
       needsUpgrade(node) ? "outdated" : (node.condition ?? node.status),
-      node.addresses[0] ?? "",
+      node.addresses[0] ?? formatRelays(node),
       `${formatCpu(node.free.cpuMillis)} of ${formatCpu(node.capacity.cpuMillis)}`,
       `${formatBytes(node.free.memoryBytes)} of ${formatBytes(node.capacity.memoryBytes)}`,
       node.zone ?? "",

@@ -39,6 +39,7 @@ import {
   requestOf,
   versionContents,
 } from "../../../model/deployment/template.ts";
+import { directAddresses } from "../../../model/fleet/relayed-address.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { advertisedBy } from "../../../model/runtimes/advertised.ts";
@@ -69,7 +70,7 @@ export function nodeView(member: MemberRecord, self: NodeId, own: LabelsAndTaint
     id: member.id,
     name: member.name,
     status: member.status,
-    addresses: member.addresses,
+    addresses: directAddresses(member),
     version: meta.version ?? "unknown",
     protocol: meta.protocolVersions[1],
     ...omitUndefined({ life: meta.life }),

@@ -61,7 +61,13 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
             [span(one.version)],
           ]
         : []),
-      [dim([one.criticalText, one.zone, ...one.labels, one.runtimes].join(" ").trim())],
+      [
+        dim(
+          [`${one.criticalText} ${one.relays}`.trim(), one.zone, ...one.labels, one.runtimes]
+            .join(" ")
+            .trim(),
+        ),
+      ],
     ]),
   );
 }

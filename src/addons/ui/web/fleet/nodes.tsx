@@ -21,8 +21,9 @@ export function Machines({ machines }: { readonly machines: readonly NodeRow[] }
   );
 }
 
-export function nodeTitle({ name, runtimes, criticalText }: NodeRow): string {
-  const title = criticalText === "" ? name : `${name}: ${criticalText}`;
+export function nodeTitle({ name, runtimes, relays, criticalText }: NodeRow): string {
+  const node = relays === "" ? name : `${name} (${relays})`;
+  const title = criticalText === "" ? node : `${node}: ${criticalText}`;
   return runtimes === "" ? title : `${title}\nRuntimes: ${runtimes.replaceAll(",", ", ")}`;
 }
 
@@ -40,6 +41,7 @@ export function Meters({ machine }: { readonly machine: NodeRow }) {
       {status !== "alive" && <small class="state">{status}</small>}
       <Meter name="CPU" share={machine.cpuShare} total={`${capacity.cpuMillis / 1000} cores`} />
       <Meter name="Memory" share={machine.memoryShare} total={formatByteSize(capacity.memoryBytes)} />
+      {machine.relays !== "" && <small class="state">{machine.relays}</small>}
     </>
   );
 }
