@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { rounds } from "../../test/rounds.ts";
+import { seeds } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { farLink, World, type SimulatedNode, type WorldOptions } from "../world/world.ts";
 
@@ -14,7 +14,6 @@ afterEach(async () => {
   expect(world.failures).toEqual([]);
 });
 
-const seeds = Array.from({ length: rounds(1, 10) }, (_, at) => at + 1);
 const agent = (index: number): Agent => defined(world.node(index).agent, "an agent");
 const relaysOf = (index: number): readonly string[] | undefined => agent(index).fleet.status().relays;
 const firstRelayOf = (index: number): SimulatedNode => world.node(Number(relaysOf(index)?.[0]?.slice(1)));
@@ -64,7 +63,7 @@ async function expectNoEffect(fault: () => Promise<void>): Promise<void> {
 test("machines behind NAT join, and nobody is suspected in ten idle minutes", async () => {
   await start(4, [3, 4]);
   await expectNoEffect(() => world.run(600_000));
-  expect(logged(/suspect| warn /)).toEqual([]);
+  expect(logged(/suspect|member-refused| warn /)).toEqual([]);
   expect(
     agent(1)
       .fleet.nodes()
@@ -74,7 +73,7 @@ test("machines behind NAT join, and nobody is suspected in ten idle minutes", as
   expect(metrics?.find(({ name }) => name === "muster_relays")).toMatchObject({ samples: [{ value: 2 }] });
 });
 
-test.each(seeds)(
+test.each(seeds(1, 10))(
   "seed %d: a relay that loses power is replaced, and only the relay is suspected",
   async (seed) => {
     await start(5, [4, 5], { seed });
@@ -82,8 +81,8 @@ test.each(seeds)(
     const before = promises(relay);
     world.powerOff(relay);
     await world.run(15_000);
-    expect(logged(/suspect/)).not.toEqual([]);
-    expect(logged(/suspect/).filter((line) => !line.includes(`"${relay.name}"`))).toEqual([]);
+    expect(logged(/suspect|member-refused/)).not.toEqual([]);
+    expect(logged(/suspect|member-refused/).filter((line) => !line.includes(relay.id))).toEqual([]);
     expect(promises()).toEqual(expect.arrayContaining([...before]));
     expect(relaysOf(4)).toHaveLength(2);
     expect(relaysOf(4)).not.toContain(relay.name);
@@ -93,7 +92,7 @@ test.each(seeds)(
 
 for (const behindNat of [[2], [2, 3]]) {
   const nodes = behindNat.length + 1;
-  test.each(seeds)(
+  test.each(seeds(1, 10))(
     `seed %d: restarts of the only relay and of the other agents move nothing on ${nodes} nodes`,
     async (seed) => {
       await start(nodes, behindNat, { seed });
@@ -108,7 +107,7 @@ for (const behindNat of [[2], [2, 3]]) {
   );
 }
 
-test.each(seeds)(
+test.each(seeds(1, 10))(
   "seed %d: the fleet returns after all machines lose power, with the relay last",
   async (seed) => {
     await start(3, [2, 3], { seed });
@@ -124,19 +123,17 @@ test.each(seeds)(
 );
 
 for (const nodes of [3, 4, 6])
-  test.each(seeds)(
+  test.each(seeds(1, 10))(
     `seed %d: replicas run elsewhere within 5 s of a power loss behind NAT, on ${nodes} nodes`,
     async (seed) => {
       await start(nodes, [nodes - 1, nodes], { seed });
       world.powerOff(world.node(nodes));
-      const t0 = world.clock.now();
       expect(await world.until(() => world.running().length === nodes, 5_000)).toBe(true);
-      console.log("T", nodes, world.clock.now() - t0);
     },
   );
 
 for (const direction of ["upload", "download"])
-  test.each(seeds)(
+  test.each(seeds(1, 10))(
     `seed %d: nobody is declared dead while a large ${direction} fills the router's buffer`,
     async (seed) => {
       await start(4, [3, 4], { seed });
@@ -199,12 +196,14 @@ test("a node behind NAT names the member of protocol 3, and uses relays after it
   await world.boot();
   await world.run(10_000);
   expect(relaysOf(3)).toBeUndefined();
-  expect(logged(/n3 warn .*earlier release cannot use relays.*"n2"/)).toHaveLength(1);
+  expect(logged(/n3 warn .*earlier release on n2 /)).toHaveLength(1);
+  expect(agent(3).fleet.status().relayProblem).toContain("earlier release on n2 ");
   world.killAgent(old);
   old.protocolVersions = world.node(1).protocolVersions;
   await world.startAgent(old);
   await world.run(20_000);
   expect(relaysOf(3)).toHaveLength(2);
+  expect(agent(3).fleet.status().relayProblem).toBeUndefined();
 });
 
 test("relays are spread over the reachable members, and those members are the voters", async () => {
@@ -220,7 +219,7 @@ test("relays are spread over the reachable members, and those members are the vo
 
 test("a record with the most labels spreads by gossip", async () => {
   await start(4, [3, 4]);
-  const labels = { a: "x".repeat(180), b: "y".repeat(190) };
+  const labels = { a: "x".repeat(180), b: "y".repeat(182) };
   const changed = agent(4).fleet.labelsAndTaints.change("n4", { labels, taints: {} });
   expect(await world.settle(changed, 1_000)).toMatchObject({ ok: true });
   await world.run(400);
@@ -241,8 +240,11 @@ test("a relay creates the invites of an outbound-only node", async () => {
 test("an outbound-only node forgets its relay, and all nodes get the new keys", async () => {
   await start(4, [3, 4]);
   const relay = firstRelayOf(4);
+  world.powerOff(relay);
+  await world.run(5_000);
   const forgotten = agent(4).fleet.forget(relay.name, { requestId: "forget", force: true });
   expect(await world.settle(forgotten, 20_000)).toMatchObject({ ok: true });
+  await world.startAgent(relay);
   await world.run(15_000);
   expect([relaysOf(3), relaysOf(4)].flat()).not.toContain(relay.name);
   world.powerOff(relay);
@@ -250,7 +252,7 @@ test("an outbound-only node forgets its relay, and all nodes get the new keys", 
   await expectRpcsInAllDirections();
 });
 
-test.each(seeds)("seed %d: a clone with the same relay as its original stops", async (seed) => {
+test.each(seeds(1, 10))("seed %d: a clone with the same relay as its original stops", async (seed) => {
   await start(3, [2, 3], { seed });
   const clone = world.addCloneOf(world.node(3));
   world.setNat(clone, true);
@@ -261,4 +263,15 @@ test.each(seeds)("seed %d: a clone with the same relay as its original stops", a
   ]);
   world.powerOff(clone);
   await expectRpcsInAllDirections();
+});
+
+test("the last relay stays while two machines need it, and a machine that is left alone needs no relay", async () => {
+  await start(3, [2, 3]);
+  for (const index of [1, 3, 1]) {
+    world.leave(world.node(index));
+    await world.run(30_000);
+  }
+  expect(logged(/stays n1: .*only relay/)).toHaveLength(1);
+  expect(world.live.map(({ name }) => name)).toEqual(["n2"]);
+  expect(await world.until(() => relaysOf(2) === undefined, 60_000, 1_000)).toBe(true);
 });

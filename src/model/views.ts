@@ -90,6 +90,8 @@ export interface StatusView {
   readonly admittedBy?: Admitter;
   /** The names of the connected relays. Present only for an outbound-only node. */
   readonly relays?: readonly string[];
+  /** Why other members cannot reach this node through relays. */
+  readonly relayProblem?: string;
   readonly promises: number;
   readonly groups: number;
   readonly rssBytes: number;

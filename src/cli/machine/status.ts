@@ -21,6 +21,7 @@ export function registerStatus(program: Program, context: CliContext): void {
         ],
         ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
         ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
+        ...(status.relayProblem === undefined ? [] : [["unreachable", status.relayProblem] as const]),
         ["promises", `${status.promises}`],
         ["cohorts", `${status.groups}`],
         ["memory", formatBytes(status.rssBytes)],
@@ -33,8 +34,10 @@ export function registerStatus(program: Program, context: CliContext): void {
  * Returns an output line that names the fleet that the node has just joined, because the invite token does
  * not show the user the fleet's name. Returns an empty string if the node has not just joined.
  */
-export function joinedLine({ fleet, admittedBy }: StatusView): string {
+export function joinedLine({ fleet, admittedBy, relays, relayProblem }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;
-  return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n`;
+  const note =
+    relays === undefined ? relayProblem : "it is outbound-only: other machines reach it through relays";
+  return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n${note === undefined ? "" : `${note}\n`}`;
 }

@@ -48,7 +48,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     Membership,
     "allKnownMembers" | "members" | "record" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
-  readonly reachability: Pick<Reachability, "lacksRelay">;
+  readonly reachability: Pick<Reachability, "lacksRelay" | "problem">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -123,6 +123,7 @@ export class FleetRequests implements FleetApi {
       fleet: fleetPrefix,
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
+      ...omitUndefined({ relayProblem: this.#ports.reachability.problem }),
       promises: promiseTable.held().length,
       groups: groups.all().length,
       rssBytes: residentBytes(),

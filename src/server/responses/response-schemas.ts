@@ -177,6 +177,7 @@ export const responses = {
       members: strictObject({ alive: count, suspect: count, dead: count }),
       refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
       relays: exactOptional(described(array(string()), "The connected relays of an outbound-only node.")),
+      relayProblem: exactOptional(described(string(), "Why members cannot reach this node through relays.")),
       admittedBy: exactOptional(
         described(
           strictObject({ address: string(), name: exactOptional(string()) }),

@@ -52,8 +52,7 @@ export class Reachability {
   /** The IDs of the last relays. The record exists while the node is outbound-only. */
   readonly #record: PersistedRecord<readonly NodeId[]>;
   #reachedAt: Instant = -Infinity;
-  /** The outdated members in the last warning, so that the warning is not repeated. */
-  #warnedOf = "";
+  #problem: string | undefined;
   /** Set while a check is scheduled or running. */
   #cancel: (() => void) | undefined;
   #isClosed = false;
@@ -111,6 +110,11 @@ export class Reachability {
   /** Returns the member that relays around a broken link. A path through a gateway is already a detour. */
   detourTo(id: NodeId): PeerAddress | undefined {
     return this.gateways.length > 0 ? undefined : this.#ports.membership.through(id);
+  }
+
+  /** Why this node needs relays but cannot rely on them. */
+  get problem(): string | undefined {
+    return this.#relays.isRunning || !this.#wasReached() ? this.#problem : undefined;
   }
 
   /**
@@ -198,7 +202,7 @@ export class Reachability {
     this.#relays.start(failed);
   }
 
-  /** Stops using relays once every member that responds can connect to this node. */
+  /** Stops using relays once every member that responds can connect, or no relay can ever return. */
   async #recheck(): Promise<void> {
     const { transport, logger, behind } = this.#ports;
     this.#warnOfOutdated(behind());
@@ -209,22 +213,24 @@ export class Reachability {
       transport.addresses(),
       "all",
     );
-    if (connected.length === 0 || failed.length > 0 || this.#isClosed) return;
-    logger.info("other members can connect to this node, so it is no longer outbound-only");
+    const isReached = connected.length > 0 && failed.length === 0;
+    if (this.#isClosed || (!isReached && this.reachable.others().length > 0)) return;
+    logger.info("this node is no longer outbound-only", {
+      reason: isReached ? "other members can connect to it" : "all reachable members have left",
+    });
     this.#relays.stop();
     this.#announce(undefined);
   }
 
   /** Returns true if there are outdated members. */
   #warnOfOutdated(names: readonly string[]): boolean {
-    const members = names.join(", ");
-    if (members !== "" && members !== this.#warnedOf)
-      this.#ports.logger.warn(
-        "no member connects to this node directly, and members on an earlier release cannot use relays; upgrade them, or open this node's port",
-        { members },
-      );
-    this.#warnedOf = members;
-    return members !== "";
+    const problem =
+      names.length === 0
+        ? undefined
+        : `no member connects to this node directly, and the earlier release on ${names.join(", ")} cannot use relays; upgrade every member, or open this node's port`;
+    if (problem !== undefined && problem !== this.#problem) this.#ports.logger.warn(problem);
+    this.#problem = problem;
+    return problem !== undefined;
   }
 
   /** Returns live members. One that this node is known to reach is among the first three. */

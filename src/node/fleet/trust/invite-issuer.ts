@@ -36,7 +36,7 @@ export class InviteIssuer {
         cause = errorMessage(error);
       }
     throw new ProblemError({
-      code: "unavailable",
+      code: "unreachable",
       message: `this node is outbound-only and needs a relay to create an invite, but ${cause}`,
       ...advise`run ${{ kind: "invite" }} on a machine that others can connect to`,
     });

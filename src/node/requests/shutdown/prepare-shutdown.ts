@@ -62,7 +62,14 @@ async function handWorkOver(
   { name, isForced }: { readonly name: string; readonly isForced: boolean },
 ): Promise<void> {
   const { membership, condition, peers } = ports;
-  const isOther = membership.members().some(({ id, status }) => status === "alive" && id !== peers.self);
+  const others = membership.members().filter(({ id, status }) => status === "alive" && id !== peers.self);
+  const isOther = others.length > 0;
+  if (!isForced && others.length > 1 && others.every(({ meta }) => meta.relays !== undefined))
+    throw new ProblemError({
+      code: "conflict",
+      message: `${name} is the only relay of ${others.length} outbound-only machines, which cannot reach each other without it`,
+      next: "first add a machine that accepts connections, or remove those machines; --force leaves anyway",
+    });
   // Check before the announcement too, which moves other replicas and voters in vain if the node stays.
   const needed = isOther && !isForced ? await handOverCopies(ports, name, "copied") : undefined;
   if (needed !== undefined) throw new ProblemError(needed);
