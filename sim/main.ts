@@ -29,8 +29,8 @@ const { values } = parseArgs({
 const storm = values.replication ? replicationStorm : generalStorm;
 const regressions = values.replication ? [] : generalRegressions;
 
-/** `--regressions` runs these seeds twice. */
-const repeatedSeeds: readonly number[] = [2, 3, 5, 8];
+/** `--regressions` runs these seeds twice. The last one has a machine behind NAT. */
+const repeatedSeeds: readonly number[] = [2, 3, 5, 8, 22_013];
 
 let failures = 0;
 let currentSeed = 0;

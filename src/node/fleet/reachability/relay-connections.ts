@@ -18,7 +18,7 @@ const lingerMs = 10_000;
 export interface RelayConnectionsPorts {
   readonly transport: Pick<Transport, "listenThrough" | "post">;
   readonly clock: Clock;
-  readonly logger: Logger;
+  readonly logger: Pick<Logger, "info" | "warn">;
   readonly membership: Pick<Membership, "record">;
   readonly reachable: ReachableMembers;
   readonly changed: (relays: readonly PeerAddress[]) => void;
