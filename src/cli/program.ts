@@ -325,7 +325,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "node",
     group: groups.machines,
-    description: "cordon, drain, label, taint or forget a machine",
+    description: "add, cordon, drain, label, taint or forget a machine",
     register: registerNode,
   },
   {

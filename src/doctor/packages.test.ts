@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { distributionIds, installAdvice } from "./packages.ts";
+import { distributionIds, installAdvice, unattendedInstall } from "./packages.ts";
 
 const advice = (osRelease: string) => installAdvice(distributionIds(osRelease), ["runtime", "ip", "ip"]);
 
@@ -18,4 +18,11 @@ test("a derived distribution uses the packages of its ID_LIKE parent", () => {
 test("an unknown distribution gets a list of package names", () => {
   expect(advice("ID=mine")).toBe("install with this system's package manager: runc, iproute2");
   expect(advice("")).toStartWith("install with this system's package manager");
+});
+
+test("an unattended installation takes only known packages from the advice", () => {
+  const findings = [{}, { advice: "dnf install crun iproute other" }, { advice: "dnf install chrony" }];
+  expect(unattendedInstall(["rocky"], findings)?.script).toBe("dnf install -y crun iproute ca-certificates");
+  expect(unattendedInstall(["rocky"], [{ advice: "use a kernel with nftables" }])).toBeUndefined();
+  expect(unattendedInstall(["nixos"], findings)).toBeUndefined();
 });

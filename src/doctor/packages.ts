@@ -7,6 +7,8 @@ interface Packaging {
   /** Values of ID and ID_LIKE in os-release(5). */
   readonly ids: readonly string[];
   readonly install: readonly string[];
+  /** The shell command that installs packages without prompts. */
+  readonly unattended: string;
   readonly names: Readonly<Record<Need, string>>;
 }
 
@@ -27,18 +29,32 @@ const packagings: readonly Packaging[] = [
   {
     ids: ["debian", "ubuntu", "raspbian"],
     install: ["apt-get", "install"],
+    // A new cloud machine often runs its first upgrade, which holds the lock.
+    unattended:
+      "apt-get update; DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 --no-remove install -y",
     names: { ...names, time: "systemd-timesyncd" },
   },
   {
     // Red Hat systems dropped runc in release 10, and have had crun since release 8.
     ids: ["fedora", "rhel", "centos", "rocky", "almalinux"],
     install: ["dnf", "install"],
+    unattended: "dnf install -y",
     names: { ...names, runtime: "crun", ip: "iproute" },
   },
-  { ids: ["amzn"], install: ["dnf", "install"], names: { ...names, ip: "iproute" } },
-  { ids: ["suse", "opensuse", "sles"], install: ["zypper", "install"], names },
-  { ids: ["arch"], install: ["pacman", "-S"], names },
-  { ids: ["alpine"], install: ["apk", "add"], names },
+  {
+    ids: ["amzn"],
+    install: ["dnf", "install"],
+    unattended: "dnf install -y",
+    names: { ...names, ip: "iproute" },
+  },
+  {
+    ids: ["suse", "opensuse", "sles"],
+    install: ["zypper", "install"],
+    unattended: "zypper -n install",
+    names,
+  },
+  { ids: ["arch"], install: ["pacman", "-S"], unattended: "pacman -S --needed --noconfirm", names },
+  { ids: ["alpine"], install: ["apk", "add"], unattended: "apk add", names },
 ];
 
 /** Parses os-release(5) and returns ID followed by the ID_LIKE values. */
@@ -70,12 +86,51 @@ export function modulesAdvice(
  * distribution, returns a sentence that lists the packages.
  */
 export function installAdvice(distribution: readonly string[], needs: readonly Need[]): string {
-  const packaging = distribution
+  const packaging = packagingOf(distribution);
+  const wanted = [...new Set(needs.map((need) => (packaging?.names ?? names)[need]))];
+  if (packaging === undefined) return `install with this system's package manager: ${wanted.join(", ")}`;
+  return [...packaging.install, ...wanted].join(" ");
+}
+
+/** A time daemon could replace the machine's own, and wireguard-go also needs a setting, so both are left out. */
+const unattendedNeeds: readonly Need[] = [
+  "runtime",
+  "conmon",
+  "catatonit",
+  "nft",
+  "ip",
+  "unshare",
+  "wg",
+  "apparmor",
+];
+
+/**
+ * Returns a script that installs the packages that the findings advise, or undefined if there are none or the
+ * distribution is unknown. The advice only selects from known names, and is never run itself.
+ */
+export function unattendedInstall(
+  distribution: readonly string[],
+  findings: readonly { readonly advice?: string }[],
+  further: readonly Need[] = [],
+): { readonly packages: readonly string[]; readonly script: string } | undefined {
+  const packaging = packagingOf(distribution);
+  if (packaging === undefined) return undefined;
+  const advised = findings
+    .flatMap(({ advice = "" }) => advice.split(packaging.install.join(" ")).slice(1))
+    .flatMap((text) => text.split(" "));
+  const missing = [...unattendedNeeds, ...further]
+    .map((need) => packaging.names[need])
+    .filter((name) => advised.includes(name));
+  if (missing.length === 0) return undefined;
+  // Registries need the certificates, which minimal systems lack and no check covers.
+  const packages = [...missing, "ca-certificates"];
+  return { packages, script: `${packaging.unattended} ${packages.join(" ")}` };
+}
+
+function packagingOf(distribution: readonly string[]): Packaging | undefined {
+  return distribution
     .map((id) =>
       packagings.find(({ ids }) => ids.some((known) => id === known || id.startsWith(`${known}-`))),
     )
     .find((found) => found !== undefined);
-  const wanted = [...new Set(needs.map((need) => (packaging?.names ?? names)[need]))];
-  if (packaging === undefined) return `install with this system's package manager: ${wanted.join(", ")}`;
-  return [...packaging.install, ...wanted].join(" ");
 }

@@ -20,8 +20,11 @@ export class Laptop {
     this.home = join(fleet.directory, "pc");
   }
 
-  /** Creates a laptop whose ssh knows each machine by name, and logs in as ann by default. */
-  static async beside(fleet: Fleet): Promise<Laptop> {
+  /**
+   * Creates a laptop whose ssh knows each machine by name, and logs in as ann by default. A router forwards
+   * its port 2222 to its machine. Each machine has /run/bin first in its PATH.
+   */
+  static async beside(fleet: Fleet, { installsMuster = true } = {}): Promise<Laptop> {
     const laptop = new Laptop(fleet);
     const { home } = laptop;
     for (const folder of ["bin", "run"]) mkdirSync(join(home, folder), { recursive: true });
@@ -33,7 +36,11 @@ export class Laptop {
     write("known_hosts", [`lab ${readFileSync(join(home, "host-key.pub"), "utf8")}`]);
     write("ssh_config", [
       ...["Host stranger", `HostName ${machines[0]?.address}`, "HostKeyAlias stranger"],
-      ...machines.flatMap(({ name, address }) => [`Host ${name}`, `HostName ${address}`]),
+      ...machines.flatMap(({ name, address, routerAddress }) => [
+        `Host ${name}`,
+        `HostName ${routerAddress ?? address}`,
+        ...(routerAddress === undefined ? [] : ["Port 2222"]),
+      ]),
       ...[
         "Host *",
         "User ann",
@@ -70,13 +77,17 @@ export class Laptop {
       ...["Match User cut", "AllowStreamLocalForwarding no", "Match User eve", "AuthorizedKeysFile none"],
     ]);
     const start = `mount --bind "$1/passwd" /etc/passwd; mount --bind "$1/shadow" /etc/shadow
-      mkdir /run/bin; touch /run/bin/muster; mount --bind "$3" /run/bin/muster
+      mkdir /run/bin; ${installsMuster ? 'touch /run/bin/muster; mount --bind "$3" /run/bin/muster' : ""}
       mkdir /run/sshd; install -m 644 "$1/key.pub" /run; "$2" -f "$1/sshd_config" -E /run/sshd.log`;
     await Promise.all(
       machines.map(({ name }) =>
         fleet.lab("exec", name, "--", "sh", "-ec", start, "sh", home, sshd, binaryPath),
       ),
     );
+    for (const { name, address } of machines.filter((one) => one.routerAddress !== undefined)) {
+      const rule = `add rule ip router prerouting iifname eth0 tcp dport 2222 dnat to ${address}:22`;
+      await fleet.lab("exec", name.replace("n", "r"), "--", "nft", rule);
+    }
     return laptop;
   }
 
@@ -89,6 +100,14 @@ export class Laptop {
     return mustRun(this.#words(args), this.#env());
   }
 
+  /** Like `run`, but runs Muster from source, as the npm package does. */
+  runFromSource(...args: readonly string[]): Promise<Ran> {
+    return run(
+      this.#words(args, [process.execPath, join(import.meta.dir, "../../src/main.ts")]),
+      this.#env(),
+    );
+  }
+
   start(...args: readonly string[]): Bun.Subprocess<"ignore", "pipe", "pipe"> {
     return Bun.spawn([...this.#words(args)], {
       env: { ...process.env, ...this.#env() },
@@ -96,8 +115,8 @@ export class Laptop {
     });
   }
 
-  #words(args: readonly string[]): readonly string[] {
-    return ["nsenter", `--net=/run/netns/muster-${this.#fleet.name}-sw`, binaryPath, ...args];
+  #words(args: readonly string[], program = [binaryPath]): readonly string[] {
+    return ["nsenter", `--net=/run/netns/muster-${this.#fleet.name}-sw`, ...program, ...args];
   }
 
   #env(): Record<string, string> {
@@ -111,6 +130,8 @@ export class Laptop {
         XDG_RUNTIME_DIR: join(home, "run"),
       },
       ...{ MUSTER_SOCKET: "", MUSTER_DATA_DIR: "", MUSTER_HOST: "", MUSTER_CONTEXT: "" },
+      // With an empty XDG_CACHE_HOME, Bun would write its cache to the working directory.
+      BUN_RUNTIME_TRANSPILER_CACHE_PATH: "0",
       PATH: `${home}/bin:${process.env["PATH"]}`,
     };
   }

@@ -80,7 +80,7 @@ async function examineHere(
   return { examination: { ok, findings }, isAgentRunning: facts.agentPid !== undefined };
 }
 
-const examinationSchema = v.pipe(
+export const examinationSchema = v.pipe(
   v.string(),
   v.parseJson(),
   v.object({

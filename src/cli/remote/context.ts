@@ -121,7 +121,7 @@ function refuseUnknown({ contexts }: ContextsFile, name: string): void {
   throw new CommandFailure({ code: "not-found", message, next: "muster context ls lists them" });
 }
 
-async function warnIfOverridden(
+export async function warnIfOverridden(
   { env, console }: CliContext,
   flags: { readonly json?: true },
 ): Promise<void> {

@@ -57,6 +57,8 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   nodes: ["muster nodes", "muster nodes --json"],
   net: ["muster net", "muster net --node --json", "muster net trace web/1 db --port 5432"],
   node: [
+    "muster node add --new-fleet root@n1",
+    "muster node add root@n2 pi@n3:2222 -- --zone home",
     "muster node drain n2",
     "muster node uncordon n2",
     "muster node label n2 disk=ssd rack-",

@@ -36,6 +36,7 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   lab: "nobody",
   chaos: "nobody",
   context: "nobody",
+  "node add --new-fleet": "nobody",
   explain: "nobody",
   compose: "nobody",
   "ingress password": "nobody",

@@ -16,8 +16,9 @@ export interface HostFlag {
 const clauseMax = 100;
 
 export function withHostFlag(text: string, { typed, reach, commands }: HostFlag): string {
-  // Skip `muster` after `sudo` or `systemctl`: such a command is meant for a shell on the remote machine.
-  const named = /(?<![\w/.-]|sudo |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
+  // Skip `muster` after `sudo`, `ssh HOST` or `systemctl`: such a command is meant for a shell on the remote machine.
+  const named =
+    /(?<![\w/.-]|sudo |\bssh (?:-p \d+ )?\S+ |systemctl \w+ )muster (?=([a-z][a-z-]*(?: [a-z-]+)?))/g;
   return text.replace(named, (matched, following: string, at: number) => {
     // Do not add the flag to a command that is meant for an operator, who has their own login. Also skip a
     // command that must run on a fleet machine because the user's connection is broken.

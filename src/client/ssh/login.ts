@@ -29,9 +29,9 @@ export interface Login {
   readonly ends: readonly { readonly near: string; readonly far: string }[];
   /**
    * Runs a script with the remote `sh`. The script is passed on stdin, because the account's login shell may
-   * have any syntax.
+   * have any syntax. If `command` is given, the login shell runs that instead of `sh`, with `input` on stdin.
    */
-  run(script: string, limits: RunLimits): Promise<RunResult>;
+  run(input: string | Blob, limits: RunLimits, command?: string): Promise<RunResult>;
   /** Returns false once ssh has exited. */
   isOpen(): boolean;
   close(): Promise<void>;
@@ -88,7 +88,8 @@ export async function logIn(
     return {
       user,
       ends,
-      run: (script, limits) => runOver([program, "-S", control], script, { ...options, ...limits }),
+      run: (input, limits, command = "sh") =>
+        runOver([program, "-S", control], command, input, { ...options, ...limits }),
       isOpen: () => ssh.exitCode === null && ssh.signalCode === null,
       close: () => directory.remove(),
     };
@@ -100,18 +101,22 @@ export async function logIn(
 
 async function runOver(
   ssh: readonly string[],
-  script: string,
+  command: string,
+  input: string | Blob,
   { env, signal, timeoutMs, bytesMax }: LoginOptions & RunLimits,
 ): Promise<RunResult> {
   // `ProxyCommand=false` makes ssh fail, instead of logging in again, if the control connection is gone.
-  const shell = Bun.spawn([...ssh, "-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "--", "open", "sh"], {
-    env,
-    signal,
-    timeout: timeoutMs,
-    maxBuffer: bytesMax,
-    killSignal: "SIGKILL",
-    stdio: [new Blob([script]), "pipe", "pipe"],
-  });
+  const shell = Bun.spawn(
+    [...ssh, "-F", "/dev/null", "-T", "-o", "ProxyCommand=false", "--", "open", command],
+    {
+      env,
+      signal,
+      timeout: timeoutMs,
+      maxBuffer: bytesMax,
+      killSignal: "SIGKILL",
+      stdio: [typeof input === "string" ? new Blob([input]) : input, "pipe", "pipe"],
+    },
+  );
   const output = Promise.all([new Response(shell.stdout).arrayBuffer(), shell.stderr.text()]);
   output.catch(() => {});
   await shell.exited;

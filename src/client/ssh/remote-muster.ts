@@ -33,7 +33,7 @@ const placeSchema = v.object({
   path: v.exactOptional(v.string()),
   message: v.string(),
 });
-const failureSchema = v.pipe(
+export const failureSchema = v.pipe(
   v.string(),
   v.parseJson(),
   v.object({

@@ -66,7 +66,7 @@ export type IdentityFiles = Pick<
 
 /** Path relative to the data directory. */
 export const identityDirectory = "identity";
-const fileNames = {
+export const fileNames = {
   key: "node-key.pem",
   certificate: "node-certificate.pem",
   root: "fleet-root.pem",

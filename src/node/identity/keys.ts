@@ -5,6 +5,7 @@ import {
   generateKeyPairSync,
   sign,
   verify,
+  X509Certificate,
   type KeyObject,
 } from "node:crypto";
 import type { NodeId } from "../../model/ids.ts";
@@ -40,6 +41,10 @@ export function parsePublicKey(raw: Uint8Array): KeyObject | undefined {
 
 export function nodeIdOfKey(keyPem: string): NodeId {
   return nodeIdOf(publicKeyOf(keyPem));
+}
+
+export function nodeIdOfCertificate(certificatePem: string): NodeId {
+  return nodeIdOf(rawOf(new X509Certificate(certificatePem).publicKey));
 }
 
 /**

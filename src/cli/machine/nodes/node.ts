@@ -1,4 +1,4 @@
-/** `muster node ...`: drains, cordons, labels, taints and permanently removes machines. */
+/** `muster node ...`: adds, drains, cordons, labels, taints and permanently removes machines. */
 import type { NodeAvailability } from "../../../api/fleet.ts";
 import { noChange, type LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
@@ -13,6 +13,7 @@ import { waitWithProgress } from "../../deployments/wait-with-progress.ts";
 import { parseLabelChange, parseTaintChange } from "../../../manifest/values/labels-and-taints.ts";
 import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { connect, show, type AgentFlags, type Program } from "../../root.ts";
+import { registerAdd } from "./add/command.ts";
 import { registerForget } from "./forget-node.ts";
 import { awaitStores } from "./drain-stores.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -28,6 +29,7 @@ export type NodeCommand = ReturnType<typeof nodeCommand>;
 
 export function registerNode(program: Program, context: CliContext): void {
   const node = nodeCommand(program);
+  registerAdd(node, context);
   node
     .command("drain")
     .description(

@@ -1,0 +1,100 @@
+/** The implementation of `muster node add`. Hosts are added one at a time, because ssh may prompt for each. */
+import { CommandFailure, Interrupted } from "../../../../client/failures.ts";
+import { shortId } from "../../../../model/ids.ts";
+import { omitUndefined } from "../../../../model/omit-undefined.ts";
+import { warnIfOverridden } from "../../../remote/context.ts";
+import { show, type AgentFlags } from "../../../root.ts";
+import type { CliContext } from "../../../terminal/console.ts";
+import { SeveralFailures, usageFailure } from "../../../terminal/failure.ts";
+import { parseArguments, type UpFlags } from "./arguments.ts";
+import { findBinaries } from "./binary.ts";
+import { FleetConnection } from "./fleet-connection.ts";
+import { joinMachine, type AddedNode } from "./join-machine.ts";
+import { createFleet } from "./new-fleet.ts";
+import { withMachine, type AddOptions } from "./prepare-machine.ts";
+
+interface AddFlags extends AgentFlags {
+  readonly json?: true;
+  readonly newFleet?: true;
+  readonly contextName?: string;
+  readonly binary: readonly string[];
+  readonly installPackages?: true;
+}
+
+const resultTexts: Readonly<Record<AddedNode["result"], string>> = {
+  created: "is the first member of a new fleet",
+  joined: "joined the fleet",
+  started: "was already a member, and its agent is running again",
+  unchanged: "is already a member",
+};
+
+export async function addNodes(
+  words: readonly string[],
+  flags: AddFlags,
+  context: CliContext,
+): Promise<void> {
+  const { hosts, up } = parseArguments(words, context);
+  checkNewFleetFlags(flags, up);
+  const options: AddOptions = {
+    context,
+    up,
+    binaries: await findBinaries(flags.binary),
+    installsPackages: flags.installPackages === true,
+    isQuiet: flags.json === true,
+  };
+  let fleet = flags.newFleet === true ? undefined : new FleetConnection(flags, context, context.remote);
+  await fleet?.checkAccess();
+  const added: AddedNode[] = [];
+  const failures: unknown[] = [];
+  const record = async (node: AddedNode): Promise<void> => {
+    added.push(node);
+    if (flags.json !== true)
+      await show(
+        context,
+        flags,
+        node,
+        () => `${node.name} (${shortId(node.id)}) ${resultTexts[node.result]}\n`,
+      );
+  };
+  for (const host of hosts) {
+    const existing = fleet;
+    try {
+      if (existing === undefined) {
+        const { contextName = "fleet", json } = flags;
+        await record(await createFleet(host, contextName, options));
+        await warnIfOverridden(context, flags);
+        fleet = new FleetConnection({ context: contextName, ...omitUndefined({ json }) }, context);
+        await fleet.checkAccess();
+      } else
+        await record(await withMachine(host, options, (machine) => joinMachine(machine, existing, options)));
+    } catch (error) {
+      const errors = error instanceof SeveralFailures ? error.failures : [error];
+      failures.push(...errors.map((one) => (one instanceof Interrupted ? interruptedAt(host.url) : one)));
+      if (existing === undefined || context.console.interrupted.aborted) break;
+    }
+  }
+  if (flags.newFleet === true) await fleet?.close();
+  if (flags.json === true) await show(context, flags, added, () => "");
+  if (failures.length > 0) throw new SeveralFailures(failures);
+}
+
+function checkNewFleetFlags(flags: AddFlags, up: UpFlags): void {
+  if (flags.newFleet !== true) {
+    if (flags.contextName !== undefined)
+      throw usageFailure("--context-name requires --new-fleet", "select an existing fleet with --context");
+  } else if (
+    (flags.host ?? flags.context ?? flags.socket ?? flags.dataDir ?? up.values.get("--join")) !== undefined
+  )
+    throw usageFailure(
+      "--new-fleet cannot be used with --host, --context, --socket, --data-dir or --join, which select an existing fleet",
+      "name the new context with --context-name, and put the agent's --data-dir after --",
+    );
+}
+
+function interruptedAt(url: string): CommandFailure {
+  return new CommandFailure({
+    code: "interrupted",
+    message: `interrupted while adding ${url}`,
+    next: "run the command again to finish",
+  });
+}

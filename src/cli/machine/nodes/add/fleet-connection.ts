@@ -1,0 +1,59 @@
+/** The connection of `node add` to the fleet, which can revoke an invite even after Ctrl-C. */
+import { AgentUnreachable, CommandFailure } from "../../../../client/failures.ts";
+import { MusterClient } from "../../../../client/muster-client.ts";
+import { remoteFor } from "../../../remote/remote.ts";
+import { callersSocket, type AgentFlags } from "../../../root.ts";
+import type { CliContext, Remote } from "../../../terminal/console.ts";
+
+type Flags = AgentFlags & { readonly json?: true };
+
+const revokeTimeoutMs = 60_000;
+
+export class FleetConnection {
+  readonly client: MusterClient;
+  readonly #flags: Flags;
+  readonly #context: CliContext;
+  readonly #remote: Remote | undefined;
+
+  /** Without `remote`, the first request opens a new connection to the agent that `flags` select. */
+  constructor(flags: Flags, context: CliContext, remote = remoteFor(["node", "add"], flags, context).remote) {
+    this.#flags = flags;
+    this.#context = context;
+    this.#remote = remote;
+    this.client =
+      remote?.client ?? new MusterClient(callersSocket(flags, context), context.console.interrupted);
+  }
+
+  /** Rejects unless an agent responds and lets the user create invites. */
+  async checkAccess(): Promise<void> {
+    const { caller, role } = await this.client.self().catch((error: unknown) => {
+      if (!(error instanceof AgentUnreachable) || !error.message.startsWith("no agent is listening"))
+        throw error;
+      throw new AgentUnreachable({
+        ...error.problem,
+        next: "select your fleet with --host or --context, or start this machine's agent; if you have no fleet yet, add --new-fleet",
+      });
+    });
+    if (role !== "operator")
+      throw new CommandFailure({
+        code: "forbidden",
+        message: `adding a machine needs the operator role, but ${caller} has the ${role} role; nothing was changed`,
+        next: "ask an operator to add the machine",
+      });
+  }
+
+  async revokeInvite(id: string): Promise<void> {
+    try {
+      await this.client.revokeInvite(id);
+    } catch {
+      // Ctrl-C cancels all requests of the client, and kills its ssh.
+      const console = { ...this.#context.console, interrupted: AbortSignal.timeout(revokeTimeoutMs) };
+      const second = new FleetConnection(this.#flags, { ...this.#context, console });
+      await second.client.revokeInvite(id).finally(() => second.close());
+    }
+  }
+
+  async close(): Promise<void> {
+    await this.#remote?.close();
+  }
+}
