@@ -50,6 +50,7 @@ export class PeerLink {
   #overdue: ReturnType<typeof setTimeout> | undefined;
   #knocking: ReturnType<typeof setTimeout> | undefined;
   #lastDialMs = -Infinity;
+  #failedAtMs = -Infinity;
   #backoffMs = 0;
   #usedAtMs = performance.now();
   #isClosed = false;
@@ -73,7 +74,7 @@ export class PeerLink {
       this.#knockSoon();
       return;
     }
-    if (this.#rounds.size === 0 && performance.now() - this.#lastDialMs < this.#backoffMs) return;
+    if (this.#rounds.size === 0 && performance.now() - this.#failedAtMs < this.#backoffMs) return;
     if (this.#postBytes + payload.byteLength <= postQueueBytesMax || this.#posts.length === 0) {
       this.#posts.push({ channel, payload });
       this.#postBytes += payload.byteLength;
@@ -249,6 +250,7 @@ export class PeerLink {
     this.#rounds.delete(round);
     if (this.#rounds.size > 0) return;
     clearTimeout(this.#overdue);
+    this.#failedAtMs = performance.now();
     this.#backoffMs = Math.min(backoffMaxMs, Math.max(backoffMinMs, this.#backoffMs * 2));
     this.#dropPosts();
     // Any failure other than `unreachable` is a reply from the peer's machine, so the machine is responsive.
