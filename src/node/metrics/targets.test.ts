@@ -32,6 +32,12 @@ test.each([
   expect(listed("127.0.0.1:1", member(2, { metricsListen }))).toEqual(["127.0.0.1:1", ...targets]);
 });
 
+test("a node with WebSocket addresses is scraped at its own host, and not at its reverse proxy", () => {
+  const addresses = ["wss://example.com/n2", "ws://10.0.0.2:7440"];
+  const node = { ...member(2, { metricsListen: "0.0.0.0:9" }), addresses };
+  expect(listed("0.0.0.0:9", node)).toEqual(["10.0.0.1:9", "10.0.0.2:9"]);
+});
+
 test("agents on the same machine list each other's loopback addresses", () => {
   const beside = { ...member(2, { metricsListen: "127.0.0.1:2" }), addresses: ["127.0.0.1:7441"] };
   expect(listed("127.0.0.1:1", beside)).toEqual(["127.0.0.1:1", "127.0.0.1:2"]);

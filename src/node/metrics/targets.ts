@@ -1,4 +1,5 @@
 /** Prometheus service discovery targets for the fleet's machines and replicas. Pure. */
+import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import { nodeAddress } from "../../model/network/address.ts";
@@ -101,7 +102,7 @@ function placeLabels(name: string, member: MemberRecord | undefined): TargetGrou
 function hostsOf({ id, addresses, meta }: MemberRecord, fleetPrefix: string): readonly string[] {
   // Only the overlay network reaches an outbound-only node.
   if (meta.relays !== undefined) return [`[${nodeAddress(fleetPrefix, id, "machine")}]`];
-  return addresses.map((address) => split(address).host);
+  return machineHosts(addresses).map((host) => (host.includes(":") ? `[${host}]` : host));
 }
 
 /** Splits `host:port`. An IPv6 host keeps its brackets. */

@@ -7,7 +7,7 @@ import type { StewardRoutePorts } from "../cohorts/routing/steward-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { RegisteredVolumes } from "../containers/registered-volumes.ts";
 import type { Network } from "../network/network.ts";
-import { hostOf } from "../network/peers/peer-table.ts";
+import { machineHosts } from "../../model/fleet/websocket-address.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
@@ -64,7 +64,7 @@ export function openReplication(
       // The private address of an outbound-only node may belong to another machine in the primary's network.
       peer:
         view.member(peers.self)?.meta.relays === undefined
-          ? hostOf(options.addresses[0] ?? "")
+          ? (machineHosts(options.addresses)[0] ?? "")
           : nodeAddress(view.fleetPrefix, peers.self, "machine"),
     }),
   };
