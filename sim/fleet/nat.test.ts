@@ -145,7 +145,8 @@ for (const direction of ["upload", "download"])
       };
       await expectNoEffect(async () => {
         for (let step = 1; step <= 300; step++) {
-          congest(Math.min(2_000, step * 100));
+          // At step 100 a segment is lost, which holds up all later ones.
+          congest(step === 100 ? 6_000 : Math.min(2_000, step * 100));
           await world.run(100);
         }
         congest(0);

@@ -10,13 +10,10 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Address, PeerAddress, ProbeOutcome, TransportHandlers } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { methods } from "../../wire/rpc/methods.ts";
+import { countSchema } from "../../wire/schemas/scalars.ts";
+import { heartbeatChannel, Heartbeats } from "./heartbeats.ts";
 import { detourName, RelayTransport, type RelayTransportPorts, type Route } from "./relay-transport.ts";
 
-/** An outbound-only node posts an empty message on this channel to each of its relays, at this interval. */
-export const heartbeatChannel = "relay.heartbeat";
-export const heartbeatMs = 400;
-/** A node counts as alive for this long after a heartbeat. */
-const heartbeatValidMs = 1_000;
 /** Time that nodes get to reconnect to a relay that has restarted. */
 const reconnectMs = 10_000;
 /** The fraction of a probe's timeout for which the relay waits. The rest is for the round trip to the relay. */
@@ -39,7 +36,7 @@ export class NatTransport extends RelayTransport {
   readonly #self: NodeId;
   /** For each outbound-only node, the relay through which it last responded to a probe. */
   readonly #lastWorking = new Map<NodeId, NodeId>();
-  readonly #heartbeatAt = new Map<NodeId, Instant>();
+  readonly #heartbeats: Heartbeats;
   /** The gateways that did not respond to the last probe request. */
   readonly #silentGateways = new Set<NodeId>();
   #startedAt: Instant = 0;
@@ -48,6 +45,7 @@ export class NatTransport extends RelayTransport {
     super({ ...ports, through: () => undefined }, "relay");
     this.#ports = ports;
     this.#self = self;
+    this.#heartbeats = new Heartbeats(ports.clock);
   }
 
   override start(handlers: TransportHandlers): Promise<void> {
@@ -56,7 +54,7 @@ export class NatTransport extends RelayTransport {
     return super.start({
       ...handlers,
       post: (from, channel, payload) => {
-        if (channel === heartbeatChannel) this.#heartbeatAt.set(from, clock.now());
+        if (channel === heartbeatChannel) this.#heartbeats.receive(from, decodeAs(countSchema, payload));
         else handlers.post(from, channel, payload);
       },
       call: (from, method, payload) =>
@@ -80,7 +78,7 @@ export class NatTransport extends RelayTransport {
   /** Drops the state about a node that is no longer a member. */
   forget(id: NodeId): void {
     this.#lastWorking.delete(id);
-    this.#heartbeatAt.delete(id);
+    this.#heartbeats.forget(id);
     this.#silentGateways.delete(id);
   }
 
@@ -91,7 +89,7 @@ export class NatTransport extends RelayTransport {
     const relays = this.#ports.relaysOf(to);
     const usable = relays.filter(({ id }) => this.#ports.isResponding(id));
     const relay =
-      usable.find(({ id }) => id === this.#self && this.#hasHeartbeat(to.id)) ??
+      usable.find(({ id }) => id === this.#self && this.#heartbeats.hasRecent(to.id)) ??
       usable.find(({ id }) => id === this.#lastWorking.get(to.id)) ??
       usable[0] ??
       relays[0];
@@ -168,12 +166,10 @@ export class NatTransport extends RelayTransport {
     const outcome = await transport.probe({ id, addresses: [] }, { timeoutMs });
     if (outcome !== "timeout") return outcome;
     // A congested link delays every response beyond the timeout, but heartbeats keep arriving.
-    if (this.#hasHeartbeat(id)) return "answered";
-    return this.#heartbeatAt.has(id) || clock.now() - this.#startedAt > reconnectMs ? "timeout" : "unknown";
-  }
-
-  #hasHeartbeat(id: NodeId): boolean {
-    return this.#ports.clock.now() - (this.#heartbeatAt.get(id) ?? -Infinity) < heartbeatValidMs;
+    if (this.#heartbeats.hasRecent(id)) return "answered";
+    // On such a link, TCP also delivers nothing for seconds after it has lost a segment.
+    if (this.#heartbeats.isCongested(id)) return "accepted";
+    return this.#heartbeats.hasAny(id) || clock.now() - this.#startedAt > reconnectMs ? "timeout" : "unknown";
   }
 }
 

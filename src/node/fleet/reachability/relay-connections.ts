@@ -5,7 +5,8 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { PeerAddress, ReverseConnection, Transport } from "../../../ports/transport.ts";
-import { heartbeatChannel, heartbeatMs } from "../../peers/nat-transport.ts";
+import { encode } from "../../../wire/encoding/codec.ts";
+import { heartbeatChannel, heartbeatMs } from "../../peers/heartbeats.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { ReachableMembers } from "./reachable-members.ts";
 
@@ -27,7 +28,7 @@ export interface RelayConnectionsPorts {
 export class RelayConnections {
   readonly #ports: RelayConnectionsPorts;
   /** The open connections, oldest first. */
-  readonly #open = new Map<NodeId, ReverseConnection>();
+  readonly #open = new Map<NodeId, { readonly connection: ReverseConnection; readonly since: Instant }>();
   readonly #dialing = new Set<NodeId>();
   readonly #failures = new Map<NodeId, { readonly count: number; readonly at: Instant }>();
   readonly #lingering = new Set<() => void>();
@@ -81,12 +82,15 @@ export class RelayConnections {
     const { clock } = this.#ports;
     this.#cancel = clock.at(clock.now() + heartbeatMs, () => this.#tick());
     this.#announce();
-    for (const relay of this.#announced) if (this.#open.has(relay.id)) this.#sendHeartbeat(relay);
+    for (const relay of this.#announced) this.#sendHeartbeat(relay);
     for (const relay of this.#candidates()) void this.#dial(relay);
   }
 
   #sendHeartbeat(relay: PeerAddress): void {
-    this.#ports.transport.post(relay, heartbeatChannel, new Uint8Array());
+    const { transport, clock } = this.#ports;
+    const open = this.#open.get(relay.id);
+    if (open !== undefined)
+      transport.post(relay, heartbeatChannel, encode(Math.round(clock.now() - open.since)));
   }
 
   /** Lower is better. Replica traffic passes through the first relay, which needs WireGuard for that. */
@@ -130,7 +134,7 @@ export class RelayConnections {
       const connection = await transport.listenThrough(relay, { timeoutMs: dialTimeoutMs });
       if (!this.isRunning) return connection.close();
       this.#failures.delete(id);
-      this.#open.set(id, connection);
+      this.#open.set(id, { connection, since: clock.now() });
       void connection.closed.then(() => this.#closed(id, connection));
       this.#sendHeartbeat(relay);
       this.#announce();
@@ -145,7 +149,7 @@ export class RelayConnections {
   }
 
   #closed(id: NodeId, connection: ReverseConnection): void {
-    if (this.#open.get(id) !== connection) return;
+    if (this.#open.get(id)?.connection !== connection) return;
     this.#open.delete(id);
     if (!this.isConnected) this.#ports.logger.warn("this node has lost its last relay; reconnecting");
     this.#announce();
@@ -165,7 +169,7 @@ export class RelayConnections {
 
   #release(id: NodeId): void {
     const { clock } = this.#ports;
-    const connection = this.#open.get(id);
+    const connection = this.#open.get(id)?.connection;
     this.#open.delete(id);
     const cancel = clock.at(clock.now() + lingerMs, () => {
       this.#lingering.delete(cancel);
