@@ -17,12 +17,15 @@ export interface ConnectionEvents {
   awake(): void;
   /** Called exactly once, when the connection closes for any reason. */
   closed(reason: string): void;
+  /** Returns true if a stream may be saturating a slow link, where TCP stalls for seconds after a loss. */
+  mayStall?(): boolean;
 }
 
 const writeBytes = 128 * 1024;
 const tickMs = 250;
 const silentTicks = 4;
 const deadTicks = 20;
+const stalledDeadTicks = 80;
 /**
  * Posts (one-way messages) get no response. If only posts are sent, the peer is pinged once it has sent
  * nothing for this long.
@@ -237,7 +240,8 @@ export class Connection {
     }
     this.#quietTicks += 1;
     if (this.#quietTicks === silentTicks) this.#events.silent();
-    if (this.#quietTicks >= deadTicks) this.abort("keepalive timed out");
+    const ticksMax = this.#events.mayStall?.() === true ? stalledDeadTicks : deadTicks;
+    if (this.#quietTicks >= ticksMax) this.abort("keepalive timed out");
     else this.#watch(nowMs + tickMs);
   }
 

@@ -25,6 +25,7 @@ export class ReverseLink {
       message: (message) => this.#session.message(message),
       silent: () => undefined,
       awake: () => undefined,
+      mayStall: () => this.#session.hasStreams,
       closed: (reason) => this.#session.fail(brokenError(peer, reason)),
     });
     connection.send("urgent", frameTypes.bind, 0, new Uint8Array());

@@ -88,6 +88,7 @@ export class ReverseListener implements ReverseConnection {
       message: (message) => session.message(message),
       silent: () => undefined,
       awake: () => undefined,
+      mayStall: () => session.hasStreams,
       closed: (reason) => {
         const error = brokenError(this.relay, reason);
         session.fail(error);
