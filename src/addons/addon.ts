@@ -65,6 +65,8 @@ export interface RunContext {
 
 /** A floating address on the replica's machine. `renew` and `probe` throw if the machine cannot take it. */
 export interface HostAddress {
+  /** Returns whether the machine still meets the condition under which it got the replica. */
+  isEligible(): boolean;
   /** Adds or renews the address. The kernel removes the address when the lifetime ends. */
   renew(lifetimeSeconds: number): void;
   remove(): void;

@@ -89,6 +89,29 @@ describe.if(canRun("a floating IP in a lab", ["curl", "skopeo", "haproxy"]))("a 
     }
   });
 
+  test.if(isLong)("follows its subnet, and ps says when no machine is in it", async () => {
+    const addAddress = (machine: string, address: string): Promise<string> =>
+      ipOn(fleet, machine, "address", "add", address, "dev", "eth0");
+    await addAddress("n2", "192.0.2.2/25");
+    await addAddress("n3", "192.0.2.130/25");
+    await add("address=192.0.2.100", "--name", "lan");
+    expect(await untilSettled("lan", "192.0.2.100")).toBe("n2");
+    await add("address=192.0.2.200", "--name", "lan");
+    expect(await untilSettled("lan", "192.0.2.200")).toBe("n3");
+    expect(await holdersOf(fleet, "192.0.2.100")).toEqual([]);
+    await fleet.lab("kill", "n3");
+    await untilProblem("lan", "no network interface in the subnet of 192.0.2.200");
+    await fleet.lab("start", "n3");
+    await fleet.untilAllAlive();
+    await addAddress("n1", "192.0.2.129/25");
+    expect(await untilSettled("lan", "192.0.2.200")).toBe("n1");
+    await addAddress("n2", "192.0.2.131/25");
+    await ipOn(fleet, "n1", "address", "delete", "192.0.2.129/25", "dev", "eth0");
+    expect(await untilOneHolder(fleet, "192.0.2.200", "n1")).toBe("n2");
+    await fleet.text("n1", "remove", "lan");
+    expect(await holdersOf(fleet, "192.0.2.200")).toEqual([]);
+  });
+
   test.if(isLong)("serves the ingress", async () => {
     await pushExampleImages(fleet, {
       "library/haproxy:test": { programs: { haproxy: "haproxy" }, settings: ["workingdir=/"] },

@@ -18,6 +18,8 @@ const lifetimeSeconds = 3;
 const probeMs = 50;
 /** A replica that has yielded for this long reports a problem, because a predecessor would have been stopped. */
 const yieldedMsMax = 30_000;
+/** The replica moves once its machine has been outside the subnet for this long. */
+const ineligibleMsMax = 5_000;
 
 export async function runFloatingIp(running: RunContext): Promise<void> {
   const ip = floatingIpOf(running.values);
@@ -54,6 +56,7 @@ class Replica {
     const hook = hookOf(this.#running);
     let assigning: Promise<void> | undefined;
     void this.#watchAgent();
+    void this.#watchSubnet();
     while (!signal.aborted) {
       this.#report("address", await this.#step().catch((error: unknown) => this.#failure(error)));
       if (hook !== undefined && this.#isHeld)
@@ -135,6 +138,27 @@ class Replica {
     }
   }
 
+  /**
+   * Restarts the deployment when the machine has lost its interface in the subnet. The machine refuses the new
+   * replica, so the address moves as soon as another machine can take it.
+   */
+  async #watchSubnet(): Promise<void> {
+    const { client, self, signal, log } = this.#running;
+    while (!signal.aborted) {
+      await sleep(renewalMs, signal);
+      if (performance.now() - this.#heldAt < ineligibleMsMax) continue;
+      try {
+        // The fleet replaces the replica of an isolated machine anyway.
+        if (this.#host.isEligible() || (await client.status()).members.alive < 2) continue;
+        await client.restart(self);
+        return log("requested a move to another machine");
+      } catch (error) {
+        log(`cannot request a move: ${errorMessage(error)}`);
+        await sleep(ineligibleMsMax, signal);
+      }
+    }
+  }
+
   /** Reports the result of a step or of a hook run. The replica is ready once both have succeeded. */
   #report(subject: "address" | "hook", problem: ProgramProblem | undefined): void {
     if (this.#problems.has(subject) && this.#problems.get(subject)?.message === problem?.message) return;
@@ -162,7 +186,7 @@ class Replica {
     return {
       id: "address",
       message: `cannot hold ${this.#ip.address}: ${errorMessage(error)}`,
-      next: "repair the machine's network, or drain the machine to move the address",
+      next: "repair the machine's network",
     };
   }
 }

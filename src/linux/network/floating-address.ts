@@ -21,6 +21,10 @@ export class FloatingAddress {
     this.#cidr = `${ip.address}/${fullLength(ip.address)}`;
   }
 
+  isEligible(): boolean {
+    return floatingIpRefusal(this.#ip, ethernetAddresses()) === undefined;
+  }
+
   renew(lifetimeSeconds: number): void {
     renewFloatingAddress(this.#netlink, { address: this.#cidr, link: this.#selectLink() }, lifetimeSeconds);
   }
