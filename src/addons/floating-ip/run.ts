@@ -14,6 +14,9 @@ import { floatingIpOf, readyFile } from "./parameters.ts";
 
 const renewalMs = 1_000;
 const lifetimeSeconds = 3;
+/** The time in which another replica takes over from one that has stopped. */
+const handoverSeconds = 5;
+const stopQueryMs = 3_000;
 /** The wait for responses to a probe. Every failover takes this much longer. */
 const probeMs = 50;
 /** A replica that has yielded for this long reports a problem, because a predecessor would have been stopped. */
@@ -117,17 +120,28 @@ class Replica {
   async #stop(): Promise<void> {
     if (!this.#isHeld || !this.#decide()) return this.#host.remove();
     this.#host.renew(floatingLifetimeSecondsMax);
-    const { client, self } = this.#running;
-    const isUnwanted = client
-      .uninterrupted()
-      .inspect(self)
-      .then(
-        ({ status, desired, spec }) =>
-          status !== "active" || desired === 0 || spec.template.floatingIp?.address !== this.#ip.address,
-        (error: unknown) => error instanceof ProblemError && error.problem.code === "not-found",
+    const seconds = await Promise.race([this.#remainingSeconds(), sleep(stopQueryMs)]);
+    if (seconds === 0) this.#host.remove();
+    else this.#host.renew(seconds ?? floatingLifetimeSecondsMax);
+  }
+
+  /** Returns how long the address should outlive this process. */
+  async #remainingSeconds(): Promise<number> {
+    const client = this.#running.client.uninterrupted();
+    try {
+      const [view, { node }] = await Promise.all([client.inspect(this.#running.self), client.self()]);
+      const { status, desired, spec, replicas } = view;
+      if (status !== "active" || desired === 0) return 0;
+      if (spec.template.floatingIp?.address !== this.#ip.address) return 0;
+      const isStaying = replicas.some(
+        ({ nodeName, phase }) => nodeName === node && (phase === "running" || phase === "starting"),
       );
-    if ((await Promise.race([isUnwanted, sleep(renewalMs)])) === true) this.#host.remove();
-    else this.#host.renew(floatingLifetimeSecondsMax);
+      return isStaying ? floatingLifetimeSecondsMax : handoverSeconds;
+    } catch (error) {
+      // An upgraded agent stops the container before it opens the API socket.
+      const isDeleted = error instanceof ProblemError && error.problem.code === "not-found";
+      return isDeleted ? 0 : floatingLifetimeSecondsMax;
+    }
   }
 
   async #watchAgent(): Promise<void> {

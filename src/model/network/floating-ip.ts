@@ -17,7 +17,7 @@ export interface InterfaceAddress {
 }
 
 /** The longest lifetime of a floating address in the kernel. Agents recognize such an address by it. */
-export const floatingLifetimeSecondsMax = 5;
+export const floatingLifetimeSecondsMax = 15;
 
 /** Returns why a canonical address cannot float, as the rest of a sentence about it, or undefined. */
 export function floatingAddressFault(address: string): string | undefined {
