@@ -7,6 +7,7 @@ import { defined } from "../src/model/assert.ts";
 import { Fleet } from "../test/e2e/fleet.ts";
 import { applyWeb, gapMsDuring, untilOneHolder } from "../test/e2e/floating-lab.ts";
 import { addressOf } from "../test/e2e/ingress-lab.ts";
+import { waitFor } from "../test/wait-for.ts";
 
 const { values } = parseArgs({
   options: { machines: { type: "string", default: "3,2" }, rounds: { type: "string", default: "5" } },
@@ -24,11 +25,10 @@ async function powerCut(
 ): Promise<number> {
   await Bun.sleep(settleMs);
   await untilOneHolder(fleet, address);
-  const { replicas } = await fleet.inspect("n1", deployment);
-  const victim = defined(
-    replicas.find(({ ready }) => ready),
-    "a ready replica",
-  ).nodeName;
+  const victim = await waitFor(`${deployment} is ready`, async () => {
+    const { replicas } = await fleet.inspect("n1", deployment);
+    return replicas.find(({ ready }) => ready)?.nodeName;
+  });
   const survivor = victim === "n1" ? "n2" : "n1";
   const gapMs = await gapMsDuring(fleet, urlAt(survivor), () => fleet.lab("kill", victim));
   await fleet.lab("start", victim);

@@ -19,12 +19,12 @@ export const floatingIp: Addon = {
     api: values["hook"] === undefined ? "self" : "fleet",
     place: { on: splitList(values["on"]), priority: "high" },
     probes: {
-      startup: {
+      // Only a readiness probe can combine frequent checks at the start with a timeout for a busy machine.
+      readiness: {
         exec: ["/usr/local/bin/muster", "internal-exists", readyFile],
         initialDelay: "1s",
-        period: "2s",
-        timeout: "2s",
-        failureThreshold: 100,
+        period: "5m",
+        timeout: "30s",
       },
     },
   }),

@@ -4,7 +4,7 @@ import { floatingAddressFault, type FloatingIp } from "../../model/network/float
 import { constraintParts } from "../../model/scheduling/constraints.ts";
 import type { Parameter, Values } from "../addon.ts";
 
-/** The file that the replica creates once the address is in service. The startup probe checks for it. */
+/** The file that the replica creates once the address is in service. The readiness probe checks for it. */
 export const readyFile = "/dev/shm/ready";
 
 export const parameters: readonly Parameter[] = [
