@@ -34,6 +34,12 @@ export interface ForgetOptions extends WriteOptions {
   readonly force: boolean;
 }
 
+export interface LeaveOptions {
+  readonly force: boolean;
+  /** Also removes the fleet's keys and state from the machine when its agent exits. */
+  readonly forget: boolean;
+}
+
 export interface ForgottenView {
   /** The node's id. */
   readonly node: string;
@@ -99,5 +105,12 @@ export interface FleetApi {
    * If a deployment would lose its quorum and `force` is not set, does nothing and rejects with ProblemError
    * `no-quorum`.
    */
-  down(options: { readonly keep: boolean; readonly force: boolean; readonly halt?: boolean }): Promise<void>;
+  down(options: {
+    readonly keep: boolean;
+    readonly force: boolean;
+    readonly halt?: boolean;
+    readonly forget?: boolean;
+  }): Promise<void>;
+  /** Makes a node, given by name or id prefix, leave the fleet. Resolves once it has left, or rejects like `down`. */
+  leave(node: string, options: LeaveOptions): Promise<void>;
 }

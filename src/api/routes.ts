@@ -110,7 +110,10 @@ interface FleetRoutes {
   "GET /v1/promises": WithQuery<Scope, Awaited<ReturnType<FleetApi["promises"]>>>;
   "GET /v1/usage": WithQuery<Scope, UsageView>;
   "GET /v1/usage/past": WithQuery<Scope & PastUsageQuery, PastUsageView>;
-  "POST /v1/down": WithBody<{ keep: boolean; force?: boolean; halt?: boolean }, Empty>;
+  "POST /v1/down": WithBody<
+    { keep: boolean; force?: boolean; halt?: boolean; node?: string; forget?: boolean },
+    Empty
+  >;
 }
 
 interface CallerRoutes {

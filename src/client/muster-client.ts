@@ -174,8 +174,7 @@ export class MusterClient {
 
   /** Recovers the deployment from the surviving members of its cohort after quorum loss. */
   recover(key: DeploymentKey, mayRunTwice: boolean) {
-    const sent = { key, body: { mayRunTwice } };
-    return this.#json("POST /v1/deployments/:namespace/:name/recovery", sent);
+    return this.#json("POST /v1/deployments/:namespace/:name/recovery", { key, body: { mayRunTwice } });
   }
 
   /** Starts a rolling restart. */
@@ -237,6 +236,11 @@ export class MusterClient {
     // Omit `force` when unset. An upgrade sends this request to stop an agent of an older release, which
     // refuses unknown fields.
     await this.#end(force ? { keep, force } : { keep });
+  }
+
+  /** Makes a node, given by name or id prefix, leave the fleet. `forget` also removes its keys. */
+  leave(node: string, options: { readonly force?: boolean; readonly forget?: boolean } = {}) {
+    return this.#json("POST /v1/down", { body: { keep: false, node, ...options } });
   }
 
   /** Stops the containers and the agent. The node stays in the fleet. */

@@ -48,6 +48,8 @@ export class Agent implements NodeApi {
   readonly gauges: NodeApi["gauges"];
   readonly following: Modules["following"];
   readonly watch: Modules["watching"];
+  /** Whether the node has left with `forget`. The owner of the data directory then removes the keys. */
+  shouldForget = false;
   readonly #modules: Modules;
   readonly #ports: AgentPorts;
   readonly #options: AgentOptions;
@@ -218,6 +220,7 @@ export class Agent implements NodeApi {
       imageCopies: this.#modules.loadedImages.copies,
     };
     await prepareShutdown(all, this.#options.name, how);
+    this.shouldForget = how.forget === true;
     if (how.halt === true || !how.keep) await this.#modules.replication?.stopServing();
     await this.close();
   }

@@ -171,6 +171,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
       processMetrics.close();
       await agent.close();
       groups.close();
+      if (agent.shouldForget) await forgetMembership(dataDirectory);
       logger.info("agent stopped");
     };
     return { api: agent, logger, closed: agent.closed, close, undo: () => close().then(forgetFleet) };

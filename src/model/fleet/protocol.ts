@@ -74,6 +74,9 @@ export const anyHostSince = 4;
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 
+/** The first version with the RPC `node.leave`. */
+export const remoteDownSince = 4;
+
 /** The protocol version that added the record of loaded images, its RPCs and its gossip field. */
 export const loadedImagesSince = 4;
 

@@ -26,6 +26,7 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { gatherPromises } from "../promises/promise-gathering.ts";
 import { NodeLabelRequests } from "../fleet/node-settings/label-requests.ts";
 import type { OwnAvailability } from "../fleet/node-settings/own-availability.ts";
+import { LeaveRequests } from "./shutdown/leave-requests.ts";
 import { FleetInvites } from "../fleet/trust/invites.ts";
 import { ForgottenNodes, type ForgottenNodesPorts } from "../fleet/trust/forgotten-nodes.ts";
 import { InviteIssuer } from "../fleet/trust/invite-issuer.ts";
@@ -80,6 +81,7 @@ export class FleetRequests implements FleetApi {
   readonly availabilities: NodeAvailabilities;
   readonly labelsAndTaints: NodeLabelRequests;
   readonly down: FleetApi["down"];
+  readonly leave: FleetApi["leave"];
   readonly #forgottenNodes: ForgottenNodes;
   readonly #issuer: InviteIssuer;
   readonly #scraped: ScrapedDeployments;
@@ -94,6 +96,8 @@ export class FleetRequests implements FleetApi {
     this.availabilities = new NodeAvailabilities(ports);
     this.labelsAndTaints = new NodeLabelRequests(ports);
     this.down = ports.down;
+    const leaving = new LeaveRequests(ports);
+    this.leave = (node, how) => leaving.leave(node, how);
     const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
     this.#scraped = new ScrapedDeployments(ports);

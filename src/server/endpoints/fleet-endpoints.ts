@@ -177,7 +177,7 @@ export const fleetEndpoints = [
     path: "/v1/down",
     needs: "operate",
     summary:
-      "Leave the fleet. With keep, only the agent stops. With halt, the containers stop too, and the node stays a member",
+      "Make this node, or the given node, leave the fleet. With keep, only the agent stops. With halt, the containers stop too, and the node stays a member",
     takes: body(downSchema),
     response: json("empty"),
     async handle({ api, given }) {
@@ -186,7 +186,14 @@ export const fleetEndpoints = [
           code: "invalid-request",
           message: "the options keep and halt are mutually exclusive",
         });
-      await api.fleet.down({ force: false, ...given });
+      const { node, forget = false, force = false } = given;
+      if (node === undefined && !forget) await api.fleet.down({ ...given, force });
+      else if (given.keep || given.halt === true)
+        throw new ProblemError({
+          code: "invalid-request",
+          message: "node and forget make a node leave the fleet, so they cannot be used with keep or halt",
+        });
+      else await api.fleet.leave(node ?? api.fleet.status().id, { force, forget });
       return {};
     },
   }),

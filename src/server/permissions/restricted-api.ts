@@ -9,7 +9,14 @@ import type { DeploymentKey, DeploymentsApi } from "../../api/deployments.ts";
 import type { FleetApi } from "../../api/fleet.ts";
 import type { WatchApi } from "../../api/watch.ts";
 import { advise } from "../../model/problems/advice-text.ts";
-import { hasNamespace, hasRole, isAllowed, type Caller, type Need } from "../../model/permissions/caller.ts";
+import {
+  hasNamespace,
+  hasRole,
+  isAllowed,
+  systemNamespace,
+  type Caller,
+  type Need,
+} from "../../model/permissions/caller.ts";
 import { unknownReachProblem, viewProblem, type Confinement } from "../../model/permissions/confinement.ts";
 import { isOwn, isSelfOnly } from "../../model/permissions/program.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -53,7 +60,7 @@ export function apiFor(api: NodeApi, caller: Caller): NodeApi {
         replica === caller.program ? api.gauges.report(replica, gauges) : refuse(),
     },
     deployments,
-    containers: containersFor(api.containers, caller),
+    containers: containersFor(api, caller),
     fleet: fleetFor(api.fleet, caller),
     network: networkFor(api.network, caller),
     namespaces: {
@@ -208,9 +215,19 @@ function namespaceOf(deployment: string): string {
   return deployment.split("/", 1)[0] ?? "";
 }
 
-function containersFor(api: ContainersApi, caller: Caller): ContainersApi {
+function containersFor({ containers: api, deployments }: NodeApi, caller: Caller): ContainersApi {
   return {
-    logs: (key, query) => withCallerErrors(caller, api.logs(key, query)),
+    async logs(key, query) {
+      // An add-on passes invites to its hook on standard input, and the hook may print them.
+      if (key.namespace === systemNamespace && !isOwn(caller, key)) {
+        const view = await withCallerErrors(caller, deployments.inspect(key));
+        if (!view.ok) return view;
+        const { oneOff, containers } = view.value.spec.template;
+        if (oneOff?.from !== undefined && containers.some(({ stdin }) => stdin === true))
+          operatorsOnly(caller)();
+      }
+      return withCallerErrors(caller, api.logs(key, query));
+    },
     exec: (key, choice, request) => withCallerErrors(caller, api.exec(key, choice, request, confined)),
     attach: (key, choice, terminal) => withCallerErrors(caller, api.attach(key, choice, terminal, confined)),
     forward: (key, choice, port) => withCallerErrors(caller, api.forward(key, choice, port, confined)),
@@ -253,6 +270,7 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
     labelsAndTaints: { change: refuse },
     forget: refuse,
     down: refuse,
+    leave: refuse,
   };
 }
 

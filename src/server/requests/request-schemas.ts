@@ -154,6 +154,8 @@ export const inviteSchema = closedObject({
 export const inviteQuery = closedObject({
   invite: v.pipe(text, v.regex(/^[0-9a-f]{4,32}$/, expected("4 to 32 hex digits"))),
 });
+export const nodeText = v.pipe(text, v.minLength(1), v.maxLength(253));
+
 export const downSchema = closedObject({
   keep: v.optional(flag, false),
   /**
@@ -162,6 +164,8 @@ export const downSchema = closedObject({
    */
   force: v.exactOptional(flag),
   halt: v.exactOptional(flag),
+  node: v.exactOptional(nodeText),
+  forget: v.exactOptional(flag),
 });
 
 const terminal = v.exactOptional(
@@ -199,7 +203,6 @@ export const listQuery = closedObject({
   complete: v.exactOptional(queryFlag),
 });
 /** A node name or a prefix of a node id. */
-export const nodeText = v.pipe(text, v.minLength(1), v.maxLength(253));
 export const nodeQuery = closedObject({ node: nodeText });
 export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
 const scope = v.optional(v.picklist(["fleet", "node"], expected("fleet or node")), "fleet");

@@ -362,6 +362,11 @@ export const methods = {
   readDocuments,
   invites: { name: "node.invites", request: emptySchema, response: jsonResponseSchema },
   availability: { name: "node.availability", request: availabilityRequestSchema, response: emptySchema },
+  leave: {
+    name: "node.leave",
+    request: v.object({ force: v.boolean(), forget: v.boolean() }),
+    response: v.object({ problem: v.exactOptional(problemSchema) }),
+  },
   labelsAndTaints: {
     name: "node.marks",
     request: labelsAndTaintsChangeSchema,

@@ -40,7 +40,7 @@ export async function runOnNode<Result>(
   }
 }
 
-function findMember(members: readonly MemberRecord[], wanted: string): Outcome<MemberRecord, Problem> {
+export function findMember(members: readonly MemberRecord[], wanted: string): Outcome<MemberRecord, Problem> {
   const present = members.filter(({ status }) => status !== "left");
   const named = nodesNamed(present, wanted);
   const found = named.length > 0 ? named : present.filter(({ id }) => id.startsWith(wanted));

@@ -1,0 +1,82 @@
+/** Requests that make a given node leave the fleet. */
+import type { FleetApi, LeaveOptions } from "../../../api/fleet.ts";
+import { errorMessage } from "../../../model/error-message.ts";
+import { remoteDownSince } from "../../../model/fleet/protocol.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { membersBehind } from "../../fleet/membership/fleet-state.ts";
+import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
+
+export interface LeaveRequestsPorts extends RunOnNodePorts {
+  readonly clock: Clock;
+  readonly down: FleetApi["down"];
+}
+
+const leaveTimeoutMs = 120_000;
+/** How long the news of the departure may take after the connection has closed. */
+const gossipDelayMs = 5_000;
+const pollIntervalMs = 100;
+
+export class LeaveRequests {
+  readonly #ports: LeaveRequestsPorts;
+  /** The departure in progress, which a repeated request joins. */
+  #leaving: Promise<void> | undefined;
+
+  constructor(ports: LeaveRequestsPorts) {
+    this.#ports = ports;
+    ports.peers.handle(methods.leave, async (_from, options) => {
+      try {
+        await this.#leaveHere(options);
+        return {};
+      } catch (error) {
+        if (error instanceof ProblemError) return { problem: error.problem };
+        throw error;
+      }
+    });
+  }
+
+  async leave(wanted: string, options: LeaveOptions): Promise<void> {
+    const { membership, peers, clock } = this.#ports;
+    const found = findMember(membership.allKnownMembers(), wanted);
+    if (!found.ok) throw new ProblemError(found.error);
+    const { id, name } = found.value;
+    if (id === peers.self) return this.#leaveHere(options);
+    if (membersBehind([found.value], remoteDownSince).length > 0)
+      throw new ProblemError({
+        code: "unsupported",
+        message: `${name} runs an older release, which cannot be made to leave from another node`,
+        next: `upgrade ${name}, or send the request to that node`,
+      });
+    // A node that leaves closes its transport before it can respond. Success therefore shows in the member list.
+    let failure: { readonly problem: Problem; readonly at: number } | undefined;
+    const unconfirmed = (cause: string): void => {
+      const message = `${name} has not confirmed that it left the fleet: ${cause}`;
+      const next = "the node may still be leaving, so check its status before you try again";
+      failure = { problem: { code: "unreachable", message, next }, at: clock.now() + gossipDelayMs };
+    };
+    void peers.call(id, methods.leave, options, leaveTimeoutMs).then(
+      ({ problem }) =>
+        problem === undefined ? unconfirmed("it is still listed") : (failure = { problem, at: 0 }),
+      (error: unknown) => unconfirmed(errorMessage(error)),
+    );
+    while (membership.allKnownMembers().some((one) => one.id === id && one.status !== "left")) {
+      if (failure !== undefined && clock.now() >= failure.at) throw new ProblemError(failure.problem);
+      await pause(clock, pollIntervalMs);
+    }
+  }
+
+  async #leaveHere(options: LeaveOptions): Promise<void> {
+    const { membership, peers, down } = this.#ports;
+    const isAlone = membership
+      .allKnownMembers()
+      .every(({ id, status }) => id === peers.self || status !== "alive");
+    if (isAlone && options.forget && !options.force)
+      throw new ProblemError({
+        code: "conflict",
+        message: "the node has not left: no other machine is up, and forget would delete the fleet's state",
+        next: "start another machine, or set force",
+      });
+    await (this.#leaving ??= down({ ...options, keep: false }).finally(() => (this.#leaving = undefined)));
+  }
+}
