@@ -114,6 +114,24 @@ unpack_databases() {
   ) || fail "PostgreSQL and MariaDB could not be fetched from Debian"
 }
 
+# Extracts cloud-init for its schema check, and installs only its Python libraries.
+# Never install the package: its services would reconfigure this machine at the next boot.
+unpack_cloud_init() {
+  has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
+  say "unpacking cloud-init into .tools"
+  refresh_apt
+  # shellcheck disable=SC2046
+  install_packages --no-upgrade $(LC_ALL=C apt-cache depends cloud-init | sed -n 's/^ *Depends: \(python3-[^ ]*\)$/\1/p')
+  local work
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download cloud-init && rm -rf "$tools/cloud-init.new" && mkdir -p "$tools" &&
+      dpkg-deb --extract cloud-init_*.deb "$tools/cloud-init.new" && mv -T "$tools/cloud-init.new" "$tools/cloud-init"
+  ) || fail "cloud-init could not be fetched from Debian"
+}
+
 # Installs the Kubernetes clients and the reference API server. Without them their tests are skipped, or fail in CI.
 # After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
 install_kubernetes_tools() {
@@ -251,6 +269,7 @@ install_replication() {
 has docker-registry || unpack_program docker-registry docker-registry
 [ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
 [ "${with_tests:-no}" = no ] || unpack_databases
+[ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
 [ "${with_tests:-no}" = no ] || install_kubernetes_tools
 [ "${with_tests:-no}" = no ] || has promtool || unpack_program prometheus promtool
 [ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus

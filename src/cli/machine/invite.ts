@@ -5,6 +5,7 @@ import { inviteTtlMsMax, inviteTtlMsMin, parseInvite } from "../../node/identity
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { formatAge, formatDuration } from "../../format/duration.ts";
+import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -38,8 +39,25 @@ export function registerInvite(program: Program, context: CliContext): void {
     .option("--ttl <duration>", "how long the token is valid, at most 30d", flag(parseTtl), 3_600_000)
     .option("--once", "allow only one machine to join, and only through this node or its relay")
     .option("--token", "print only the token, for example to write it to a file")
-    .action(async (options, command) => {
+    .option("--cloud-init", "print cloud-init user data that makes one machine join")
+    .option("--url <url>", "with --cloud-init: where the machine downloads the muster executable")
+    .option("--sha256 <checksum>", "with --url: the SHA-256 checksum of the executable")
+    .option("--installed", "with --cloud-init: the machine's image already has Muster")
+    .option("--reusable", "with --cloud-init: allow any number of machines to join")
+    .argument("[flags...]", "with --cloud-init: flags for `muster up`; put -- before them")
+    .action(async (words, options, command) => {
       const flags = command.optsWithGlobals();
+      if (words[0]?.startsWith("-") === false)
+        throw usageFailure(
+          `unknown command ${JSON.stringify(words[0])}`,
+          "the subcommands of invite are ls and rm",
+        );
+      if (options.cloudInit === true)
+        return (await import("./invite-cloud-init.ts")).printUserData(context, flags, words);
+      if ((options.url ?? options.sha256 ?? options.installed ?? options.reusable ?? words[0]) !== undefined)
+        throw usageFailure(
+          "--url, --sha256, --installed, --reusable and flags for the agent require --cloud-init",
+        );
       const response = await connect(flags, context).invite(options.ttl, options.once === true);
       await show(context, flags, response, ({ token, expiresAtMs, join }) =>
         options.token === true

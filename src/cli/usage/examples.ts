@@ -51,6 +51,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster invite",
     "muster invite --ttl 10m --token > invite",
     "muster invite --once",
+    "muster invite --cloud-init --installed -- --zone a",
     "muster invite ls",
     "muster invite rm 1a2b3c4d",
   ],

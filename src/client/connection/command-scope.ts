@@ -23,6 +23,7 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   "promises --node": "machine",
   "net --node": "machine",
   "invite --once": "machine",
+  "invite --cloud-init": "machine",
   down: "named-machine",
   "image rm": "named-machine",
   "image prune": "named-machine",

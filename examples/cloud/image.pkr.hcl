@@ -1,0 +1,35 @@
+# A machine image for `muster invite --cloud-init --installed`. Not tested against a real cloud.
+# Never start the agent here: all machines would share its identity.
+packer {
+  required_plugins {
+    hcloud = {
+      source  = "github.com/hetznercloud/hcloud"
+      version = ">= 1.2.0"
+    }
+  }
+}
+
+source "hcloud" "muster" {
+  image         = "debian-12"
+  location      = "nbg1"
+  server_type   = "cpx31"
+  ssh_username  = "root"
+  snapshot_name = "muster"
+}
+
+build {
+  sources = ["source.hcloud.muster"]
+
+  provisioner "file" {
+    source      = "dist/muster"
+    destination = "/usr/local/bin/muster"
+  }
+
+  provisioner "shell" {
+    inline = [
+      "chmod 755 /usr/local/bin/muster",
+      "apt-get update",
+      "apt-get install -y ca-certificates conmon iproute2 nftables runc wireguard-tools",
+    ]
+  }
+}
