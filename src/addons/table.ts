@@ -3,6 +3,7 @@ import { ingress } from "./ingress/ingress.ts";
 import { floatingIp } from "./floating-ip/floating-ip.ts";
 import { gitops } from "./gitops/gitops.ts";
 import { kubernetes } from "./kubernetes/kubernetes.ts";
+import { machines } from "./machines/machines.ts";
 import { nats } from "./nats/nats.ts";
 import { notify } from "./notify/notify.ts";
 import type { Addon } from "./addon.ts";
@@ -18,4 +19,5 @@ export const addonTable: readonly Addon[] = [
   ui,
   kubernetes,
   floatingIp,
+  machines,
 ];

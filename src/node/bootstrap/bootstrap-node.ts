@@ -43,6 +43,7 @@ import {
   unwitnessedProblem,
   waitingNote,
 } from "./bootstrap-messages.ts";
+import { mayWaitForMachine } from "./fleet-growth.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
@@ -177,7 +178,7 @@ class BootstrapNode {
     const nodes = this.#reachableFirst(
       this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents)),
     );
-    const isPlaceable = first.placeable > 0 || isStopped(spec) || first.mayWait;
+    const isPlaceable = first.placeable > 0 || isStopped(spec) || first.mayWait || (await mayWaitForMachine(this.#ports.directory, spec, offerResults));
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
   }

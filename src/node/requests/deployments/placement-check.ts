@@ -8,6 +8,7 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { unplaceableProblem } from "../../bootstrap/bootstrap-messages.ts";
 import type { BootstrapPorts } from "../../bootstrap/bootstrap-node.ts";
+import { mayWaitForMachine } from "../../bootstrap/fleet-growth.ts";
 import { initialPlacement } from "../../bootstrap/initial-state.ts";
 import { requestOffers } from "../../bootstrap/request-offers.ts";
 
@@ -30,5 +31,7 @@ export async function placementProblem(
   const isRefused =
     (isMoving && refusals.every(({ reason }) => reason === "place")) ||
     (isStarting && !(await initialPlacement(ports, request, results)).mayWait);
-  return isRefused ? unplaceableProblem(ports.policy, request, results, "nothing was changed") : undefined;
+  if (!isRefused || (isStarting && (await mayWaitForMachine(ports.directory, spec, results))))
+    return undefined;
+  return unplaceableProblem(ports.policy, request, results, "nothing was changed");
 }

@@ -1,0 +1,26 @@
+# A hook for `muster add machines` that manages Hetzner Cloud servers. Not tested against a real cloud.
+# See docs/guides/machines-on-demand.md.
+name: cloud
+namespace: muster
+replicas: 0
+# Replace this with your own image that has sh, grep and hcloud.
+image: registry.example.com/ops/hcloud:1
+env:
+  HCLOUD_TOKEN: { from: cloud-token }
+entrypoint:
+  - sh
+  - -ec
+  - |
+    list() { hcloud server list --selector muster=on-demand --output noheader --output columns=name; }
+    case $1 in
+      create)
+        hcloud server create --name "$2" --label muster=on-demand --type cpx31 --image debian-12 \
+          --ssh-key admin --user-data-from-file - ;;
+      delete)
+        # A missing server is a success, but a failed list is not.
+        names=$(list)
+        if echo "$names" | grep -qw -- "$2"; then hcloud server delete "$2"; fi ;;
+      list) list ;;
+      *) exit 2 ;;
+    esac
+  - hook

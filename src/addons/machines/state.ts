@@ -1,0 +1,36 @@
+/** The settings of the machines add-on, and the state that it keeps in its store. */
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { MachineSetup } from "../../client/provisioning/cloud-init.ts";
+import type { MachineType } from "../../client/provisioning/machine-type.ts";
+
+export interface Settings extends MachineSetup {
+  readonly hook: DeploymentKey;
+  readonly type: MachineType;
+  readonly max: number;
+  readonly upAfterMs: number;
+  readonly downAfterMs: number;
+  readonly joinTimeoutMs: number;
+}
+
+/** A phase is stored before its work starts. docs/reference/machines-on-demand.md describes each phase. */
+export type Phase =
+  "creating" | "joining" | "running" | "missing" | "draining" | "leaving" | "deleting" | "deleted";
+
+export interface Machine {
+  readonly name: string;
+  readonly phase: Phase;
+  /** The start of the phase, on the wall clock. */
+  readonly sinceMs: number;
+  /** The ID of an invite that has yet to be revoked. The token is never stored. */
+  readonly invite?: string | undefined;
+  /** The node's ID, once the machine has joined. */
+  readonly node?: string;
+}
+
+export interface State {
+  readonly machines: readonly Machine[];
+  /** The consecutive machines that did not join, with the last cause. */
+  readonly failure?: { readonly count: number; readonly atMs: number; readonly message: string } | undefined;
+  /** The `versionKey` of each deployment that a created machine refused although it had capacity. */
+  readonly refused: readonly string[];
+}

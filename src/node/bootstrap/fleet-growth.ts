@@ -1,0 +1,24 @@
+/** The check whether a new deployment that fits no node may wait for the `machines` add-on. */
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { systemNamespace } from "../../model/permissions/caller.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+import type { OfferResults } from "./request-offers.ts";
+
+/** Queries the directory, so call this only for a deployment that would otherwise be refused. */
+export async function mayWaitForMachine(
+  directory: Pick<Directory, "deploymentsOf" | "charterOf">,
+  { template }: DeploymentSpec,
+  { refusals }: OfferResults,
+): Promise<boolean> {
+  const isCurable = refusals.some(({ reason }) => ["cpu", "memory", "place"].includes(reason));
+  if (!isCurable || (template.oneOff ?? template.floatingIp) !== undefined) return false;
+  const ids = await directory.deploymentsOf(systemNamespace).catch(() => []);
+  const charters = await Promise.all(ids.map((id) => directory.charterOf(id).catch(() => undefined)));
+  return charters.some(
+    (one) => one?.deleted === false && one.declaration !== undefined && createsMachines(one.declaration.spec),
+  );
+}
+
+function createsMachines({ replicas, template }: DeploymentSpec): boolean {
+  return replicas > 0 && template.api === "fleet" && template.labels["muster.program"] === "machines";
+}
