@@ -121,7 +121,7 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 // `token-proxy.test.ts` runs `vm-operations/`. `programs.test.ts` runs `outages/`. `wasm.test.ts` runs `wasm/`.
-// `src/addons/machines/machines.test.ts` applies `cloud/`, which cannot run without a cloud account.
+// `src/cli/addons/machines.test.ts` applies `cloud/`, which cannot run without a cloud account.
 test("every manifest of examples/ has a check here", () => {
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
   const manifests = files.filter(

@@ -178,7 +178,11 @@ class BootstrapNode {
     const nodes = this.#reachableFirst(
       this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents)),
     );
-    const isPlaceable = first.placeable > 0 || isStopped(spec) || first.mayWait || (await mayWaitForMachine(this.#ports.directory, spec, offerResults));
+    const isPlaceable =
+      first.placeable > 0 ||
+      isStopped(spec) ||
+      first.mayWait ||
+      (await mayWaitForMachine(this.#ports.directory, spec, offerResults));
     const votersMax = votersTarget(nodes.length, spec.replicas);
     this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
   }

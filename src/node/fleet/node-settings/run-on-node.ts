@@ -23,7 +23,7 @@ export async function runOnNode<Result>(
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly response: Result }, Problem>> {
-  const found = findMember(membership.allKnownMembers(), wanted);
+  const found = findMember(membership, wanted);
   if (!found.ok) return found;
   const member = found.value;
   try {
@@ -40,8 +40,11 @@ export async function runOnNode<Result>(
   }
 }
 
-export function findMember(members: readonly MemberRecord[], wanted: string): Outcome<MemberRecord, Problem> {
-  const present = members.filter(({ status }) => status !== "left");
+export function findMember(
+  membership: RunOnNodePorts["membership"],
+  wanted: string,
+): Outcome<MemberRecord, Problem> {
+  const present = membership.allKnownMembers().filter(({ status }) => status !== "left");
   const named = nodesNamed(present, wanted);
   const found = named.length > 0 ? named : present.filter(({ id }) => id.startsWith(wanted));
   const [first, ...others] = found;

@@ -6,9 +6,11 @@ import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { membersBehind } from "../../fleet/membership/fleet-state.ts";
+import type { Membership } from "../../fleet/membership/membership.ts";
 import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
 
 export interface LeaveRequestsPorts extends RunOnNodePorts {
+  readonly membership: Pick<Membership, "allKnownMembers" | "record">;
   readonly clock: Clock;
   readonly down: FleetApi["down"];
 }
@@ -38,7 +40,7 @@ export class LeaveRequests {
 
   async leave(wanted: string, options: LeaveOptions): Promise<void> {
     const { membership, peers, clock } = this.#ports;
-    const found = findMember(membership.allKnownMembers(), wanted);
+    const found = findMember(membership, wanted);
     if (!found.ok) throw new ProblemError(found.error);
     const { id, name } = found.value;
     if (id === peers.self) return this.#leaveHere(options);
@@ -60,23 +62,14 @@ export class LeaveRequests {
         problem === undefined ? unconfirmed("it is still listed") : (failure = { problem, at: 0 }),
       (error: unknown) => unconfirmed(errorMessage(error)),
     );
-    while (membership.allKnownMembers().some((one) => one.id === id && one.status !== "left")) {
+    while (membership.record(id)?.status !== "left") {
       if (failure !== undefined && clock.now() >= failure.at) throw new ProblemError(failure.problem);
       await pause(clock, pollIntervalMs);
     }
   }
 
   async #leaveHere(options: LeaveOptions): Promise<void> {
-    const { membership, peers, down } = this.#ports;
-    const isAlone = membership
-      .allKnownMembers()
-      .every(({ id, status }) => id === peers.self || status !== "alive");
-    if (isAlone && options.forget && !options.force)
-      throw new ProblemError({
-        code: "conflict",
-        message: "the node has not left: no other machine is up, and forget would delete the fleet's state",
-        next: "start another machine, or set force",
-      });
+    const { down } = this.#ports;
     await (this.#leaving ??= down({ ...options, keep: false }).finally(() => (this.#leaving = undefined)));
   }
 }

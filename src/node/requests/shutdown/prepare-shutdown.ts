@@ -25,6 +25,12 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHan
   readonly network: Pick<Network, "leave"> | undefined;
 }
 
+interface Departure {
+  readonly name: string;
+  readonly isForced: boolean;
+  readonly forget: boolean;
+}
+
 export type ShutdownOptions = Parameters<FleetApi["down"]>[0];
 
 /**
@@ -34,16 +40,13 @@ export type ShutdownOptions = Parameters<FleetApi["down"]>[0];
 export async function prepareShutdown(
   ports: LeavingPorts,
   name: string,
-  { keep, force, halt }: ShutdownOptions,
+  { keep, force, halt, forget = false }: ShutdownOptions,
 ): Promise<void> {
   if (halt === true) await haltNode(ports, ports.peers.self);
-  else if (!keep) await leaveFleet(ports, { name, isForced: force });
+  else if (!keep) await leaveFleet(ports, { name, isForced: force, forget });
 }
 
-async function leaveFleet(
-  ports: LeavingPorts,
-  who: { readonly name: string; readonly isForced: boolean },
-): Promise<void> {
+async function leaveFleet(ports: LeavingPorts, who: Departure): Promise<void> {
   ports.logger.info("leaving the fleet");
   await handWorkOver(ports, who);
   // Other nodes accept traffic from this node's published ports only while this node is in the fleet, so stop
@@ -57,10 +60,7 @@ async function leaveFleet(
  * Moves replicas and Raft voter roles to other nodes, if there are any. Rejects with ProblemError if this
  * node is needed for a quorum or has the only current copy of a volume, in which case it stays in the fleet.
  */
-async function handWorkOver(
-  ports: LeavingPorts,
-  { name, isForced }: { readonly name: string; readonly isForced: boolean },
-): Promise<void> {
+async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Departure): Promise<void> {
   const { membership, condition, peers } = ports;
   const others = membership.members().filter(({ id, status }) => status === "alive" && id !== peers.self);
   const isOther = others.length > 0;
@@ -69,6 +69,12 @@ async function handWorkOver(
       code: "conflict",
       message: `${name} is the only relay of ${others.length} outbound-only machines, which cannot reach each other without it`,
       next: "first add a machine that accepts connections, or remove those machines; --force leaves anyway",
+    });
+  if (forget && !isOther && !isForced)
+    throw new ProblemError({
+      code: "conflict",
+      message: "the node has not left: no other machine is up, and forget would delete the fleet's state",
+      next: "start another machine, or set force",
     });
   // Check before the announcement too, which moves other replicas and voters in vain if the node stays.
   const needed = isOther && !isForced ? await handOverCopies(ports, name, "copied") : undefined;

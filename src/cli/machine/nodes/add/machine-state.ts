@@ -5,7 +5,7 @@ import { shellQuote } from "../../../../format/shell-quote.ts";
 import { fleetPrefix } from "../../../../model/network/address.ts";
 import { fileNames, fingerprintOf, identityDirectory } from "../../../../node/identity/identity.ts";
 import { nodeIdOfCertificate } from "../../../../node/identity/keys.ts";
-import type { UpFlags } from "./arguments.ts";
+import type { UpFlags } from "../../agent/remote-up-flags.ts";
 
 export interface MachineState {
   /** The output of `uname -sm`. */

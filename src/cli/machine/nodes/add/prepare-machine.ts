@@ -6,7 +6,7 @@ import { RootShell } from "../../../../client/ssh/root-shell.ts";
 import { distributionIds, unattendedInstall } from "../../../../doctor/packages.ts";
 import { withoutControlChars } from "../../../../model/sanitize.ts";
 import type { CliContext } from "../../../terminal/console.ts";
-import type { UpFlags } from "./arguments.ts";
+import type { UpFlags } from "../../agent/remote-up-flags.ts";
 import { provideBinary, type Binaries } from "./binary.ts";
 import { readMachineState, type MachineState } from "./machine-state.ts";
 import { RemoteAgent } from "./remote-agent.ts";

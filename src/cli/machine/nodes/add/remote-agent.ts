@@ -7,7 +7,7 @@ import type { Finding } from "../../../../doctor/finding.ts";
 import { shellQuote } from "../../../../format/shell-quote.ts";
 import { formatProblem } from "../../../terminal/failure.ts";
 import { examinationSchema } from "../../doctor.ts";
-import type { UpFlags } from "./arguments.ts";
+import type { UpFlags } from "../../agent/remote-up-flags.ts";
 import { lockPath, type MachineState } from "./machine-state.ts";
 
 export interface StartOptions {

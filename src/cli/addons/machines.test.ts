@@ -4,10 +4,10 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { cloudConfig } from "../../client/provisioning/cloud-init.ts";
 import { apiFor } from "../../server/permissions/restricted-api.ts";
-import { pendingCount } from "./capacity.ts";
-import { settingsOf } from "./machines.ts";
-import { redactedOutput } from "./redact.ts";
-import { portsOf } from "./run.ts";
+import { pendingCount } from "../../addons/machines/capacity.ts";
+import { settingsOf } from "../../addons/machines/machines.ts";
+import { redactedOutput } from "../../addons/machines/redact.ts";
+import { portsOf } from "../../addons/machines/run.ts";
 
 const node = await createMemoryNode();
 afterAll(() => node.close());

@@ -1,13 +1,13 @@
-/** The reconciler against a model of a fleet and a cloud, in virtual time. */
+/** The machines add-on against a model of a fleet and a cloud, in virtual time. */
 import { expect, test } from "bun:test";
-import { checked } from "../../cli/deployments/run/flags-to-spec.ts";
-import type { WrittenFields } from "../../manifest/tables/field.ts";
-import { defined } from "../../model/assert.ts";
-import { requestOf } from "../../model/deployment/template.ts";
-import type { DeploymentView, NodeView } from "../../model/views.ts";
-import { settingsOf } from "./machines.ts";
-import { Reconciler, type Ports } from "./reconciler.ts";
-import type { State } from "./state.ts";
+import { checked } from "../../src/cli/deployments/run/flags-to-spec.ts";
+import type { WrittenFields } from "../../src/manifest/tables/field.ts";
+import { defined } from "../../src/model/assert.ts";
+import { requestOf } from "../../src/model/deployment/template.ts";
+import type { DeploymentView, NodeView } from "../../src/model/views.ts";
+import { settingsOf } from "../../src/addons/machines/machines.ts";
+import { Reconciler, type Ports } from "../../src/addons/machines/reconciler.ts";
+import type { State } from "../../src/addons/machines/state.ts";
 
 const gib = 2 ** 30;
 const values = {
@@ -271,6 +271,7 @@ test.each<[string, WrittenFields, Partial<DeploymentView>]>([
       copies: [
         {
           replica: 5,
+          stopsWithout: [],
           copies: [{ node: "m1", nodeName: "m1", isPrimary: false, isNodeUp: true, state: "current" }],
         },
       ],
