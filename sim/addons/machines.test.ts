@@ -352,6 +352,6 @@ test("delete is repeated after a failure, and when the machine reappears", async
   await model.run(5);
   expect(defined(model.state.machines[0], "m1").phase).toBe("deleted");
   model.cloud.set("m1", Infinity);
-  await model.run(5);
+  await model.run(11);
   expect(model.cloud.size).toBe(0);
 });

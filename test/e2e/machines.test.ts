@@ -4,8 +4,16 @@
  * run, because its other commands contact metadata services.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { join } from "node:path";
 import { parse } from "yaml";
 import { defined } from "../../src/model/assert.ts";
 import { canRun, containerPrograms } from "../integration/machine-needs.ts";
@@ -127,7 +135,7 @@ describe.skipIf(!canRun("machines on demand", [...containerPrograms, `${cloudIni
         capacity: { cpuMillis: 1_000, memoryBytes: 2 ** 30 },
       });
       await waitFor("the add-on sees the machine", async () =>
-        (await addOnLog()).includes(`${name}: running`),
+        (await muster("store get muster/machines machines.1")).includes('"phase":"running"'),
       );
       expect(servers()).toEqual([name]);
     });
@@ -164,23 +172,18 @@ describe.skipIf(!canRun("machines on demand", [...containerPrograms, `${cloudIni
     });
 
     test("user data with --url makes an empty machine join, but only with the right checksum", async () => {
-      const server = Bun.spawn([
-        ...inSwitch(),
-        "busybox",
-        "httpd",
-        "-f",
-        "-p",
-        "8000",
-        "-h",
-        dirname(binaryPath),
-      ]);
+      symlinkSync(binaryPath, cloud("muster"));
+      writeFileSync(cloud("damaged"), "not the executable");
+      const server = Bun.spawn([...inSwitch(), "busybox", "httpd", "-f", "-p", "8000", "-h", cloud()]);
       try {
         const sum = new Bun.CryptoHasher("sha256").update(readFileSync(binaryPath)).digest("hex");
         const userData = await muster(
           `invite --cloud-init --url http://10.99.255.254:8000/muster --sha256 ${sum} -- --zone b`,
         );
         expect(Object.keys(parse(userData))).toEqual(["package_update", "packages", "write_files", "runcmd"]);
-        expect(await boot("n3", userData.replace(sum, "0".repeat(64))).catch(String)).toContain("FAILED");
+        expect(await boot("n3", userData.replace(":8000/muster", ":8000/damaged")).catch(String)).toContain(
+          "FAILED",
+        );
         await fleet.lab("exec", "n3", "--", "test", "!", "-e", "/usr/local/bin/muster");
         await Promise.all([checkSchema(userData), boot("n3", userData)]);
         await waitFor("n3 is alive", async () =>

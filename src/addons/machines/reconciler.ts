@@ -46,7 +46,7 @@ export class Reconciler {
 
   /** Performs at most one action. Returns false if there was nothing to do. */
   async step(): Promise<boolean> {
-    this.#state = await this.#ports.load();
+    this.#setState(await this.#ports.load());
     const fleet = await this.#ports.observe();
     // A hook takes long enough for the fleet to change.
     const { nodes, deployments } = (await this.#refreshList(fleet)) ? await this.#ports.observe() : fleet;
@@ -79,7 +79,12 @@ export class Reconciler {
     const key = machines.map((one) => `${one.name} ${up.includes(one)} ${one.phase === "deleted"}`).join();
     const last = this.#listing;
     const isStable = up.length === machines.length && last?.names !== undefined;
-    if (last?.key === key && (isStable || this.#ports.now() < last.atMs + this.#retryMs)) return false;
+    // A deleted machine rarely reappears, and each call creates a deployment.
+    const isGone = ({ name, phase }: Machine): boolean =>
+      ["deleted", "missing"].includes(phase) && last?.names?.includes(name) === false;
+    const isQuiet = machines.some(isGone) && machines.every((one) => up.includes(one) || isGone(one));
+    const periodMs = (isQuiet ? 10 : 1) * this.#retryMs;
+    if (last?.key === key && (isStable || this.#ports.now() < last.atMs + periodMs)) return false;
     const names = await this.#attempt("list", async () => {
       const words: readonly string[] =
         (await this.#ports.hook(["list"])).toLowerCase().match(/[\w-]+/g) ?? [];
@@ -149,7 +154,6 @@ export class Reconciler {
     const { id, userData } = await this.#ports.invite(name);
     const machine: Machine = { name, phase: "creating", sinceMs: this.#ports.now(), invite: id };
     await this.#save({ machines: [...this.#state.machines, machine] });
-    this.#ports.log(`${name}: creating`);
     await this.#ports.hook(["create", name], userData).then(
       () => this.#update(machine, { phase: "joining", sinceMs: machine.sinceMs }),
       (error: unknown) => this.#giveUp(machine, `create failed: ${errorMessage(error)}`),
@@ -169,11 +173,18 @@ export class Reconciler {
       ...rest,
       machines: this.#state.machines.map((one) => (one.name === next.name ? next : one)),
     });
-    if (isNewPhase) this.#ports.log(`${next.name}: ${next.phase}`);
   }
 
   async #save(change: Partial<State>): Promise<void> {
     await this.#ports.save({ ...this.#state, ...change });
-    this.#state = { ...this.#state, ...change };
+    this.#setState({ ...this.#state, ...change });
+  }
+
+  /** Logs new phases. A load can reveal one, because a write that timed out may have succeeded. */
+  #setState(state: State): void {
+    for (const { name, phase } of state.machines)
+      if (this.#state.machines.find((one) => one.name === name)?.phase !== phase)
+        this.#ports.log(`${name}: ${phase}`);
+    this.#state = state;
   }
 }
