@@ -308,6 +308,19 @@ test("a machine stays while it is cordoned or has a leftover volume", async () =
   expect(model.deployments.get("web")?.on).toEqual(["m1"]);
 });
 
+test("an unneeded machine stays for a replica that the scheduler has yet to place on it", async () => {
+  const model = await shrinkable();
+  model.deployments.clear();
+  model.deploy("filler", 2);
+  await model.run(9);
+  model.accepts = () => false;
+  model.deploy("late", 1);
+  await model.run(3);
+  model.accepts = () => true;
+  await model.run(1);
+  expect(model.deployments.get("late")?.on).toEqual(["m1"]);
+});
+
 test("a dead machine is never deleted, and counts towards max until list omits it", async () => {
   const model = full();
   model.deploy("web", 6);

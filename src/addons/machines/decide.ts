@@ -21,6 +21,8 @@ import type { Machine, Settings, State } from "./state.ts";
 
 const drainTimeoutMs = 600_000;
 const backoffMsMax = 1_800_000;
+/** How long a machine must pass over a replica to count as refusing it. The scheduler retries with a delay. */
+const refusalMs = 300_000;
 const deleteAgainMs = 60_000;
 /** How long a name is remembered, in case the machine appears late in the cloud. */
 const keptMs = { deleted: 3_600_000, missing: 7 * 86_400_000 } as const;
@@ -115,6 +117,10 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
         next: "start the machine, or delete it in the cloud",
       });
     if (node === undefined || !isUnneeded(node, nodes, deployments)) continue;
+    const expected = pending
+      .filter(({ spec }) => fits(binOf(node, deployments), spec))
+      .filter((view) => !hasLasted(`${machine.name} ${versionKey(view)}`, refusalMs));
+    if (expected.length > 0) continue;
     if (
       !hasLasted(machine.name, settings.downAfterMs) ||
       !isSettled ||
