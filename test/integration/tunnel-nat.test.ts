@@ -59,10 +59,10 @@ describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wiregua
       );
       return router;
     };
-    const startAgent = async (node: RigNode): Promise<void> => {
+    const startAgent = async (node: RigNode, use: "on" | "auto" = "on"): Promise<void> => {
       (tunnels.get(node) ?? node.tunnel).close();
       const keyPath = join(directory, `key-${node.number}`);
-      tunnels.set(node, rig.reopen(node, undefined, { link: linkOf(node), use: "on", keyPath }));
+      tunnels.set(node, rig.reopen(node, undefined, { link: linkOf(node), use, keyPath }));
       await tunnelOf(node).join(node.place);
     };
     const configure = async (node: RigNode): Promise<void> => {
@@ -115,6 +115,22 @@ describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wiregua
           undefined
         );
       });
+
+    test("auto starts wireguard-go only for an outbound-only peer that has WireGuard", async () => {
+      directory = mkdtempSync(join(tmpdir(), "muster-nat-"));
+      rig = await makeTunnelRig(2);
+      const [reachable, home] = rig.nodes;
+      for (const node of rig.nodes) await startAgent(node, "auto");
+      const keyOf = (node: RigNode) => tunnelOf(node).state().key;
+      // The key exists from the start if the kernel has WireGuard.
+      const before = keyOf(reachable);
+      const peer = { ...home.peer, address: "", nat: "remote" } as const;
+      await tunnelOf(reachable).setPeers([peer]);
+      expect(keyOf(reachable)).toBe(before);
+      await tunnelOf(home).setPeers([{ ...reachable.peer, nat: "local" }]);
+      await tunnelOf(reachable).setPeers([{ ...peer, key: defined(keyOf(home), "a key") }]);
+      expect(keyOf(reachable)).toBeDefined();
+    });
 
     test("relays between homes with random ports through a host that forwards nothing, and sends no plain VXLAN", async () => {
       await start(async ([relay, a, b]) => {

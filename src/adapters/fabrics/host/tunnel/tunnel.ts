@@ -226,7 +226,10 @@ export class Tunnel {
     const { node } = this.#joined();
     this.#advertised = peers;
     this.#absent = absent;
-    const crossesNat = peers.some(({ nat }) => nat !== undefined);
+    // An outbound-only peer without WireGuard is no reason to slow down the other paths with wireguard-go.
+    const crossesNat = peers.some(({ nat, key }) =>
+      nat === "remote" ? key !== undefined : nat !== undefined,
+    );
     if (crossesNat && this.#encryption?.require() === true) {
       await this.#encryption.ensure(this.#mtuBytes);
       this.#watch.ignoring(() => this.#ensureDevices(this.#joined()));
