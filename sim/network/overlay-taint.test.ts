@@ -1,6 +1,10 @@
 /** The taint `no-overlay` of an outbound-only node. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { formatSchedulingReasons } from "../../src/format/event-cause.ts";
 import { defined } from "../../src/model/assert.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { DeploymentView } from "../../src/model/views.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { outageMs } from "../../src/node/network/nat/overlay-taint.ts";
 import { templateOf } from "../workloads/profile.ts";
@@ -68,4 +72,117 @@ test("only a long outage brings the taint back, and an agent restart does not ch
   expect(await world.until(isTainted, outageMs + 2_000)).toBe(true);
   restart();
   expect(await world.until(() => !isTainted(), 10_000)).toBe(false);
+});
+
+const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
+const atHome = () => [`node=${world.node(3).name}`];
+const runningAtHome = (): readonly string[] =>
+  world
+    .running()
+    .filter(({ node }) => node === world.node(3))
+    .map(({ deployment, promise }) => `${deployment} ${promise}`)
+    .toSorted();
+
+let requests = 0;
+
+function declare(name: string, more: Partial<DeploymentSpec>) {
+  const spec = {
+    namespace: "default",
+    name,
+    replicas: 1,
+    template: singleContainer({ image: "web" }),
+    ...more,
+  };
+  return world.settle(
+    agent(1).deployments.declare(spec, { requestId: `r${(requests += 1)}`, createOnly: false }),
+    5_000,
+  );
+}
+
+async function inspect(name: string): Promise<DeploymentView> {
+  const found = await world.settle(agent(1).deployments.inspect({ namespace: "default", name }), 5_000);
+  return defined(found?.ok === true ? found.value : undefined, name);
+}
+
+/** Starts replicas at home that cannot move, and returns them. */
+async function startUnmovable(): Promise<readonly string[]> {
+  await world.boot();
+  await world.run(5_000);
+  await declare("pinned", { place: { on: atHome() }, guarantee: "exclusive" });
+  await declare("db", { place: { prefer: atHome() }, template: singleContainer({ image: "web", mounts }) });
+  await declare("collector", { place: { everywhere: true } });
+  await world.run(5_000);
+  expect(runningAtHome()).toHaveLength(3);
+  return runningAtHome();
+}
+
+test("a minute without any relay stops no replica at home", async () => {
+  const before = await startUnmovable();
+  for (const index of [1, 2]) world.powerOff(world.node(index));
+  blockUdp(true);
+  await world.run(60_000);
+  for (const index of [1, 2]) void world.startAgent(world.node(index));
+  await world.run(10_000);
+  expect(isTainted()).toBe(false);
+  blockUdp(false);
+  await world.run(20_000);
+  expect(runningAtHome()).toEqual(before);
+});
+
+test("the taint moves the replicas that can move, and stops no other", async () => {
+  const before = await startUnmovable();
+  await declare("mobile", { place: { prefer: atHome() } });
+  expect(await world.until(() => runningAtHome().length === 4, 10_000)).toBe(true);
+  blockUdp(true);
+  await world.run(outageMs + 20_000);
+  expect(isTainted()).toBe(true);
+  expect(runningAtHome()).toEqual(before);
+});
+
+test("the taint does not block the update of a deployment that runs everywhere", async () => {
+  await startUnmovable();
+  blockUdp(true);
+  await world.run(outageMs + 5_000);
+  const collectors = () => world.running().filter(({ deployment }) => deployment === "default/collector");
+  const old = collectors().map(({ promise }) => promise);
+  const updated = () => collectors().filter(({ promise }) => !old.includes(promise)).length;
+  await declare("collector", {
+    place: { everywhere: true },
+    template: singleContainer({ image: "web", env: { A: "1" } }),
+  });
+  expect(await world.until(() => updated() === 2, 120_000)).toBe(true);
+  blockUdp(false);
+  expect(await world.until(() => updated() === 3, 120_000)).toBe(true);
+});
+
+test("a short taint does not discard the second copy of a volume", async () => {
+  await world.boot();
+  await world.run(5_000);
+  await declare("db", {
+    place: { prefer: ["node=n1", ...atHome()] },
+    template: singleContainer({ image: "web", mounts }, { copies: 2 }),
+    storageBytes: 64 * 1024 * 1024,
+  });
+  await world.run(10_000);
+  const copies = async () => JSON.stringify((await inspect("db")).copies);
+  expect(await copies()).toContain('"n3"');
+  blockUdp(true);
+  await world.run(outageMs + 30_000);
+  expect(await copies()).toContain('"n3"');
+  expect(await copies()).not.toContain('"n2"');
+});
+
+test("a deployment for a node that has just joined waits until the taint is gone", async () => {
+  blockUdp(true);
+  await world.boot();
+  await world.run(2_000);
+  const declared = await declare("pinned", { place: { on: atHome() } });
+  expect(declared).toMatchObject({ ok: true });
+  expect(await declare("nowhere", { place: { on: ["disk=ssd"] } })).toMatchObject({ ok: false });
+  await world.run(2_000);
+  const { obstacles, unplaced } = await inspect("pinned");
+  expect(obstacles).toMatchObject([{ isLasting: false }]);
+  expect(formatSchedulingReasons(unplaced)).toContain("muster net");
+  blockUdp(false);
+  expect(await world.until(() => runningAtHome().length === 1, 5_000)).toBe(true);
 });

@@ -159,6 +159,7 @@ const reasons: Table = {
   "all replicas have a place": "all replicas are scheduled",
   "no node could be asked": "no node is available",
   "no answer to the call": "did not respond to the request for offers",
+  "tainted no-overlay": "has the taint no-overlay (muster net shows why)",
   "leaves the fleet": "is leaving the fleet",
   "takes nothing new until {*command}": "is cordoned until {*command}",
   "takes nothing of the namespace {name}": "does not accept the namespace {name}",

@@ -4,7 +4,7 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { isSameName } from "../fleet/member.ts";
-import type { LabelsAndTaints } from "../fleet/labels-and-taints.ts";
+import { noOverlayTaint, type LabelsAndTaints } from "../fleet/labels-and-taints.ts";
 import { isVm, neededRuntime, type RuntimeLabel } from "../runtimes/advertised.ts";
 import type { RuntimeChoice, RuntimeKind } from "../runtimes/runtime-table.ts";
 
@@ -135,6 +135,14 @@ interface PlacedSpec {
 
 export function specMisfit({ place, template }: PlacedSpec, site: Site): string | undefined {
   return misfit(place, site, neededRuntime(template));
+}
+
+/** Returns the node as it will be without the taint `no-overlay`, which the node removes by itself. */
+export function withOverlay(site: Site): Site {
+  const { labelsAndTaints } = site;
+  if (labelsAndTaints?.taints.includes(noOverlayTaint) !== true) return site;
+  const taints = labelsAndTaints.taints.filter((taint) => taint !== noOverlayTaint);
+  return { ...site, labelsAndTaints: { ...labelsAndTaints, taints } };
 }
 
 export function specPreference({ place, template }: PlacedSpec, site: Site): number {

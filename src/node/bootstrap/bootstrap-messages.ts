@@ -121,7 +121,7 @@ export function waitingNote(
   { refusals, offers, awaited }: OfferResults,
 ): string {
   const { lines } = policy.explain(refusals, offers, placementRequestFor(deployment, spec));
-  const away = awaited.length === 0 ? [] : [`suitable but not responding: ${awaited.slice(0, 5).join(", ")}`];
+  const away = awaited.length === 0 ? [] : [`suitable but not available: ${awaited.slice(0, 5).join(", ")}`];
   const unscheduled = spec.replicas - placeable;
   return `${unscheduled} of ${counted(spec.replicas, "replica")} ${unscheduled === 1 ? "is" : "are"} not scheduled yet: ${[...lines.map(formatShortage), ...away].join("; ")}`;
 }

@@ -6,8 +6,9 @@ import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-pol
 import { resourceRefusal } from "../../core/placement/quote.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import { noOverlayTaint } from "../../model/fleet/labels-and-taints.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
-import { misfit } from "../../model/scheduling/constraints.ts";
+import { misfit, withOverlay } from "../../model/scheduling/constraints.ts";
 import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { callNeedsOf } from "../../model/deployment/template.ts";
@@ -33,7 +34,8 @@ export interface OfferResults {
   /** All nodes that responded, those with offers first. */
   readonly respondents: readonly NodeId[];
   /**
-   * Names of machines that are down or unresponsive, but would be suitable according to their last gossip.
+   * Names of machines that are down, unresponsive or outside the overlay, but would be suitable according to
+   * their last gossip.
    */
   readonly awaited: readonly string[];
   /** The error of the first call that failed. */
@@ -92,10 +94,15 @@ export async function requestOffers(
   // A published port is reserved on all machines. If one machine reports it as taken, waiting for others
   // cannot help.
   const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
+  const lacksOverlay = (id: NodeId): boolean =>
+    refusals.some(({ node, detail }) => node === id && detail === `tainted ${noOverlayTaint}`);
   const awaited = ports.membership
     .allKnownMembers()
     .map((member) => withEffectiveStatus(member, ports.peers.self))
-    .filter(({ id, status }) => !responses.has(id) && (status !== "alive" || first.includes(id)))
+    .filter(
+      ({ id, status }) =>
+        lacksOverlay(id) || (!responses.has(id) && (status !== "alive" || first.includes(id))),
+    )
     .filter((member) => !isHopeless && wouldFit(member, request));
   return {
     awaited: awaited.map(({ name }) => name).toSorted(),
@@ -130,7 +137,7 @@ function wouldFit(
   };
   return (
     !lacksRuntime(site, runtime) &&
-    misfit(place, site, runtime) === undefined &&
+    misfit(place, withOverlay(site), runtime) === undefined &&
     resourceRefusal(id, capacity, resources) === undefined
   );
 }

@@ -4,7 +4,7 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import { specMisfit, mostPerNode } from "../../../model/scheduling/constraints.ts";
+import { isEverywhere, specMisfit, mostPerNode, withOverlay } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { KnownFleet } from "../fleet.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
@@ -14,19 +14,34 @@ import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
  * Returns a readable reason for each misplaced promise. Rules that only the node itself can evaluate are not
  * checked.
  */
-function misplaced({ spec, promises }: CohortState, fleet: KnownFleet): ReadonlyMap<PromiseId, string> {
+function misplaced(
+  { spec, promises, templateHash }: CohortState,
+  fleet: KnownFleet,
+): ReadonlyMap<PromiseId, string> {
   const found = new Map<PromiseId, string>();
   const most = mostPerNode(spec.place, deploymentName(spec));
   const serving = [...promises.values()].filter(isServing);
   // If a node has too many replicas, the lowest slots stay.
   const inOrder = most === Infinity ? serving : serving.toSorted((a, b) => a.replica - b.replica);
   const counts = new Map<NodeId, number>();
-  for (const { id, node } of inOrder) {
+  // A replica outside the overlay still serves its own machine, so it leaves only if it can run elsewhere.
+  // With `everywhere` it never can, and leaves only if it would block an update.
+  const leavesWithoutOverlay = (promise: PromiseRecord): boolean =>
+    isEverywhere(spec.place)
+      ? promise.templateHash !== templateHash
+      : fleet.alive
+          .values()
+          .some(
+            (one) => one.isLeaving !== true && one.isClosed !== true && specMisfit(spec, one) === undefined,
+          );
+  for (const promise of inOrder) {
+    const { id, node } = promise;
     const site = fleet.alive.get(node);
     if (site === undefined) continue;
     const count = (counts.get(node) ?? 0) + 1;
     counts.set(node, count);
-    const why = specMisfit(spec, site);
+    let why = specMisfit(spec, site);
+    if (why !== undefined && !leavesWithoutOverlay(promise)) why = specMisfit(spec, withOverlay(site));
     if (why !== undefined) found.set(id, `${site.name} is ${why}`);
     else if (count > most) found.set(id, `${site.name} has as many others as may be on a machine`);
   }

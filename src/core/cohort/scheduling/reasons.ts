@@ -10,7 +10,7 @@ import {
   type CommonRefusal,
   type Obstacle,
 } from "../../../model/scheduling/unschedulable.ts";
-import { specMisfit } from "../../../model/scheduling/constraints.ts";
+import { specMisfit, withOverlay } from "../../../model/scheduling/constraints.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { nodeName } from "../fleet.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
@@ -52,7 +52,8 @@ export function refusedData(
   const site = fleet.alive.get(node);
   // A placement refusal is permanent only if the node's labels or taints cause it. A conflict with other
   // replicas on the node is temporary.
-  const unfit = refusal.reason === "place" && site !== undefined ? specMisfit(state.spec, site) : undefined;
+  const unfit =
+    refusal.reason === "place" && site !== undefined ? specMisfit(state.spec, withOverlay(site)) : undefined;
   const name = nodeName(fleet, node);
   const obstacle = {
     ...({ kind: "data-refused", nodeName: name, replicas } as const),
@@ -86,7 +87,9 @@ export function noPlace(
   }));
   const isAnyAway =
     fleet.suspect.size > 0 || [...fleet.dead.values()].some(({ hasLeft }) => hasLeft !== true);
-  const fits = [...fleet.alive.values()].some((site) => specMisfit(state.spec, site) === undefined);
+  const fits = [...fleet.alive.values()].some(
+    (site) => specMisfit(state.spec, withOverlay(site)) === undefined,
+  );
   return {
     key,
     lines,

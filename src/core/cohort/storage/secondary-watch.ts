@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { specMisfit } from "../../../model/scheduling/constraints.ts";
+import { specMisfit, withOverlay } from "../../../model/scheduling/constraints.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import type { Instant } from "../../machine.ts";
@@ -122,7 +122,9 @@ export class SecondaryWatch {
     const site = fleet.alive.get(secondary);
     const { hasLeft, isForgotten } = fleet.dead.get(secondary) ?? {};
     if (site?.isLeaving === true || hasLeft === true || isForgotten === true) return 0;
-    if (site !== undefined && specMisfit(state.spec, site) !== undefined) return options.unfitGraceMs;
+    // Replication uses the connections between agents, and so needs no overlay.
+    if (site !== undefined && specMisfit(state.spec, withOverlay(site)) !== undefined)
+      return options.unfitGraceMs;
     const kind = this.#response?.kind;
     if (moveReason !== undefined && (kind === "refusal" || site?.isClosed === true || isLost(secondary)))
       return 0;
