@@ -19,6 +19,8 @@ beforeEach(() => {
     link: lanLink,
     runtimeFailures: 0,
     log: logDefaults,
+    // An isolated node then takes longer than `outageMs` to declare its relays dead.
+    failureTimeoutFactor: 4,
   });
 });
 afterEach(() => world.close());
@@ -121,6 +123,11 @@ test("a minute without any relay stops no replica at home", async () => {
   for (const index of [1, 2]) world.powerOff(world.node(index));
   blockUdp(true);
   await world.run(60_000);
+  expect(
+    agent(3)
+      .fleet.nodes()
+      .flatMap(({ taints = [] }) => taints),
+  ).toEqual([]);
   for (const index of [1, 2]) void world.startAgent(world.node(index));
   await world.run(10_000);
   expect(isTainted()).toBe(false);

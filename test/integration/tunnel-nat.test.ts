@@ -118,7 +118,7 @@ describe.if(canRun("the tunnel through NAT", [...networkPrograms, "wg", "wiregua
 
     test("auto starts wireguard-go only for an outbound-only peer that has WireGuard", async () => {
       directory = mkdtempSync(join(tmpdir(), "muster-nat-"));
-      rig = await makeTunnelRig(2);
+      rig = await makeTunnelRig(4);
       const [reachable, home] = rig.nodes;
       for (const node of rig.nodes) await startAgent(node, "auto");
       const keyOf = (node: RigNode) => tunnelOf(node).state().key;

@@ -49,7 +49,11 @@ export class NatTraversal {
   async observe(): Promise<void> {
     if (!this.#taint.isOutboundOnly) return this.#endpoints.setRelayed(new Map());
     const view = await this.#ports.overlay.view();
-    this.#taint.observe(view, this.#peers);
+    const { membership, peers } = this.#ports;
+    // A suspect relay does not count, because an isolated node is slow to declare others dead.
+    const relays = membership.record(peers.self)?.meta.relays ?? [];
+    const hasLiveRelay = relays.some((relay) => membership.record(relay)?.status === "alive");
+    this.#taint.observe(view, this.#peers, hasLiveRelay);
     const paths = this.#taint.isTainted ? [] : (view.paths ?? []);
     this.#endpoints.setRelayed(
       new Map(paths.flatMap(({ node, relay }) => (relay ? [[node, relay.node]] : []))),

@@ -55,13 +55,13 @@ export class OverlayTaint {
   }
 
   /** Updates the taint of an outbound-only node. `view` must reflect `peers`. */
-  observe(view: View, peers: readonly OverlayPeer[]): void {
+  observe(view: View, peers: readonly OverlayPeer[], hasLiveRelay: boolean): void {
     if (!this.isOutboundOnly) return;
     const now = this.#ports.clock.now();
     const hasReply =
       view.paths?.some(({ nat, roundTripMs }) => nat === "local" && roundTripMs !== undefined) === true;
-    // Without a live reachable node, the outage is that of the whole line, and says nothing about UDP.
-    const isOutage = !hasReply && !this.isTainted && peers.some(({ nat }) => nat === "local");
+    // Without a live relay, the outage is that of the whole line, and says nothing about UDP.
+    const isOutage = !hasReply && !this.isTainted && hasLiveRelay && peers.some(({ nat }) => nat === "local");
     this.#deadline = isOutage ? Math.min(this.#deadline, now + outageMs) : Infinity;
     if (hasReply) this.#set(false);
     else if (isOutage && (now >= this.#deadline || ownProblem(view) !== undefined)) this.#set(true);
