@@ -46,3 +46,36 @@ test.each(seeds(2, 6))(
     }
   },
 );
+
+test("a machine behind NAT takes a floating IP only if a constraint selects it", async () => {
+  const world = new World({
+    seed: 1,
+    nodes: 3,
+    behindNat: [2, 3],
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+  });
+  try {
+    await world.boot();
+    await world.run(5_000);
+    for (const index of [2, 3]) world.node(index).networks = subnet;
+    const { deployments } = defined(world.node(1).agent, "an agent");
+    const image = templateOf("web", 0).containers[0]?.image ?? "";
+    const template = {
+      ...singleContainer({ image }, { networkMode: "host" }),
+      floatingIp: { address: "192.0.2.100" },
+    };
+    const spec = { namespace: "default", name: "floating", replicas: 1, template };
+    const refused = await world.settle(
+      deployments.declare(spec, { requestId: "r1", createOnly: true }),
+      10_000,
+    );
+    expect(JSON.stringify(refused)).toContain("only if on= selects its site");
+    const placed = { ...spec, place: { on: ["node=n3"] } };
+    await world.settle(deployments.declare(placed, { requestId: "r2", createOnly: true }), 10_000);
+    expect(await world.until(() => world.running()[0]?.node.name === "n3", 60_000)).toBe(true);
+  } finally {
+    await world.close();
+  }
+});

@@ -43,6 +43,7 @@ export interface OffersPorts extends PreparationsPorts {
   };
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly machineNetwork: { readonly interfaces: () => readonly InterfaceAddress[] };
+  readonly membership: { readonly own: { readonly isOutboundOnly: boolean } };
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
   readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
@@ -100,7 +101,7 @@ export class Offers {
     readonly storage?: StorageNeed;
   }): Promise<PreparationResponse> {
     const unfit =
-      this.#missingSubnet(template) ??
+      this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
       (await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) }));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
@@ -129,9 +130,14 @@ export class Offers {
   }
 
   /** Returns a refusal if this node cannot take the replica's floating IP. */
-  #missingSubnet({ floatingIp }: Pick<PlacementRequest, "floatingIp">): Refusal | undefined {
-    const { promiseTable, machineNetwork } = this.#ports;
-    const detail = floatingIp && floatingIpRefusal(floatingIp, machineNetwork.interfaces());
+  #missingSubnet({ floatingIp, place }: Pick<PlacementRequest, "floatingIp" | "place">): Refusal | undefined {
+    if (floatingIp === undefined) return undefined;
+    const { promiseTable, machineNetwork, membership } = this.#ports;
+    // Different sites often use the same private subnet, so only the user knows which site is meant.
+    const isAmbiguous = membership.own.isOutboundOnly && (place?.on ?? []).length === 0;
+    const detail =
+      floatingIpRefusal(floatingIp, machineNetwork.interfaces()) ??
+      (isAmbiguous ? "a machine behind NAT takes a floating IP only if on= selects its site" : undefined);
     return detail === undefined ? undefined : { node: promiseTable.summary().node, reason: "place", detail };
   }
 

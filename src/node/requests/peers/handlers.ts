@@ -46,7 +46,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
-  readonly membership: { readonly isNew: boolean };
+  readonly membership: OffersPorts["membership"] & { readonly isNew: boolean };
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
