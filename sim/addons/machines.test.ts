@@ -7,7 +7,7 @@ import { requestOf } from "../../src/model/deployment/template.ts";
 import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { settingsOf } from "../../src/addons/machines/machines.ts";
 import { Reconciler, type Ports } from "../../src/addons/machines/reconciler.ts";
-import type { State } from "../../src/addons/machines/state.ts";
+import type { Machine, State } from "../../src/addons/machines/state.ts";
 
 const gib = 2 ** 30;
 const values = {
@@ -27,7 +27,9 @@ const settings = parsed.value;
 class Model {
   nowMs = 0;
   state: State = { machines: [], refused: [] };
-  readonly nodes = new Map<string, Pick<NodeView, "status" | "condition">>([["base", { status: "alive" }]]);
+  readonly nodes = new Map<string, Pick<NodeView, "status" | "condition" | "relays">>([
+    ["base", { status: "alive" }],
+  ]);
   readonly deployments = new Map<string, { view: DeploymentView; on: (string | undefined)[] }>();
   /** The cloud's machines, with the time at which each joins. */
   readonly cloud = new Map<string, number>();
@@ -367,4 +369,68 @@ test("delete is repeated after a failure, and when the machine reappears", async
   model.cloud.set("m1", Infinity);
   await model.run(11);
   expect(model.cloud.size).toBe(0);
+});
+
+test("machines that a lost store has forgotten are reported, count towards max, and are not deleted", async () => {
+  const model = full();
+  const forgotten = ["machines-0123abcd", "machines-4567abcd"];
+  for (const name of [...forgotten, "machines-big-0123abcd", "machines-db"]) model.cloud.set(name, Infinity);
+  model.deploy("web", 6);
+  await model.run(30);
+  expect([model.created, model.cloud.size]).toEqual([["m1"], 5]);
+  expect(model.problems).toContain(`no record of ${forgotten.join(", ")}`);
+  for (const name of forgotten) model.cloud.delete(name);
+  await model.run(15);
+  expect([model.created.length, model.problems]).toEqual([3, ""]);
+});
+
+test.each<Pick<Machine, "phase" | "node">>([
+  { phase: "creating" },
+  { phase: "joining" },
+  { phase: "leaving", node: "old" },
+])("a machine that a restored backup records as %j is not deleted", async (record) => {
+  const model = full();
+  model.state = { machines: [{ name: "old", sinceMs: -86_400_000, ...record }], refused: [] };
+  model.cloud.set("old", Infinity);
+  await model.run(30);
+  expect([...model.cloud.keys()]).toEqual(["old"]);
+  expect(model.problems).toContain("old is down");
+});
+
+test("a machine that comes back before its deletion is not deleted", async () => {
+  const model = await shrinkable();
+  model.hasData = true;
+  model.state = { machines: [{ name: "m1", node: "m1", phase: "deleting", sinceMs: 0 }], refused: [] };
+  await model.run(30);
+  expect([[...model.cloud.keys()], model.nodes.get("m1")]).toEqual([["m1"], { status: "alive" }]);
+});
+
+test("a delete that succeeds without deleting the machine is reported", async () => {
+  const model = Object.assign(await shrinkable(), { format: () => "m1" });
+  await model.run(30);
+  expect(model.problems).toContain("m1 still exists");
+});
+
+test("a machine stays while it is the only relay of an outbound-only machine", async () => {
+  const model = await shrinkable();
+  model.nodes.set("home", { status: "alive", relays: ["m1"] });
+  await model.run(30);
+  expect(model.deployments.get("web")?.on).toEqual(["m1"]);
+  model.nodes.set("home", { status: "alive", relays: ["m1", "base"] });
+  await model.run(15);
+  expect(model.cloud.size).toBe(0);
+});
+
+test.each<[string, Partial<NodeView>, number]>([
+  ["is suspect", { status: "suspect" }, 2],
+  ["has no overlay network yet", { taints: ["no-overlay"] }, 2],
+  ["reports a condition for a moment", { condition: "stalled" }, 0.4],
+])("a new machine that %s is not doubled", async (_what, node, minutes) => {
+  const model = Object.assign(full(), { bootMs: Infinity });
+  model.deploy("web", 1);
+  await model.run(3);
+  model.accepts = () => false;
+  model.nodes.set("m1", { status: "alive", ...node });
+  await model.run(minutes);
+  expect(model.created).toEqual(["m1"]);
 });

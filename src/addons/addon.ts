@@ -104,6 +104,8 @@ export interface Addon {
    * user who installs it.
    */
   readonly hint?: (context: InstallContext, client: MusterClient) => string | Promise<string>;
+  /** Returns the warning that `muster remove` prints about resources that outlive the add-on, if any do. */
+  readonly leftovers?: (self: Instance, client: MusterClient) => Promise<string | undefined>;
   /**
    * Runs the add-on. Must resolve soon after `signal` aborts. If the promise rejects, the error is printed
    * and the replica restarts.

@@ -6,6 +6,8 @@ import type { MachineType } from "../../client/provisioning/machine-type.ts";
 import { heldOn } from "../../client/waiting/drained.ts";
 import { deploymentName, type DeploymentSpec, type Resources } from "../../model/deployment/spec.ts";
 import { localVolumeMountsOf, needsOf, requestOf } from "../../model/deployment/template.ts";
+import { noOverlayTaint } from "../../model/fleet/labels-and-taints.ts";
+import type { LoadedImage } from "../../model/images/loaded-image.ts";
 import { portsConflict, placeOf } from "../../model/network/host-port.ts";
 import { lacksRuntime } from "../../model/runtimes/advertised.ts";
 import { nodeRuntimes } from "../../model/runtimes/runtime-table.ts";
@@ -28,11 +30,16 @@ export interface Bin {
 
 const isPlaced = ({ phase }: ReplicaView): boolean => !["completed", "stopped", "broken"].includes(phase);
 
-export function binOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
+function binOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
   const replicas = deployments.flatMap(({ replicas, spec }) =>
     replicas.filter((one) => one.node === node.id && isPlaced(one)).map(() => spec),
   );
   return { node, free: node.free, replicas };
+}
+
+/** Returns a created machine without the taint `no-overlay`, which another such machine would get too. */
+export function poolBinOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
+  return binOf({ ...node, taints: (node.taints ?? []).filter((one) => one !== noOverlayTaint) }, deployments);
 }
 
 /** Returns a new machine, with the replicas that run on every machine. */
@@ -99,11 +106,16 @@ export function versionKey({ spec, templateHash }: DeploymentView): string {
   return `${deploymentName(spec)} ${templateHash} ${placeText(spec.place)}`;
 }
 
-export const isSchedulable = ({ status, condition }: NodeView): boolean =>
+const isSchedulable = ({ status, condition }: NodeView): boolean =>
   status === "alive" && condition === undefined;
 
-/** Returns whether a node has data, a running job, or a replica that a drain does not move. */
-export function isPinned(node: NodeView, deployments: readonly DeploymentView[]): boolean {
+/** Returns whether a node has data, a running job or a replica that a drain does not move, or is a sole relay. */
+export function isPinned(
+  node: NodeView,
+  nodes: readonly NodeView[],
+  deployments: readonly DeploymentView[],
+): boolean {
+  if (nodes.some(({ status, relays }) => status !== "left" && relays?.join() === node.name)) return true;
   return deployments.some((view) => {
     const data = [...(view.homes ?? []), ...(view.copies ?? []).flatMap(({ copies }) => copies)];
     if (data.some((one) => one.node === node.id)) return true;
@@ -125,7 +137,7 @@ export function isUnneeded(
   nodes: readonly NodeView[],
   deployments: readonly DeploymentView[],
 ): boolean {
-  if (!isSchedulable(node) || isPinned(node, deployments)) return false;
+  if (!isSchedulable(node) || isPinned(node, nodes, deployments)) return false;
   const bins = nodes
     .filter((one) => one !== node && isSchedulable(one))
     .map((one) => binOf(one, deployments));
@@ -141,6 +153,7 @@ export function nodesWithoutData(
     unreachable,
   }: { readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] },
   deployments: readonly DeploymentView[],
+  images: readonly LoadedImage[],
 ): readonly string[] {
   const caches = deployments.flatMap(({ spec }) =>
     localVolumeMountsOf(spec.template).flatMap(({ cache, volume }) =>
@@ -152,6 +165,8 @@ export function nodesWithoutData(
       volumes.every((one) => caches.includes(`${one.namespace}/${one.name}/${one.volume}`)),
     )
     .filter(({ nodeName }) => !unreachable.includes(nodeName))
+    .filter(({ oldCopies = [] }) => oldCopies.every(({ movedTo }) => movedTo !== undefined))
+    .filter(({ nodeName }) => !images.some((image) => image.nodes.join() === nodeName))
     .map(({ node }) => node)
     .filter((node) => !promises.some((one) => one.node === node && one.unnamedData !== undefined));
 }

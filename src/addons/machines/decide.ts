@@ -5,14 +5,13 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeView } from "../../model/views.ts";
 import {
-  binOf,
   fits,
   isPinned,
-  isSchedulable,
   isUnneeded,
   largestFirst,
   newBin,
   pendingCount,
+  poolBinOf,
   replicasToMove,
   reserve,
   versionKey,
@@ -24,6 +23,9 @@ const backoffMsMax = 1_800_000;
 /** How long a machine must pass over a replica to count as refusing it. The scheduler retries with a delay. */
 const refusalMs = 300_000;
 const deleteAgainMs = 60_000;
+const deleteTimeoutMs = 600_000;
+/** A phase that is this long past its timeout may come from a backup, so the machine may have got data since. */
+const staleMs = 900_000;
 /** How long a name is remembered, in case the machine appears late in the cloud. */
 const keptMs = { deleted: 3_600_000, missing: 7 * 86_400_000 } as const;
 
@@ -57,6 +59,14 @@ export function nodeOf({ name, node }: Machine, nodes: readonly NodeView[]): Nod
   return nodes.find((one) => (node === undefined ? one.name === name : one.id === node));
 }
 
+/** Returns the listed machines that have a name of this add-on but no record, as after the loss of the store. */
+export function orphansOf({ name }: Settings, { machines }: State, listed: readonly string[] = []): string[] {
+  return [...new Set(listed)]
+    .filter((word) => /^(.+)-[\da-f]{8}$/.exec(word)?.[1] === name)
+    .filter((word) => !machines.some((one) => one.name === word))
+    .toSorted();
+}
+
 export function decide(settings: Settings, state: State, seen: Observation, before: Timers): Decision {
   const { nowMs, nodes, listed } = seen;
   const { machines, failure } = state;
@@ -70,8 +80,10 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
     return nowMs - sinceMs >= ms;
   };
 
-  const joined = machines.flatMap((one) => nodeOf(one, nodes) ?? []).filter(isSchedulable);
-  const pool = joined.map((node) => binOf(node, deployments));
+  const pool = machines
+    .flatMap((one) => nodeOf(one, nodes) ?? [])
+    .filter((node) => !isDown(node) && node.condition === undefined)
+    .map((node) => poolBinOf(node, deployments));
   const fresh = newBin(settings.type, deployments);
   const pending = deployments.filter((view) => pendingCount(view) > 0);
   // If a created machine has capacity and does not take the replica, then neither would another one.
@@ -88,7 +100,10 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
   const going = machines.find(
     (one) => ["draining", "leaving"].includes(one.phase) && nodeOf(one, nodes)?.status === "alive",
   );
-  const count = machines.filter(({ name, phase }) => !(phase in keptMs) || listed?.includes(name)).length;
+  const orphans = orphansOf(settings, state, listed);
+  const count =
+    orphans.length +
+    machines.filter(({ name, phase }) => !(phase in keptMs) || listed?.includes(name)).length;
   // After a failure, try one machine at a time.
   const isBackingOff =
     failure !== undefined &&
@@ -104,6 +119,19 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
   else if (unplaced && listed !== undefined && !isBackingOff) actions.push({ kind: "create" });
   if (failure !== undefined && wanted.length > 0)
     problems.unshift({ id: "failure", message: failure.message });
+  if (orphans.length > 0)
+    problems.push({
+      id: "orphans",
+      message: `machines count towards max but are never deleted, because the store has no record of ${orphans.join(", ")}`,
+      next: "drain them and delete them in the cloud; if they belong to another fleet, omit them from the hook's list",
+    });
+  for (const { name } of machines.filter(({ phase }) => phase === "deleting" || phase === "deleted"))
+    if (listed?.includes(name) === true && hasLasted(`delete ${name}`, deleteTimeoutMs))
+      problems.push({
+        id: `exists-${name}`,
+        message: `${name} still exists, although the hook was told to delete it`,
+        next: "fix the hook's delete, or delete the machine in the cloud",
+      });
 
   const isSettled = wanted.length + joining.length === 0 && deployments.length === seen.deployments.length;
   for (const machine of machines
@@ -118,7 +146,7 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
       });
     if (node === undefined || !isUnneeded(node, nodes, deployments)) continue;
     const expected = pending
-      .filter(({ spec }) => fits(binOf(node, deployments), spec))
+      .filter(({ spec }) => fits(poolBinOf(node, deployments), spec))
       .filter((view) => !hasLasted(`${machine.name} ${versionKey(view)}`, refusalMs));
     if (expected.length > 0) continue;
     if (
@@ -129,7 +157,9 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
     )
       continue;
     const refused = pending
-      .filter((view) => state.refused.includes(versionKey(view)) || fits(binOf(node, deployments), view.spec))
+      .filter(
+        (view) => state.refused.includes(versionKey(view)) || fits(poolBinOf(node, deployments), view.spec),
+      )
       .map(versionKey);
     actions.push({ kind: "remove", machine, refused });
   }
@@ -156,6 +186,7 @@ function advance(settings: Settings, machine: Machine, seen: Observation): Actio
   if (machine.node === undefined && node !== undefined && phase !== "deleted")
     return { kind: "update", machine, to: { phase: "running", node: node.id } };
   if (phase === "creating" || phase === "joining") {
+    if (ageMs >= settings.joinTimeoutMs + staleMs) return enter("running");
     const failure = `${name} did not join within ${formatDuration(settings.joinTimeoutMs)}; check the cloud-init log of the next machine`;
     if (ageMs >= settings.joinTimeoutMs) return { ...enter("deleting"), failure };
     // Only a restart leaves `creating` behind. `create` is never repeated, because it need not be idempotent.
@@ -164,21 +195,23 @@ function advance(settings: Settings, machine: Machine, seen: Observation): Actio
       : enter(isListed ? "joining" : "deleting");
   }
   if (machine.invite !== undefined) return { kind: "revoke", machine };
-  if (phase === "deleting") return { kind: "delete", machine };
+  if (phase === "deleting") return isDown(node) ? { kind: "delete", machine } : enter("draining");
   if (phase === "deleted" || phase === "missing") {
     if (phase === "missing" && (isListed === true || !isDown(node))) return enter("running");
     if (isListed === true && ageMs >= deleteAgainMs) return enter("deleting");
     return isListed === false && ageMs >= keptMs[phase] ? { kind: "drop", machine } : undefined;
   }
   if (node === undefined || isDown(node)) {
-    if (phase === "leaving") return enter("deleting");
+    if (phase === "leaving")
+      return enter(node?.status === "left" || ageMs < drainTimeoutMs + staleMs ? "deleting" : "draining");
     // The disk of a dead machine cannot be checked for data, so the add-on never deletes such a machine.
     return isListed === false ? enter("missing") : undefined;
   }
   if (phase === "running" || node.status !== "alive" || node.condition === "leaving") return undefined;
   if (node.condition === "cordoned") return enter("running");
   const deployments = seen.deployments.filter(isKnown);
-  if (ageMs >= drainTimeoutMs || isPinned(node, deployments)) return { kind: "cancel-drain", machine };
+  if (ageMs >= drainTimeoutMs || isPinned(node, seen.nodes, deployments))
+    return { kind: "cancel-drain", machine };
   if (node.condition !== "draining") return { kind: "drain", machine };
   // This condition also waits for the add-on's own replica, whose successor continues from the store.
   const isEmpty =

@@ -5,7 +5,7 @@ import { flagsOfType, parseMachineType } from "../../client/provisioning/machine
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { systemNamespace } from "../../model/permissions/caller.ts";
 import type { Addon, Instance, Parameter, Values } from "../addon.ts";
-import type { Settings } from "./state.ts";
+import { readState, type Settings } from "./state.ts";
 
 /** The label of every created machine. The value is the add-on's name. */
 const poolLabel = "muster.machines";
@@ -42,6 +42,7 @@ export function settingsOf(self: Instance, values: Values): Outcome<Settings, st
   if ("url" in values && !url.ok) return refused(`url ${url.error}`);
   if ("url" in values && !sha256.ok) return refused(`sha256 ${sha256.error}`);
   return ok({
+    name: self.name,
     hook,
     type: type.value,
     download: url.ok && sha256.ok ? { url: url.value, sha256: sha256.value } : undefined,
@@ -85,6 +86,15 @@ export const machines: Addon = {
   manifest: (_context, container) => ({ ...container, api: "fleet", place: { prefer: [`!${poolLabel}`] } }),
   hint: ({ self: { namespace, name } }) =>
     `muster ps -n ${namespace} shows problems of the hook, and muster logs ${namespace}/${name} shows each step.`,
+  async leftovers(self, client) {
+    const { state } = await readState(client, self);
+    const names = state.machines.flatMap(({ name, phase }) =>
+      ["deleted", "missing"].includes(phase) ? [] : name,
+    );
+    return names.length === 0
+      ? undefined
+      : `these machines still exist, and your cloud keeps charging for them: ${names.join(", ")}`;
+  },
   async run(running) {
     const settings = settingsOf(running.self, running.values);
     if (!settings.ok) throw new Error(settings.error);

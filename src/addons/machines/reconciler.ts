@@ -4,7 +4,7 @@ import { unreachable } from "../../model/assert.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { versionKey } from "./capacity.ts";
-import { decide, nodeOf, type Action, type Observation, type Timers } from "./decide.ts";
+import { decide, nodeOf, orphansOf, type Action, type Observation, type Timers } from "./decide.ts";
 import type { Machine, Settings, State } from "./state.ts";
 
 export interface Ports {
@@ -70,7 +70,7 @@ export class Reconciler {
     return action !== undefined;
   }
 
-  /** Calls `list` after a change, and periodically while a machine is not up. Returns whether it did. */
+  /** Calls `list` after a change, and periodically while a machine is down or unknown. Returns whether it did. */
   async #refreshList({ nodes }: Pick<Observation, "nodes">): Promise<boolean> {
     const { machines } = this.#state;
     const up = machines.filter(
@@ -78,11 +78,13 @@ export class Reconciler {
     );
     const key = machines.map((one) => `${one.name} ${up.includes(one)} ${one.phase === "deleted"}`).join();
     const last = this.#listing;
-    const isStable = up.length === machines.length && last?.names !== undefined;
+    const hasOrphans = orphansOf(this.#settings, this.#state, last?.names).length > 0;
+    const isStable = up.length === machines.length && !hasOrphans && last?.names !== undefined;
     // A deleted machine rarely reappears, and each call creates a deployment.
     const isGone = ({ name, phase }: Machine): boolean =>
       ["deleted", "missing"].includes(phase) && last?.names?.includes(name) === false;
-    const isQuiet = machines.some(isGone) && machines.every((one) => up.includes(one) || isGone(one));
+    const isQuiet =
+      (hasOrphans || machines.some(isGone)) && machines.every((one) => up.includes(one) || isGone(one));
     const periodMs = (isQuiet ? 10 : 1) * this.#retryMs;
     if (last?.key === key && (isStable || this.#ports.now() < last.atMs + periodMs)) return false;
     const names = await this.#attempt("list", async () => {
@@ -117,6 +119,8 @@ export class Reconciler {
     switch (action.kind) {
       case "update":
         if (action.failure !== undefined) return this.#giveUp(machine, action.failure);
+        // The scheduler needs time to use a machine that has just joined.
+        if (action.to.node !== undefined) this.#timers = new Map();
         return this.#update(machine, action.to, action.to.node === undefined ? {} : { failure: undefined });
       case "revoke":
         await ports.revoke(invite);

@@ -15,10 +15,8 @@ import type { RunContext } from "../addon.ts";
 import { nodesWithoutData } from "./capacity.ts";
 import { Reconciler, type Ports } from "./reconciler.ts";
 import { redactedOutput } from "./redact.ts";
-import type { Settings, State } from "./state.ts";
+import { readState, stateKey, type Settings } from "./state.ts";
 
-/** An incompatible format must use a new key. */
-const stateKey = "machines.1";
 const hookTimeoutMs = 300_000;
 
 export async function runMachines(running: RunContext, settings: Settings): Promise<void> {
@@ -76,11 +74,9 @@ export function portsOf(
     now: Date.now,
     newName: () => `${self.name}-${suffix()}`,
     async load() {
-      const value = await client.stores.get(self, stateKey);
-      version = value?.version;
-      return value
-        ? (JSON.parse(Buffer.from(value.bytes).toString()) as State)
-        : { machines: [], refused: [] };
+      const stored = await readState(client, self);
+      version = stored.version;
+      return stored.state;
     },
     async save(state) {
       signal.throwIfAborted();
@@ -101,6 +97,7 @@ export function portsOf(
         await client.allVolumes(),
         await client.promises("fleet"),
         deployments,
+        await client.loadedImages(),
       ).includes(node);
     },
     async invite(name) {

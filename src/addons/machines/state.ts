@@ -1,9 +1,12 @@
 /** The settings of the machines add-on, and the state that it keeps in its store. */
 import type { DeploymentKey } from "../../api/deployments.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
 import type { MachineSetup } from "../../client/provisioning/cloud-init.ts";
 import type { MachineType } from "../../client/provisioning/machine-type.ts";
 
 export interface Settings extends MachineSetup {
+  /** The add-on's name. A machine's name is this, a hyphen and 8 hex digits. */
+  readonly name: string;
   readonly hook: DeploymentKey;
   readonly type: MachineType;
   readonly max: number;
@@ -33,4 +36,16 @@ export interface State {
   readonly failure?: { readonly count: number; readonly atMs: number; readonly message: string } | undefined;
   /** The `versionKey` of each deployment that a created machine refused although it had capacity. */
   readonly refused: readonly string[];
+}
+
+/** An incompatible format must use a new key. */
+export const stateKey = "machines.1";
+
+export async function readState(
+  client: MusterClient,
+  store: DeploymentKey,
+): Promise<{ readonly state: State; readonly version?: number }> {
+  const value = await client.stores.get(store, stateKey);
+  if (value === undefined) return { state: { machines: [], refused: [] } };
+  return { state: JSON.parse(Buffer.from(value.bytes).toString()) as State, version: value.version };
 }

@@ -4,7 +4,7 @@ import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
 import { cloudConfig } from "../../client/provisioning/cloud-init.ts";
 import { apiFor } from "../../server/permissions/restricted-api.ts";
-import { pendingCount } from "../../addons/machines/capacity.ts";
+import { nodesWithoutData, pendingCount } from "../../addons/machines/capacity.ts";
 import { settingsOf } from "../../addons/machines/machines.ts";
 import { redactedOutput } from "../../addons/machines/redact.ts";
 import { portsOf } from "../../addons/machines/run.ts";
@@ -90,6 +90,31 @@ test("a new deployment that fits no node waits only while the add-on is installe
   await node.muster("namespace quota default --replicas 50");
   await node.muster("delete muster/machines --wait");
   expect((await apply("late")).errors).toContain("no node can run");
+});
+
+test("remove names the machines that still exist", async () => {
+  await node.muster("add machines hook=cloud max=1 cpu=1 memory=1Gi --no-wait");
+  const machines = ["running", "deleted", "joining"].map((phase, at) => ({ name: `m${at}`, phase }));
+  await client.stores.put(self, "machines.1", JSON.stringify({ machines, refused: [] }));
+  expect(await node.muster("remove machines --data")).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining("keeps charging for them: m0, m2\n"),
+  });
+});
+
+test("the only copy of a loaded image and a displaced volume count as data", () => {
+  const old = { namespace: "default", volume: "data", atMs: 0 };
+  const nodes = [[], [old], [{ ...old, movedTo: "n0" }]].map((oldCopies, at) => ({
+    node: `id${at}`,
+    nodeName: `n${at}`,
+    volumes: [],
+    oldCopies,
+  }));
+  const image = { reference: "web:1", digest: "", sizeBytes: 0, architecture: "amd64" };
+  const images = [["n0"], ["n1", "n2"]].map((holders) => ({ ...image, nodes: holders }));
+  expect(nodesWithoutData({ nodes, unreachable: [] }, { promises: [], unreachable: [] }, [], images)).toEqual(
+    ["id2"],
+  );
 });
 
 test("no invite is created while the namespace muster has an editor", async () => {

@@ -1,4 +1,6 @@
 import { ProblemError } from "../../model/problems/problem.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { sanitize } from "../../model/sanitize.ts";
 import type { StoreKey } from "../../model/storage/store.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
@@ -65,6 +67,10 @@ export function registerRemove(program: Program, context: CliContext): void {
       const hasStore = (await client.stores.list(key.namespace)).some(({ name }) => name === key.name);
       const response = await client.delete(key);
       await waitWithProgress(context, options.timeout, (wait) => waitUntilGone(client, key, response, wait));
+      const leftovers = await findAddOn(addonNameOf(view.spec))
+        ?.leftovers?.(key, client)
+        .catch((error: unknown) => `cannot check what the add-on leaves behind: ${errorMessage(error)}`);
+      if (leftovers !== undefined) await context.console.writeError(`warning: ${sanitize(leftovers)}\n`);
       // The store is deleted only after the deployment, because a running add-on would create the store
       // again.
       const isDeleted = options.data === true && (await deleteStore(client, key));
