@@ -6,6 +6,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { ContainerTemplate, DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { errorMessage } from "../../src/model/error-message.ts";
+import { loadsPerTag } from "../../src/node/images/loaded/load-index.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
@@ -59,7 +60,7 @@ const history = () =>
 const newMethods = () =>
   world.nodes.flatMap(({ traffic }) => [...traffic.methods]).filter((name) => name.includes("loaded"));
 
-async function load(node: SimulatedNode, build: number, local = false) {
+async function load(node: SimulatedNode, build: number, local = false, architecture?: string) {
   const config = {
     entrypoint: ["/web"],
     command: [],
@@ -67,7 +68,9 @@ async function load(node: SimulatedNode, build: number, local = false) {
     user: "",
     env: [`BUILD=${build}`],
   };
-  const events = agent(node).images.load(memoryArchive([{ reference: "web", config }]), { local });
+  const events = agent(node).images.load(memoryArchive([{ reference: "web", config, architecture }]), {
+    local,
+  });
   const last = (await done(Array.fromAsync(events))).at(-1);
   return defined(last?.kind === "done" ? last.distribution : undefined, "the image's distribution");
 }
@@ -109,6 +112,7 @@ test.each(["missing", "never", "always"] as const)(
     expect(having(1)).toHaveLength(3);
     world.destroy(world.node(1));
     await world.run(3_000);
+    world.registry.isReachable = pull !== "always";
     await declare(4, { pull });
     expect(await builds()).toBe("1111");
     expect(having(1)).toHaveLength(4);
@@ -236,6 +240,72 @@ test("each architecture runs its own build, also after a rollback", async () => 
   await pruneAll();
   await undo();
   expect(await builds()).toBe("1122");
+});
+
+test("a member of the image's architecture loads it, and a repeated load keeps the pin", async () => {
+  await fleet(4, (node) => void (node.architecture = node.index > 2 ? "arm64" : "amd64"));
+  const loadBoth = async () => {
+    await load(world.node(1), 1, false, "amd64");
+    expect(await load(world.node(1), 2, false, "arm64")).toMatchObject({ nodes: ["n3", "n4"], warnings: [] });
+    return (await done(agent().images.loaded())).map(({ pinDigest }) => pinDigest);
+  };
+  expect(await loadBoth()).toEqual(await loadBoth());
+  await declare(4, {}, { place: { perNode: 1 } });
+  expect(await builds()).toBe("1122");
+  world.powerOff(world.node(3));
+  expect(await load(world.node(1), 3, false, "arm64")).toMatchObject({ nodes: ["n4"] });
+});
+
+test.each([
+  ["no member has the architecture", { architecture: "amd64" }, "no other running machine"],
+  ["a member is behind", { protocolVersions: [2, 3] }, "first upgrade n2"],
+  [
+    "the member refuses it",
+    { policy: { refuseImages: ["web"], refuseNamespaces: [], refuseAccess: [] } },
+    "n2: its policy",
+  ],
+])("an image of another architecture is refused if %s", async (_case, settings, reason) => {
+  await fleet(
+    2,
+    (node) => void (node.index === 2 && Object.assign(node, { architecture: "arm64" }, settings)),
+  );
+  const config = world.registry.pull("web");
+  const events = agent().images.load(
+    memoryArchive([{ reference: "web", config, architecture: "arm64" }]),
+    {},
+  );
+  expect(await done(Array.fromAsync(events).catch(JSON.stringify))).toContain(reason);
+  expect(having(0)).toEqual([]);
+});
+
+test("with pull: always, the registry's image takes precedence over a loaded one", async () => {
+  await fleet(3);
+  await load(world.node(1), 1);
+  await declare(3, { pull: "always" });
+  expect(await builds()).toBe("000");
+});
+
+test("old builds of a tag are deleted, except those of a deployment's current and earlier versions", async () => {
+  await fleet(7);
+  await load(world.node(1), 1);
+  await declare(1);
+  expect(await builds()).toBe("1");
+  await load(world.node(1), 2);
+  await restart();
+  for (let build = 3; build <= 3 * loadsPerTag; build += 1) await load(world.node(1), build);
+  await scale(7);
+  expect(await builds()).toBe("2222222");
+  expect(Math.max(...world.live.map(({ images }) => images.size))).toBe(loadsPerTag + 2);
+  await undo();
+  expect(await builds()).toBe("1111111");
+});
+
+test("a script can load and remove an image on each machine in turn", async () => {
+  await fleet(4);
+  for (const node of world.live) expect((await load(node, 1)).nodes).toContain(node.name);
+  const removed: string[] = [];
+  for (const node of world.live) removed.push(...(await done(agent(node).images.remove("web"))).images);
+  expect([removed, having(1)]).toEqual([["web"], []]);
 });
 
 test("an image for one architecture runs on the fitting node, and the other nodes give the reason", async () => {

@@ -327,6 +327,7 @@ export class World {
     const images = new MemoryImageStore({
       registry: this.registry,
       images: node.images,
+      architecture: node.architecture,
       imagesAt: (id) => this.#imagesAt(id, node, clock),
     });
     const fabric = new MemoryFabric({ network: node.network, routes: node.routes, clock });

@@ -74,4 +74,6 @@ export type Note =
   | ({ readonly kind: "image-brought" } & MovedTag)
   /** A tag points to a new image, which is pulled only with `pull`. */
   | ({ readonly kind: "image-not-brought" } & MovedTag)
+  /** A newer image was loaded under a tag, and the next version gets it. */
+  | ({ readonly kind: "image-loaded" } & MovedTag)
   | { readonly kind: "tag-not-known"; readonly image: string; readonly reason: string };

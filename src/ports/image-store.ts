@@ -141,6 +141,27 @@ export interface BlobHolders {
   ): Promise<T>;
 }
 
+/** An archive's image for a platform that this node cannot run. */
+export interface ForeignImage {
+  readonly reference: string;
+  readonly digest: string;
+  /** The message and platforms of the error `no-platform`. */
+  readonly reason: string;
+  readonly wanted: string;
+  readonly offered: readonly string[];
+}
+
+export interface ArchiveOptions {
+  readonly signal: AbortSignal;
+  readonly name?: string;
+  readonly onProgress?: (progress: PullProgress) => void;
+  /**
+   * Handles an image that would otherwise fail the load with `no-platform`. Until the callback returns, other
+   * nodes can copy the image from this node. The result of the load omits the image.
+   */
+  readonly onForeign?: (image: ForeignImage) => Promise<void>;
+}
+
 /** Imports, exports and pushes images. All methods reject with ImageError. */
 export interface ImageExchange {
   /**
@@ -148,14 +169,7 @@ export interface ImageExchange {
    * of `docker save`. Tar files may be compressed with gzip, zstd, xz or bzip2. `name` is given to an image
    * that has no name in the archive.
    */
-  load(
-    path: string,
-    options: {
-      readonly signal: AbortSignal;
-      readonly name?: string;
-      readonly onProgress?: (progress: PullProgress) => void;
-    },
-  ): Promise<readonly Image[]>;
+  load(path: string, options: ArchiveOptions): Promise<readonly Image[]>;
   /**
    * Exports local images as an OCI layout archive that `docker load` also accepts. Chunks are produced on
    * demand.

@@ -205,6 +205,21 @@ describe.skipIf(isSkipped)("copies of a loaded image", () => {
     });
   });
 
+  test("a node serves an archive of another architecture only during the load", async () => {
+    const sender = await startNode({ platform: { os: "linux", architecture: "s390x", variant: "" } });
+    const [node, late] = [await startNode(), await startNode()];
+    const layout = join(sender.root, "..", "layout");
+    await writeLayout(layout, image);
+    const loaded = await sender.store.load(layout, {
+      signal,
+      name: "app:1",
+      onForeign: async ({ digest }) => void (await copy(node, digest, [sender])),
+    });
+    expect([loaded, await sender.store.list()]).toEqual([[], []]);
+    expect(await Bun.file(`${(await node.store.find("app:1"))?.layers[0]}/file`).text()).toBe("one");
+    expect(await copy(late, image.digest, [sender]).catch(String)).toContain("its copy is missing");
+  });
+
   test("a WebAssembly image is copied to another architecture", async () => {
     const holder = await startNode();
     const node = await startNode({ platform: { os: "linux", architecture: "s390x", variant: "" } });

@@ -8,7 +8,13 @@ import type { HealthCheck } from "../../model/container/health-check.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { ImageError, type ImageExchange, type ImageStore, type ImageUse } from "../../ports/image-store.ts";
+import {
+  ImageError,
+  type ArchiveOptions,
+  type ImageExchange,
+  type ImageStore,
+  type ImageUse,
+} from "../../ports/image-store.ts";
 
 /** A fake registry, shared by all nodes of a simulation. */
 export class MemoryRegistry {
@@ -79,6 +85,7 @@ const own: MemoryImage = {
 export interface MemoryImageStorePorts {
   readonly registry: MemoryRegistry;
   readonly images: MemoryImages;
+  readonly architecture?: string | undefined;
   /** Returns the images of another node, or undefined if that node is unreachable. */
   readonly imagesAt?: (node: NodeId) => Promise<MemoryImages | undefined>;
 }
@@ -87,6 +94,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   readonly #registry: MemoryRegistry;
   readonly #images: MemoryImages;
   readonly #imagesAt: MemoryImageStorePorts["imagesAt"];
+  readonly #architecture: string;
   #use: () => ImageUse = () => ({ references: [], digests: [] });
 
   /**
@@ -96,6 +104,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   constructor(ports: MemoryImageStorePorts) {
     this.#registry = ports.registry;
     this.#images = ports.images;
+    this.#architecture = ports.architecture ?? "amd64";
     this.#imagesAt = ports.imagesAt;
   }
 
@@ -221,10 +230,7 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
   }
 
   /** Loads only archives written by `save` of this class. A simulation passes the archive itself as `path`. */
-  async load(
-    path: string,
-    options: { readonly signal: AbortSignal; readonly name?: string },
-  ): Promise<readonly Image[]> {
+  async load(path: string, options: ArchiveOptions): Promise<readonly Image[]> {
     const bad = (detail: string): ImageError =>
       new ImageError(`${path} is not a valid image archive: ${detail}`, {
         code: "bad-archive",
@@ -238,14 +244,25 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
           throw bad(String(error));
         });
     if (!text.startsWith(archiveMark)) throw bad("it was not saved by this store");
-    const archived: readonly { reference: string; config: ImageConfig }[] = JSON.parse(
-      text.slice(archiveMark.length),
-    );
-    return archived.map(({ reference, config }) => {
+    const archived: readonly ArchivedImage[] = JSON.parse(text.slice(archiveMark.length));
+    const loaded: Image[] = [];
+    for (const { reference, config, architecture = this.#architecture } of archived) {
       const image = unpacked(options.name ?? reference, config);
-      this.#put(image, "node");
-      return image;
-    });
+      if (architecture === this.#architecture) {
+        this.#put(image, "node");
+        loaded.push(image);
+      } else await this.#serveForeign(image, `linux/${architecture}`, options);
+    }
+    return loaded;
+  }
+
+  async #serveForeign(image: Image, platform: string, { onForeign }: ArchiveOptions): Promise<void> {
+    const { reference, digest } = image;
+    const info = { reference, wanted: `linux/${this.#architecture}`, offered: [platform] };
+    const reason = `${reference} has no image for ${info.wanted}; it has ${platform}`;
+    if (onForeign === undefined) throw new ImageError(reason, { code: "no-platform", ...info });
+    this.#images.set(digest, { ...image, reference: digest, isReplaced: false, origin: "node" });
+    await onForeign({ ...info, digest, reason }).finally(() => this.#images.delete(digest));
   }
 
   async *save(references: readonly string[]): AsyncGenerator<Uint8Array> {
@@ -289,7 +306,10 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
 
 const archiveMark = "muster memory images\n";
 
-export function memoryArchive(images: readonly Pick<Image, "reference" | "config">[]): string {
+/** An image without an architecture fits every node. */
+type ArchivedImage = Pick<Image, "reference" | "config"> & { readonly architecture?: string | undefined };
+
+export function memoryArchive(images: readonly ArchivedImage[]): string {
   return archiveMark + JSON.stringify(images);
 }
 

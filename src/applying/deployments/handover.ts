@@ -140,11 +140,12 @@ async function missingImages(
   const refusals: Error[] = [];
   for (const spec of [...successors, ...last]) {
     const tags = tagsToResolve(spec.template, false).filter((tag) => !known.has(tag));
-    for (const { image, digest, message = "its registry does not respond" } of tags.length === 0
+    for (const { image, digest, isLoaded, message = "its registry does not respond" } of tags.length === 0
       ? []
       : await client.tags(tags)) {
       if (
         digest !== undefined ||
+        isLoaded === true ||
         (await client.image(image).then(
           () => true,
           () => false,

@@ -3,6 +3,7 @@
  * update pulls.
  */
 import {
+  distinctPins,
   pinFor,
   shortDigest,
   taggedOf,
@@ -20,9 +21,11 @@ import type { MovedTag, Note } from "../note.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
+import { isSuperseded, type LoadedImage } from "../../model/images/loaded-image.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 
 type PullOptions = Pick<ApplyOptions, "pull" | "built">;
+type ChosenImage = ResolvedTag & Pick<Pin, "origin">;
 
 export interface MovedTags {
   /** The digests to send with the write. */
@@ -51,25 +54,25 @@ export async function tagsOfSpecs(
   const imagesOf = (spec: DeploymentSpec): readonly string[] =>
     [...tagsToPull(spec, options), ...running(spec)].filter((image) => builtDigest(image) === undefined);
   const responses = await resolveTags(client, tagged.flatMap(imagesOf), options);
-  const loadedOf = await loadedTags(client, specs.flatMap(currentPinsOf));
+  const loaded = await loadedImagesFor(client, responses, specs.flatMap(currentPinsOf));
   const results = new Map<string, MovedTags>();
   for (const spec of specs) {
-    const built = taggedOf(spec.template).flatMap(({ image }): ResolvedTag[] => {
-      const digest = builtDigest(image);
-      return digest === undefined ? [] : [{ image, digest, isLoaded: true }];
-    });
-    const own = loadedOf(spec, [
-      ...built,
-      ...responses.filter(({ image }) => imagesOf(spec).includes(image)),
-    ]);
-    const loaded = own.flatMap(({ image, isLoaded }) => (isLoaded === true ? [image] : []));
+    const view = views.get(deploymentName(spec));
+    const pulled = tagsToPull(spec, options);
+    const resolved = responses.filter(({ image }) => imagesOf(spec).includes(image));
+    const own = chooseImages(
+      spec,
+      resolved,
+      pulled,
+      (image) => builtDigest(image) ?? loadedDigest(loaded, image, view),
+    );
+    const loadedTags = own.flatMap(({ image, origin }) => (origin === "node" ? [image] : []));
     // Every new version gets the newest loaded images.
     const takesLoaded =
-      loaded.length > 0 &&
-      (options.pull !== undefined || (await changesTemplate(client, spec, views.get(deploymentName(spec)))));
+      loadedTags.length > 0 && (options.pull !== undefined || (await changesTemplate(client, spec, view)));
     const wanted = [
-      ...tagsToPull(spec, options),
-      ...(takesLoaded ? loaded : built.map(({ image }) => image)),
+      ...pulled,
+      ...loadedTags.filter((image) => takesLoaded || builtDigest(image) !== undefined),
     ];
     results.set(deploymentName(spec), compareDigests(own, wanted, currentPinsOf(spec)));
   }
@@ -86,27 +89,43 @@ async function changesTemplate(
   return templateHashOf(template) !== templateHashOf(view.spec.template);
 }
 
-/**
- * Returns a function that adds a spec's loaded tags to those that are already resolved. Sends a request only
- * if one of `pins` may be that of a loaded image.
- */
-async function loadedTags(
+/** Returns the fleet's loaded images. Sends a request only if one of the tags or pins may refer to one. */
+async function loadedImagesFor(
   client: MusterClient,
+  responses: readonly ResolvedTag[],
   pins: readonly Pin[],
-): Promise<(spec: DeploymentSpec, resolved: readonly ResolvedTag[]) => readonly ResolvedTag[]> {
-  const loaded = pins.some(({ origin }) => origin === "node") ? await loadedImagesOf(client) : [];
-  const digests = new Map(
-    loaded.map(({ reference, pinDigest }) => [canonicalReference(reference), pinDigest]),
-  );
-  return ({ template }, resolved) => {
-    const all = [...resolved];
-    for (const { image } of taggedOf(template)) {
-      const digest = digests.get(canonicalReference(image));
-      if (digest !== undefined && !all.some((one) => one.image === image))
-        all.push({ image, digest, isLoaded: true });
-    }
-    return all;
-  };
+): Promise<readonly LoadedImage[]> {
+  const isNeeded =
+    responses.some(({ isLoaded }) => isLoaded === true) || pins.some(({ origin }) => origin === "node");
+  return isNeeded ? loadedImagesOf(client) : [];
+}
+
+function loadedDigest(
+  loaded: readonly LoadedImage[],
+  image: string,
+  view: DeploymentView | undefined,
+): string | undefined {
+  return loaded.find(
+    ({ reference, loadedAtMs }) =>
+      canonicalReference(reference) === canonicalReference(image) &&
+      !isSuperseded(loadedAtMs, pinFor(view?.pins, image), view?.rollout?.declaredMs ?? 0),
+  )?.pinDigest;
+}
+
+/** Prefers the registry's image for the tags in `pulled`, and a loaded image for the spec's other tags. */
+function chooseImages(
+  { template }: DeploymentSpec,
+  responses: readonly ResolvedTag[],
+  pulled: readonly string[],
+  loadedDigestOf: (image: string) => string | undefined,
+): readonly ChosenImage[] {
+  return [...new Set(taggedOf(template).map(({ image }) => image))].flatMap((image): ChosenImage[] => {
+    const response = responses.find((one) => one.image === image);
+    const pulledResponse = pulled.includes(image) ? response : undefined;
+    const digest = pulledResponse?.digest === undefined ? loadedDigestOf(image) : undefined;
+    if (digest !== undefined) return [{ ...pulledResponse, image, digest, origin: "node" }];
+    return response === undefined ? [] : [{ ...response, origin: "registry" }];
+  });
 }
 
 /** Resolves tags for restarts. If a registry does not respond, the current digest is kept. */
@@ -120,16 +139,16 @@ export async function tagsOfRestarts(
     views.flatMap(({ spec }) => tagsToPull(spec, options)),
     options,
   );
-  const loadedOf = await loadedTags(
+  const loaded = await loadedImagesFor(
     client,
+    responses,
     views.flatMap(({ pins = [] }) => pins),
   );
-  return ({ spec, pins: held = [] }) => {
-    const wanted = tagsToPull(spec, options);
-    const own = loadedOf(
-      spec,
-      responses.filter(({ image }) => wanted.includes(image)),
-    );
+  return (view) => {
+    const { spec, pins: held = [] } = view;
+    const pulled = tagsToPull(spec, options);
+    const resolved = responses.filter(({ image }) => pulled.includes(image));
+    const own = chooseImages(spec, resolved, pulled, (image) => loadedDigest(loaded, image, view));
     const tags = compareDigests(
       own,
       own.map(({ image }) => image),
@@ -138,7 +157,7 @@ export async function tagsOfRestarts(
     const kept = own.flatMap(({ image, digest }) =>
       digest === undefined ? (pinFor(held, image) ?? []) : [],
     );
-    return { ...tags, pins: [...tags.pins, ...kept] };
+    return { ...tags, pins: distinctPins([...tags.pins, ...kept]) };
   };
 }
 
@@ -188,24 +207,29 @@ async function resolveTags(
 }
 
 function compareDigests(
-  responses: readonly ResolvedTag[],
+  chosen: readonly ChosenImage[],
   wanted: readonly string[],
   held: readonly Pin[],
 ): MovedTags {
   const pins: Pin[] = [];
   const moved: MovedTag[] = [];
   const notes: Note[] = [];
-  for (const { image, digest, isLoaded, message = "its registry did not respond" } of responses) {
+  for (const { image, digest, origin, isLoaded, message } of chosen) {
     const isWanted = wanted.includes(image);
     if (digest === undefined) {
-      if (isWanted) notes.push({ kind: "tag-not-known", image, reason: message });
+      if (!isWanted) continue;
+      notes.push({ kind: "tag-not-known", image, reason: message ?? "its registry did not respond" });
+      // Without a pin, the first replica would fall back to a loaded image that is older than the running one.
+      if (isLoaded === true) pins.push(...held.filter((pin) => pin.image === image));
       continue;
     }
-    if (isWanted) pins.push({ image, digest, origin: isLoaded === true ? "node" : "registry" });
+    if (message !== undefined)
+      notes.push({ kind: "tag-not-known", image, reason: `${message}; using the loaded image` });
+    if (isWanted) pins.push({ image, digest, origin });
     const [before, after] = [shortDigest(pinFor(held, image)?.digest ?? digest), shortDigest(digest)];
     if (before === after) continue;
     if (isWanted) moved.push({ image, before, after });
-    else notes.push({ kind: "image-not-brought", image, before, after });
+    else notes.push({ kind: origin === "node" ? "image-loaded" : "image-not-brought", image, before, after });
   }
   return { pins, moved, notes };
 }

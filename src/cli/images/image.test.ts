@@ -225,9 +225,11 @@ describe("loaded images", () => {
       ] as const;
       for (const [at, [command, more]] of commands.entries()) {
         const [, digest = "no digest"] = (await load(at + 2)).out.split("  ");
-        expect(await muster("plan -f -")).toContain("use --pull always");
+        expect(await muster("plan -f -")).toContain("use muster restart");
         expect(await muster("apply -f -")).toContain("unchanged");
+        node.world.registry.isReachable = false;
         expect(await muster(command, more)).toContain(`now points to ${digest}`);
+        node.world.registry.isReachable = true;
         expect(await muster("inspect web")).toContain(digest);
       }
     },

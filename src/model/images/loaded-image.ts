@@ -1,5 +1,6 @@
 /** Images that a user has loaded from an archive for the whole fleet. */
 import type { Image } from "./image.ts";
+import type { Pin } from "./pin.ts";
 
 /** The number of nodes that keep a copy of a loaded image. */
 export const imageCopies = 3;
@@ -15,6 +16,8 @@ export interface LoadedImage extends Pick<Image, "reference" | "digest" | "sizeB
    * Absent on a node that has since loaded the tag for itself alone.
    */
   readonly pinDigest?: string;
+  /** The wall-clock time of the last load of this image. */
+  readonly loadedAtMs: number;
   /** The names of the live nodes that keep a copy. */
   readonly nodes: readonly string[];
 }
@@ -27,4 +30,12 @@ export interface ImageDistribution {
   readonly nodes: readonly string[];
   /** Reasons why the image is local, has too few copies, or cannot run on some nodes. */
   readonly warnings: readonly string[];
+}
+
+/**
+ * Returns whether a deployment has chosen the registry's image since a load. `pin` and `declaredMs` are those
+ * of its current version. Its next version must not go back to the loaded image.
+ */
+export function isSuperseded(loadedAtMs: number, pin: Pin | undefined, declaredMs: number): boolean {
+  return pin?.origin === "registry" && loadedAtMs < declaredMs;
 }

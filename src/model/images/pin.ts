@@ -26,7 +26,7 @@ export interface ResolvedTag {
   readonly image: string;
   /** Undefined if the tag was not resolved. */
   readonly digest?: string;
-  /** Set if the digest is that of an image loaded for the fleet. No registry was contacted. */
+  /** Set if the fleet also has a loaded image with this tag. */
   readonly isLoaded?: true;
   /** The human-readable reason why the tag was not resolved. */
   readonly message?: string;

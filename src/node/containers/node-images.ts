@@ -25,6 +25,7 @@ import { imagesOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   ImageError,
+  type ForeignImage,
   type ImageErrorInfo,
   type ImageExchange,
   type ImageStore,
@@ -132,28 +133,23 @@ export class NodeImages implements ImagesApi {
 
   async *load(path: string, { name, local = false }: LoadOptions): AsyncGenerator<ImageEvent> {
     yield* withProgress(this.#clock, async (signal, onProgress) => {
-      const images = await this.#images
-        .load(path, { signal, onProgress, ...omitUndefined({ name }) })
-        .catch((error: unknown) => this.#failedLoad(error));
-      this.#recordAdded(images);
       const results: ImageResult[] = [];
+      const forwarding = local ? undefined : this.#loaded?.forwarding;
+      const onForeign =
+        forwarding &&
+        (async (image: ForeignImage) => void results.push(await forwarding.forward(image, signal)));
+      const images = await this.#images.load(path, {
+        signal,
+        onProgress,
+        ...omitUndefined({ name, onForeign }),
+      });
+      this.#recordAdded(images);
       for (const image of images) {
         const distribution = await this.#loaded?.publish(image, local, signal);
         results.push({ image, ...omitUndefined({ distribution }) });
       }
       return results;
     });
-  }
-
-  /** Rethrows a load error. For an image of another architecture, names a machine that can load it. */
-  #failedLoad(error: unknown): never {
-    if (!(error instanceof ImageError) || error.info.code !== "no-platform") throw error;
-    const [node] = this.#loaded?.nodesFor(error.info.offered) ?? [];
-    const next =
-      node === undefined
-        ? `build the image for ${error.info.wanted}; no other running machine of the fleet has its architecture`
-        : `load the archive on a machine of that architecture, such as ${node}`;
-    throw new ProblemError({ ...problemOfImage(error.message, error.info), next }, { cause: error });
   }
 
   /**

@@ -45,6 +45,7 @@ const loadedImages: Checked<readonly LoadedImage[]> = array(
     digest: string(),
     pinDigest: exactOptional(string()),
     architecture: string(),
+    loadedAtMs: count,
     sizeBytes: count,
     nodes: texts,
   }),

@@ -4,6 +4,24 @@ import { pinSchema } from "../schemas/domain.ts";
 import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
 
 const image = { reference: textSchema, digest: pinSchema.entries.digest };
+const texts = v.pipe(v.array(v.string()), v.readonly());
+const loadedSchema = v.object({
+  image: v.object({
+    ...image,
+    layers: texts,
+    config: v.object({
+      entrypoint: texts,
+      command: texts,
+      env: texts,
+      workingDirectory: v.string(),
+      user: v.string(),
+      stopSignal: v.exactOptional(v.string()),
+      volumes: v.exactOptional(texts),
+    }),
+    sizeBytes: countSchema,
+  }),
+  distribution: v.object({ isLocal: v.boolean(), nodes: texts, warnings: texts }),
+});
 
 export const loadedImageMethods = {
   /** `exposedPorts` is absent if the node lacks the image. */
@@ -17,6 +35,12 @@ export const loadedImageMethods = {
     name: "loaded-image.copy",
     request: v.object({ slot: idSchema, digest: image.digest }),
     response: v.object({ isDone: v.boolean(), failure: v.exactOptional(v.string()) }),
+  },
+  /** Asks a node to load an image from the caller's archive. The caller repeats the call while the response is empty. */
+  forwardLoadedImage: {
+    name: "loaded-image.forward",
+    request: v.object({ ...image, startedMs: countSchema }),
+    response: v.object({ loaded: v.exactOptional(loadedSchema), failure: v.exactOptional(v.string()) }),
   },
   /** Asks a node to delete its unused copies of a tag that was removed from the record. */
   deleteLoadedImage: {

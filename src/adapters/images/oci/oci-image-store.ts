@@ -26,6 +26,7 @@ import type { Entropy } from "../../../ports/entropy.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
   ImageError,
+  type ArchiveOptions,
   type ImageExchange,
   type ImageStore,
   type ImageUse,
@@ -156,7 +157,7 @@ export class OciImageStore implements ImageStore, ImageExchange {
       this.#sweeper.freeUpSpace(bytes, this.#unused("needed"), negated(this.#unused()));
     this.#puller = new ImagePull({ ...stores, freeUpSpace, wallMs: () => ports.clock.wallMs() }, options);
     this.#exchange = new OciImageExchange(
-      { ...stores, puller: this.#puller, registries: this.#registries },
+      { ...stores, puller: this.#puller, registries: this.#registries, served: this.#served },
       { staging, archiveBytesMax: options.layerBytesMax },
     );
   }
@@ -285,17 +286,9 @@ export class OciImageStore implements ImageStore, ImageExchange {
     );
   }
 
-  async load(
-    path: string,
-    options: {
-      readonly signal: AbortSignal;
-      readonly name?: string;
-      readonly onProgress?: (progress: PullProgress) => void;
-    },
-  ): Promise<readonly Image[]> {
-    const { signal, name, onProgress = () => {} } = options;
+  async load(path: string, options: ArchiveOptions): Promise<readonly Image[]> {
     await this.#open();
-    const records = await this.#exchange.load(path, name, signal, onProgress);
+    const records = await this.#exchange.load(path, options);
     return records.map((record) => this.#image(record, record.written));
   }
 

@@ -8,13 +8,24 @@ import { isDigest } from "./reference.ts";
 
 const chunkBytes = 128 * 1024;
 
+interface Archive {
+  read(range: BlobRange): Promise<Uint8Array>;
+}
+
 export class ServedBlobs implements LocalBlobs {
   readonly #blobs: BlobStore;
   readonly #holds: Holds;
+  readonly #archives = new Set<Archive>();
 
   constructor(blobs: BlobStore, holds: Holds) {
     this.#blobs = blobs;
     this.#holds = holds;
+  }
+
+  /** Also serves the blobs of `archive` while `work` runs. */
+  async withArchive(archive: Archive, work: () => Promise<void>): Promise<void> {
+    this.#archives.add(archive);
+    await work().finally(() => this.#archives.delete(archive));
   }
 
   async sizeOf(digest: string): Promise<number> {
@@ -31,7 +42,7 @@ export class ServedBlobs implements LocalBlobs {
     let file: FileHandle | undefined;
     try {
       file = await this.#open(digest);
-      if (file === undefined) return;
+      if (file === undefined) return yield* this.#readArchived({ digest, offset, length });
       for (let done = 0; done < length;) {
         const chunk = new Uint8Array(Math.min(chunkBytes, length - done));
         const { bytesRead } = await file.read(chunk, 0, chunk.length, offset + done);
@@ -43,6 +54,22 @@ export class ServedBlobs implements LocalBlobs {
       release();
       await file?.close();
     }
+  }
+
+  async *#readArchived({ digest, offset, length }: BlobRange): AsyncGenerator<Uint8Array> {
+    if (!isDigest(digest)) return;
+    let done = 0;
+    for (const archive of this.#archives)
+      while (done < length && this.#archives.has(archive)) {
+        const chunk = await archive.read({
+          digest,
+          offset: offset + done,
+          length: Math.min(chunkBytes, length - done),
+        });
+        if (chunk.length === 0) break;
+        done += chunk.length;
+        yield chunk;
+      }
   }
 
   async #open(digest: string): Promise<FileHandle | undefined> {

@@ -35,11 +35,12 @@ export async function buildImages(
       message: "--build needs the operator role, because all namespaces share the images that it loads",
       next: "push the images to a registry, and apply without --build",
     });
+  const runnable = await runnableBuilds(client, builds, context);
   const builder = await findBuilder(builderName, context);
   const directory = mkdtempSync(join(tmpdir(), "muster-build-"));
   try {
     const archives: { readonly image: string; readonly path: string }[] = [];
-    for (const build of builds)
+    for (const build of runnable)
       for (const architecture of build.architectures) {
         const { image } = build;
         await context.console.writeError(
@@ -58,10 +59,42 @@ export async function buildImages(
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
-  for (const { reference, pinDigest } of await loadedImagesOf(client))
-    if (pinDigest !== undefined && digests.has(canonicalReference(reference)))
-      digests.set(canonicalReference(reference), pinDigest);
+  for (const { reference, architecture, pinDigest } of await loadedImagesOf(client)) {
+    const build = runnable.find(({ image }) => canonicalReference(image) === canonicalReference(reference));
+    if (build === undefined || pinDigest === undefined) continue;
+    digests.set(canonicalReference(reference), pinDigest);
+    if (!build.architectures.includes(architecture))
+      await context.console.writeError(
+        `warning: ${architecture} machines run an earlier build of ${build.image} until you build it for linux/${architecture}\n`,
+      );
+  }
   return digests;
+}
+
+/** Drops the platforms that no running machine has, because such a machine must load the image. */
+async function runnableBuilds(
+  client: MusterClient,
+  builds: readonly ImageBuild[],
+  { console }: CliContext,
+): Promise<readonly ImageBuild[]> {
+  const nodes = await client.nodes();
+  const isPresent = (wanted: string): boolean =>
+    nodes.some(
+      ({ status, architecture }) => architecture === wanted && (status === "alive" || status === "suspect"),
+    );
+  for (const { image, architectures } of builds) {
+    if (!architectures.some(isPresent))
+      throw new ProblemError({
+        code: "unplaceable",
+        message: `cannot load ${image}: no running machine has the architecture ${architectures.join(" or ")}`,
+        next: "add the platform of your machines to build.platforms",
+      });
+    for (const absent of architectures.filter((one) => !isPresent(one)))
+      await console.writeError(
+        `note: skipping linux/${absent} for ${image}: no running machine has that architecture\n`,
+      );
+  }
+  return builds.map((build) => ({ ...build, architectures: build.architectures.filter(isPresent) }));
 }
 
 /** Returns one build for each image that a selected deployment uses, in the order of `depends_on`. */

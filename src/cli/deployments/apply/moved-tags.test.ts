@@ -91,3 +91,29 @@ test("with pull: never, no registry is queried", async () => {
     false,
   ]);
 });
+
+test.each([
+  ["pull: always", ""],
+  ["pull: missing", " --pull always"],
+])(
+  "with %s%s, a loaded image covers an outage, and later updates come from the registry",
+  async (pull, flag) => {
+    const { registry } = node.world;
+    const apply = `apply -f -${flag}`;
+    await buildAfter(apply, file(pull));
+    const archive = (await node.muster("image save web")).out.replace("BUILD=1", "BUILD=loaded");
+    const load = async () => expect((await node.muster("image load -", archive)).code).toBe(0);
+    registry.isReachable = false;
+    await load();
+    expect(await buildAfter(apply, file(pull))).toBe("BUILD=loaded");
+    expect((await node.muster(apply, file(pull))).errors).toContain("using the loaded image");
+    registry.isReachable = true;
+    push(2);
+    expect(await buildAfter(apply, file(pull))).toBe("BUILD=2");
+    registry.isReachable = false;
+    expect(await buildAfter("restart web")).toBe("BUILD=2");
+    expect(await buildAfter(apply, file(`${pull}, env: {A: b}`))).toBe("BUILD=2");
+    await load();
+    expect(await buildAfter("restart web")).toBe("BUILD=loaded");
+  },
+);

@@ -61,6 +61,8 @@ export function formatNote(key: Key, note: Note): string {
       return `${note.image} now points to ${note.after} instead of ${note.before}`;
     case "image-not-brought":
       return `${note.image} now points to another image (${note.after}, not ${note.before}); use --pull always to deploy it`;
+    case "image-loaded":
+      return `another image was loaded as ${note.image} (${note.after}, not ${note.before}); use muster restart to deploy it`;
     case "tag-not-known":
       return `cannot check which image ${note.image} points to: ${note.reason}`;
   }

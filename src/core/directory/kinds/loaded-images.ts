@@ -6,7 +6,7 @@ import { countSchema, idSchema, nameSchema, textSchema } from "../../../wire/sch
 import { compareText, type Kind } from "./kind.ts";
 
 export interface LoadEntry {
-  /** The entry's name. In a full record, a new load overwrites the slot of an obsolete one. */
+  /** The entry's name. A new load may overwrite the slot of an obsolete one. */
   readonly slot: string;
   /** Higher than every version that the loading node knew, and at least its wall-clock time in ms. */
   readonly version: number;
@@ -15,11 +15,13 @@ export interface LoadEntry {
   readonly digest: string;
   readonly architecture: string;
   readonly sizeBytes: number;
+  /** The wall-clock time of the load, or of its last repetition. */
+  readonly loadedAtMs: number;
   /** True once a user has removed the tag, or pulled it from its registry. Pins still find the image. */
   readonly isRemoved: boolean;
   /** The nodes that keep a copy. */
   readonly holders: readonly NodeId[];
-  /** Counts the changes of `holders`. */
+  /** Counts the changes of `holders` and `loadedAtMs`. */
   readonly revision: number;
 }
 
@@ -32,6 +34,7 @@ function text(entry: LoadEntry): string {
     digest,
     architecture,
     sizeBytes,
+    entry.loadedAtMs,
     isRemoved,
     holders,
     revision,
@@ -55,6 +58,7 @@ export const loadedImages: Kind<LoadEntry> = {
     digest: pinSchema.entries.digest,
     architecture: nameSchema,
     sizeBytes: countSchema,
+    loadedAtMs: countSchema,
     isRemoved: v.boolean(),
     holders: v.pipe(v.array(idSchema), v.maxLength(16)),
     revision: countSchema,

@@ -46,6 +46,8 @@ export function draftOf(name: string, service: MapTree, context: ServiceContext)
   setStopTimeout(service, draft, report);
   // A registry has no newer version of an image that was just built.
   if (context.builds?.has(name) !== true) setPull(service, draft, report);
+  // On Docker Hub, a generated name would refer to an unrelated image.
+  else if (image !== memberOf(service, "image")) draft.set("pull", "never", service);
   setKernel(service, draft, report);
   setPrivileges(service, draft, report);
   checkPlatform(memberOf(service, "platform"), context);

@@ -127,14 +127,27 @@ export class ImageCopies {
   async #check(): Promise<void> {
     const { record, resolver, desiredPins, fleet } = this.#ports;
     if (!record.hasCaughtUp) return;
+    for (const entry of record.takeForgotten()) await this.#deleteUnused(entry);
     const { alive } = fleet();
     for (const entry of record.index.current()) await this.#attempt(entry, () => this.#repair(entry, alive));
     // Holders keep only a tag's current image. A cohort keeps an older image that its deployment still needs.
     for (const { image, digest, origin } of desiredPins()) {
       const pinned = origin === "node" ? record.index.pinned(image, digest) : undefined;
       const entry = pinned && resolver.ownVariant(pinned);
-      if (entry !== undefined && !record.index.isCurrent(entry) && this.#refusal(entry) === undefined)
+      if (entry !== undefined && !record.index.isCurrent(entry) && this.refusal(entry) === undefined)
         await this.#attempt(entry, () => resolver.ensure(entry, this.#closing.signal));
+    }
+  }
+
+  async #deleteUnused(entry: LoadEntry): Promise<void> {
+    const { images, logger } = this.#ports;
+    const reference = digestReference(entry);
+    try {
+      if ((await images.find(reference)) === undefined) return;
+      const { isReplaced, isInUse } = await images.inspect(reference);
+      if (isReplaced && !isInUse) await images.remove(reference);
+    } catch (error) {
+      logger.warn("cannot remove an old loaded image", { image: reference, error: errorMessage(error) });
     }
   }
 
@@ -219,7 +232,7 @@ export class ImageCopies {
     const entry = find();
     if (entry === undefined) return { failure: "the record of the image has not reached it" };
     if (!this.#eligible(entry).some(({ id }) => id === peers.self)) return { failure: "it is draining" };
-    const refusal = this.#refusal(entry);
+    const refusal = this.refusal(entry);
     if (refusal !== undefined) return { failure: `its policy ${refusal}` };
     return resolver.fetch(entry, [from], this.#closing.signal).then(
       () => ({}),
@@ -227,7 +240,8 @@ export class ImageCopies {
     );
   }
 
-  #refusal({ reference }: LoadEntry): string | undefined {
+  /** Returns why this node's policy refuses the image, if it does. */
+  refusal({ reference }: Pick<LoadEntry, "reference">): string | undefined {
     const refuseImages = this.#policy?.refuseImages ?? [];
     return policyRefusal(
       { refuseImages, refuseNamespaces: [], refuseAccess: [] },

@@ -1,9 +1,16 @@
 import { expect, test } from "bun:test";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
-import { LoadIndex } from "./load-index.ts";
+import { LoadIndex, loadsMax } from "./load-index.ts";
 
 function entry(version: number, reference: string, more: Partial<LoadEntry> = {}): LoadEntry {
-  const fixed = { architecture: "amd64", sizeBytes: 1, isRemoved: false, holders: [], revision: 0 };
+  const fixed = {
+    architecture: "amd64",
+    sizeBytes: 1,
+    loadedAtMs: 0,
+    isRemoved: false,
+    holders: [],
+    revision: 0,
+  };
   return { ...fixed, slot: `${version}`, version, reference, digest: `sha256:${version}`, ...more };
 }
 
@@ -26,10 +33,17 @@ test("an architecture that is loaded later serves an existing pin", () => {
   expect(index.variantOf(pinned, "arm64")).toBe(first);
 });
 
-test("a full record drops a removed load, then a replaced load of the busiest tag, and never a current one", () => {
-  const current = [entry(2, "db"), entry(5, "app")];
-  const replaced = [...current, entry(1, "db"), entry(3, "app"), entry(4, "app")];
-  expect(new LoadIndex([...replaced, entry(6, "old", { isRemoved: true })]).obsolete()?.version).toBe(6);
-  expect(new LoadIndex(replaced).obsolete()?.version).toBe(3);
-  expect(new LoadIndex(current).obsolete()).toBeUndefined();
+test("a full record gives up removed loads, then replaced ones, and never a current one", () => {
+  const current = Array.from({ length: loadsMax }, (_, at) => entry(10 + at, `app:${at}`));
+  const old = [entry(1, "app:0"), entry(2, "app:1"), entry(3, "gone", { isRemoved: true })];
+  const obsolete = (entries: readonly LoadEntry[]) =>
+    new LoadIndex(entries).obsolete(entry(0, "new")).map(({ version }) => version);
+  expect(obsolete([...current, ...old])).toEqual([3, 1, 2]);
+  expect(obsolete([...current.slice(0, 2), ...old])).toEqual([]);
+  expect(obsolete(current)).toEqual([]);
+});
+
+test("a pin needs the loads of all architectures", () => {
+  const [amd, arm] = [entry(1, "app"), entry(2, "app", { architecture: "arm64" })];
+  expect(new LoadIndex([amd, arm, entry(3, "app")]).neededBy(["app@sha256:2"])).toEqual(new Set([amd, arm]));
 });

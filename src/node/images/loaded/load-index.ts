@@ -5,6 +5,9 @@ import { canonicalReference } from "../../../model/images/image-name.ts";
 import { wasmArchitecture } from "../../../model/images/loaded-image.ts";
 import { pinnedReference } from "../../../model/images/pin.ts";
 
+export const loadsMax = 1_000;
+export const loadsPerTag = 20;
+
 export function runsOn(entry: Pick<LoadEntry, "architecture">, architecture: string | undefined): boolean {
   return entry.architecture === architecture || entry.architecture === wasmArchitecture;
 }
@@ -66,14 +69,24 @@ export class LoadIndex {
   }
 
   /**
-   * Returns the entry that a new load may overwrite: the oldest removed one, or else the oldest replaced one
-   * of the tag with the most loads.
+   * Returns the entries that a new load may overwrite, the best first: those beyond the last `loadsPerTag` of
+   * its tag and architecture. A full record also gives up removed loads, and then any replaced ones.
    */
-  obsolete(): LoadEntry | undefined {
+  obsolete({ reference, architecture }: Pick<LoadEntry, "reference" | "architecture">): readonly LoadEntry[] {
+    const own = this.loadsOf(reference).filter((entry) => entry.architecture === architecture);
+    const surplus = own.slice(loadsPerTag - 1).toReversed();
+    if (this.entries.length < loadsMax) return surplus;
     const current = new Set(this.current());
-    const byLoads = [...this.#byTag.values()].toSorted((a, b) => a.length - b.length).flat();
-    return (
-      this.entries.findLast(({ isRemoved }) => isRemoved) ?? byLoads.findLast((one) => !current.has(one))
-    );
+    const others = this.entries.filter((entry) => !current.has(entry)).toReversed();
+    return [...surplus, ...others.toSorted((a, b) => Number(b.isRemoved) - Number(a.isRemoved))];
+  }
+
+  /** Returns the loads that references of the form `NAME@DIGEST` need, on any architecture. */
+  neededBy(references: readonly string[]): ReadonlySet<LoadEntry> {
+    const architectures = [...new Set(this.entries.map(({ architecture }) => architecture))];
+    const loads = references
+      .flatMap((reference) => this.loadsOf(reference))
+      .filter((load) => this.pinned(load.reference, load.digest) === load);
+    return new Set(loads.flatMap((load) => architectures.flatMap((one) => this.variantOf(load, one) ?? [])));
   }
 }

@@ -12,7 +12,7 @@ import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { FleetRecord, type FleetRecordPorts } from "../../fleet/directory/fleet-record.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { PersistedRecord } from "../../turn/persisted-record.ts";
-import { LoadIndex } from "./load-index.ts";
+import { digestReference, LoadIndex, loadsMax } from "./load-index.ts";
 
 export interface LoadRecordPorts extends FleetRecordPorts {
   readonly membership: Membership;
@@ -21,7 +21,6 @@ export interface LoadRecordPorts extends FleetRecordPorts {
 
 type Load = Pick<LoadEntry, "reference" | "digest" | "architecture" | "sizeBytes">;
 
-export const loadsMax = 1_000;
 const writeAttemptsMax = 3;
 
 export class LoadRecord {
@@ -31,6 +30,7 @@ export class LoadRecord {
   /** For each tag that was also loaded for this node alone, the tag's newest version at that time. */
   #overrides: Record<string, number> = {};
   #index = new LoadIndex([]);
+  readonly #overwritten: LoadEntry[] = [];
   #isGossiped = false;
 
   constructor(ports: LoadRecordPorts) {
@@ -38,6 +38,9 @@ export class LoadRecord {
     const isUsed = (): boolean => this.#isUsed();
     this.#record = new FleetRecord(ports, { kind: "loaded-images", subject: "the loaded images", isUsed });
     this.#record.listen(() => {
+      this.#overwritten.push(
+        ...this.#index.entries.filter(({ slot, digest }) => this.#record.get(slot)?.digest !== digest),
+      );
       this.#index = new LoadIndex(this.#record.entries);
       ports.recordChanged();
     });
@@ -68,6 +71,13 @@ export class LoadRecord {
     return this.#record.hasCaughtUp;
   }
 
+  /** Returns the loads that were overwritten since the last call, unless another load has the same image. */
+  takeForgotten(): readonly LoadEntry[] {
+    return this.#overwritten
+      .splice(0)
+      .filter((entry) => this.#index.loadsOf(digestReference(entry)).length === 0);
+  }
+
   /** Synchronizes with the directory nodes, if the fleet has ever loaded an image. */
   async read(): Promise<void> {
     if (this.#isUsed()) await this.#record.read();
@@ -78,12 +88,18 @@ export class LoadRecord {
     if (!this.hasCaughtUp) await this.read();
   }
 
-  /** Points the tag to an image that this node has. */
-  async add(load: Load): Promise<LoadEntry> {
+  /**
+   * Points the tag to an image that this node has. `pinned` returns the images that deployments need, as
+   * `NAME@DIGEST`, and rejects if they are unknown.
+   */
+  async add(load: Load, pinned: () => Promise<readonly string[]>): Promise<LoadEntry> {
     await this.#record.read();
     // The responses to a broadcast may reveal a load with a higher version.
     for (let attempt = 0; attempt < writeAttemptsMax; attempt += 1) {
-      await this.#write([this.#currentLike(load) ?? this.#newEntry(load)]);
+      const same = this.#currentLike(load);
+      const written = same ?? (await this.#newEntry(load, pinned));
+      const loadedAtMs = Math.floor(this.#ports.clock.wallMs());
+      await this.#write([{ ...written, loadedAtMs, revision: written.revision + 1 }]);
       const entry = this.#currentLike(load);
       if (entry !== undefined) return entry;
     }
@@ -134,14 +150,29 @@ export class LoadRecord {
       .find((one) => one.digest === digest && one.architecture === architecture);
   }
 
-  #newEntry(load: Load): LoadEntry {
+  async #obsoleteSlot(load: Load, pinned: () => Promise<readonly string[]>): Promise<string | undefined> {
+    if (this.#index.obsolete(load).length === 0) return undefined;
+    try {
+      const references = await pinned();
+      const needed = this.#index.neededBy(references);
+      return this.#index.obsolete(load).find((entry) => !needed.has(entry))?.slot;
+    } catch (error) {
+      if (error instanceof ProblemError && this.#index.entries.length < loadsMax) return undefined;
+      throw error;
+    }
+  }
+
+  async #newEntry(
+    load: Load,
+    pinned: () => Promise<readonly string[]>,
+  ): Promise<Omit<LoadEntry, "loadedAtMs">> {
     const { clock, peers } = this.#ports;
+    const obsolete = await this.#obsoleteSlot(load, pinned);
     const { entries } = this.#index;
     const version = Math.max(Math.floor(clock.wallMs()), (entries[0]?.version ?? 0) + 1);
     const slot =
-      entries.length < loadsMax
-        ? sha256Hex(`${peers.self} ${version}`).slice(0, 32)
-        : this.#index.obsolete()?.slot;
+      obsolete ??
+      (entries.length < loadsMax ? sha256Hex(`${peers.self} ${version}`).slice(0, 32) : undefined);
     if (slot === undefined)
       throw new ProblemError({
         code: "conflict",

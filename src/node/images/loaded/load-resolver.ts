@@ -41,13 +41,14 @@ export class LoadResolver {
     });
   }
 
-  /** Returns the pins that new versions get for those of `tags` that are loaded. */
-  async pinsOf(tags: readonly string[]): Promise<readonly Pin[]> {
-    if (tags.length > 0) await this.#ports.record.catchUp();
-    return tags.flatMap((image): readonly Pin[] => {
-      const entry = this.#newest(image);
-      return entry === undefined ? [] : [{ image, digest: entry.digest, origin: "node" }];
-    });
+  /** Returns the pin of a loaded tag, and the time of its last load. */
+  async lastLoadOf(image: string): Promise<{ readonly pin: Pin; readonly loadedAtMs: number } | undefined> {
+    const { record } = this.#ports;
+    await record.catchUp();
+    const entry = this.#newest(image);
+    if (entry === undefined) return undefined;
+    const loadedAtMs = Math.max(...record.index.currentOf(image).map((one) => one.loadedAtMs));
+    return { pin: { image, digest: entry.digest, origin: "node" }, loadedAtMs };
   }
 
   /** Returns the load that a reference with this pin means, or undefined if the image has another source. */

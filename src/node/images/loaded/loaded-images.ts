@@ -12,7 +12,7 @@ import {
   type ImageDistribution,
   type LoadedImage,
 } from "../../../model/images/loaded-image.ts";
-import { pinFor } from "../../../model/images/pin.ts";
+import { isTag, pinFor, pinnedReference } from "../../../model/images/pin.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pause } from "../../../ports/clock.ts";
@@ -20,6 +20,7 @@ import { ImageError, type ImageUse } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { AgentOptions } from "../../options.ts";
 import { ImageCopies, type ImageCopiesPorts } from "./image-copies.ts";
+import { LoadForwarding } from "./load-forwarding.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
@@ -38,6 +39,7 @@ export class LoadedImages {
   readonly record: LoadRecord;
   readonly resolver: LoadResolver;
   readonly copies: ImageCopies;
+  readonly forwarding: LoadForwarding;
   readonly #ports: LoadedImagesPorts;
   readonly #options: Options;
 
@@ -51,6 +53,12 @@ export class LoadedImages {
     const record = (this.record = new LoadRecord({ ...ports, recordChanged }));
     const resolver = (this.resolver = new LoadResolver({ ...ports, record }, options.architecture));
     this.copies = new ImageCopies({ ...ports, record, resolver }, options.policy);
+    this.forwarding = new LoadForwarding({
+      ...ports,
+      nodesBehind: () => this.#nodesBehind(),
+      refusal: (reference) => this.copies.refusal({ reference }),
+      publish: (image, signal) => this.publish(image, false, signal),
+    });
     ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference }) => ({
       bytes: await this.#deleteCopies(reference),
     }));
@@ -62,6 +70,7 @@ export class LoadedImages {
   }
 
   close(): void {
+    this.forwarding.close();
     this.copies.close();
     this.record.close();
   }
@@ -83,7 +92,9 @@ export class LoadedImages {
         `other machines cannot fetch the image until you upgrade ${behind.join(", ")}; load it on each machine that may run it`,
       ]);
     const architecture = image.config.isWasm === true ? wasmArchitecture : this.#options.architecture;
-    const entry = await this.record.add({ reference, digest, architecture, sizeBytes });
+    const entry = await this.record.add({ reference, digest, architecture, sizeBytes }, () =>
+      this.#pinnedImages(),
+    );
     await this.record.setOverridden(reference, false);
     const { nodes, failures } = await this.copies.replicate(entry);
     return {
@@ -97,8 +108,8 @@ export class LoadedImages {
     await this.record.catchUp();
     const { index } = this.record;
     const isAlive = (id: NodeId): boolean => this.#ports.membership.member(id)?.status === "alive";
-    return index.current().map(({ reference, digest, architecture, sizeBytes, holders }) => ({
-      ...{ reference, digest, architecture, sizeBytes },
+    return index.current().map(({ reference, digest, architecture, sizeBytes, loadedAtMs, holders }) => ({
+      ...{ reference, digest, architecture, sizeBytes, loadedAtMs },
       ...(this.record.isOverridden(reference)
         ? {}
         : { pinDigest: index.currentOf(reference)[0]?.digest ?? digest }),
@@ -121,15 +132,25 @@ export class LoadedImages {
       await this.record.setOverridden(reference, false);
       if (report !== undefined) return report;
     }
-    if (this.record.index.currentOf(reference).length === 0) return void this.#refuseHeld(reference);
+    if (this.record.index.currentOf(reference).length === 0) {
+      this.#refuseHeld(reference);
+      // A script may remove the tag on each machine in turn, and its first command has deleted all copies.
+      const wasLoaded = this.record.index.loadsOf(reference)[0]?.isRemoved === true;
+      return wasLoaded && (await images.find(reference)) === undefined ? { images: [], bytes: 0 } : undefined;
+    }
     await this.#refuseUsed(reference);
+    // After `pull: always`, this node's tag may refer to the registry's image.
+    const local = await images.find(reference);
+    const isPulled =
+      local !== undefined && (await images.pinOf(reference, local.digest))?.origin === "registry";
+    const pulledBytes = isPulled ? (await images.remove(reference)).bytes : 0;
     await this.record.remove(reference);
     const nodes = fleet().alive.flatMap(({ id, protocol = 0 }) =>
       protocol >= loadedImagesSince ? [id] : [],
     );
     const calls = peers.callEach(nodes, methods.deleteLoadedImage, { reference }, deleteTimeoutMs);
     const freed = await Promise.all(calls.map((call) => call.catch(() => ({ bytes: 0 }))));
-    return { images: [reference], bytes: freed.reduce((sum, { bytes }) => sum + bytes, 0) };
+    return { images: [reference], bytes: freed.reduce((sum, { bytes }) => sum + bytes, pulledBytes) };
   }
 
   /** Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures. */
@@ -163,17 +184,6 @@ export class LoadedImages {
     });
   }
 
-  /** Returns the names of the other live nodes that can load an image for one of these platforms. */
-  nodesFor(platforms: readonly string[]): readonly string[] {
-    const architectures = new Set(platforms.map((platform) => platform.split("/")[1]));
-    const fitting = this.#ports
-      .fleet()
-      .alive.filter(
-        ({ id, architecture }) => id !== this.#ports.peers.self && architectures.has(architecture),
-      );
-    return fitting.map(({ name }) => name).toSorted();
-  }
-
   async #keepLocal(reference: string, warnings: readonly string[]): Promise<ImageDistribution> {
     await this.record.catchUp();
     await this.record.setOverridden(reference, true);
@@ -186,9 +196,9 @@ export class LoadedImages {
     const unfit = this.#ports
       .fleet()
       .alive.filter((node) => !current.some((one) => runsOn(one, node.architecture)));
-    return [...new Map(unfit.map(({ architecture, name }) => [architecture, name]))].map(
-      ([architecture, name]) =>
-        `${architecture} machines cannot run the image; to use them, load a build for ${architecture} under the same name on ${name}`,
+    return [...new Set(unfit.map(({ architecture }) => architecture))].map(
+      (architecture) =>
+        `${architecture} machines cannot run the image; to use them, load a build for ${architecture} under the same name`,
     );
   }
 
@@ -209,6 +219,18 @@ export class LoadedImages {
       message: `this node keeps ${reference} as one of the fleet's copies of ${held.reference}`,
       next: `to remove the image from the fleet, remove ${held.reference}`,
     });
+  }
+
+  /** Returns the images that the current and retained versions of all deployments name by digest. */
+  async #pinnedImages(): Promise<readonly string[]> {
+    const views = allKnown(
+      await this.#ports.deployments(),
+      "Muster cannot determine which old load to forget",
+    );
+    return views.flatMap((view) => [
+      ...imagesOf(view.spec.template).filter((image) => !isTag(image)),
+      ...[view, ...(view.rollout?.former ?? [])].flatMap(({ pins = [] }) => pins.map(pinnedReference)),
+    ]);
   }
 
   async #refuseUsed(tag: string): Promise<void> {

@@ -9,7 +9,7 @@ import type { Image } from "../../../model/images/image.ts";
 import { isTag, pinnedReference, shortDigest, type Pin } from "../../../model/images/pin.ts";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
-import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
+import { ImageError, type ImageErrorInfo, type ImageStore } from "../../../ports/image-store.ts";
 import { digestReference } from "../../images/loaded/load-index.ts";
 import type { LoadResolver } from "../../images/loaded/load-resolver.ts";
 
@@ -26,12 +26,22 @@ export interface ImageSources {
   readonly loads: LoadResolver;
 }
 
+/** The errors of a registry that lacks a tag or cannot be used. */
+const unavailableCodes: ReadonlySet<ImageErrorInfo["code"]> = new Set([
+  "not-found",
+  "unauthorized",
+  "registry-unreachable",
+  "rate-limited",
+  "plain-http",
+]);
+
 /** Returns whether `ensurePinned` would download nothing. */
 export async function hasPinned(
   sources: ImageSources,
   wanted: Wanted,
   pin: Pin | undefined,
 ): Promise<boolean> {
+  if (asksRegistry(wanted, pin)) return false;
   const { images, loads } = sources;
   const load = await loads.resolve(wanted.image, pin);
   if (load === undefined) return (await findPinned(sources, wanted, pin)) !== undefined;
@@ -46,11 +56,22 @@ export async function ensurePinned(
   pin: Pin | undefined,
   signal: AbortSignal,
 ): Promise<PinnedImage> {
+  if (asksRegistry(wanted, pin))
+    return pullPinned(sources, wanted, pin, signal).catch(async (error: unknown) => {
+      if (!(error instanceof ImageError && unavailableCodes.has(error.info.code))) throw error;
+      const loaded = await ensureLoaded(sources, wanted, pin, signal);
+      if (loaded === undefined) throw error;
+      return loaded;
+    });
   return (
     (await ensureLoaded(sources, wanted, pin, signal)) ??
     (await findPinned(sources, wanted, pin)) ??
     (await pullPinned(sources, wanted, pin, signal))
   );
+}
+
+function asksRegistry({ image, pull }: Wanted, pin: Pin | undefined): boolean {
+  return pin === undefined && pull === "always" && isTag(image);
 }
 
 /** Returns the image if it was loaded for the fleet. */

@@ -4,6 +4,7 @@
  */
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { errorMessage } from "../../../model/error-message.ts";
+import { isSuperseded } from "../../../model/images/loaded-image.ts";
 import { ok, type Outcome } from "../../../model/outcome.ts";
 import {
   distinctPins,
@@ -49,20 +50,18 @@ export async function resolveTags(
   tags: readonly string[],
 ): Promise<Outcome<readonly ResolvedTag[], Problem>> {
   const { clock, images } = ports;
-  const loaded = await ports.loads.pinsOf(tags);
   const abort = new AbortController();
   const late = Promise.withResolvers<Omit<ResolvedTag, "image">>();
   const cancel = clock.at(clock.now() + registryTimeoutMs, () =>
     late.resolve({ message: `its registry did not respond within ${registryTimeoutMs / 1_000} s` }),
   );
   const resolveTag = async (image: string): Promise<ResolvedTag> => {
-    const pin = pinFor(loaded, image);
-    if (pin !== undefined) return { image, digest: pin.digest, isLoaded: true };
     const pending = images.digestOf(image, abort.signal).then(
       (digest) => ({ digest }),
       (error: unknown) => ({ message: errorMessage(error) }),
     );
-    return { image, ...(await Promise.race([pending, late.promise])) };
+    const resolved = { image, ...(await Promise.race([pending, late.promise])) };
+    return (await ports.loads.lastLoadOf(image)) === undefined ? resolved : { ...resolved, isLoaded: true };
   };
   try {
     return ok(await Promise.all([...new Set(tags)].map(resolveTag)));
@@ -72,14 +71,23 @@ export async function resolveTags(
   }
 }
 
-/** Adds the pins of the template's loaded images, for the tags that the request does not pin. */
+/**
+ * Adds the pins of the template's loaded images, for the tags that the request does not pin. With `pull:
+ * always`, the first replica tries the registry instead.
+ */
 export async function withLoadedPins(
   { loads }: TagsPorts,
   template: ReplicaTemplate,
   { pins = [] }: WithPins,
+  current: WithPins & { readonly sinceMs: number } = { sinceMs: 0 },
 ): Promise<WithPins> {
-  const loaded = await loads.pinsOf(taggedOf(template).map(({ image }) => image));
-  return pinsField(distinctPins([...pins, ...loaded]));
+  const all = [...pins];
+  for (const { image } of taggedOf(template).filter(({ pull }) => pull !== "always")) {
+    const load = await loads.lastLoadOf(image);
+    if (load !== undefined && !isSuperseded(load.loadedAtMs, pinFor(current.pins, image), current.sinceMs))
+      all.push(load.pin);
+  }
+  return pinsField(distinctPins(all));
 }
 
 /** Returns the pins for a new deployment. */
@@ -103,7 +111,11 @@ export async function nextPins(
     return pinsField(pins);
   const sinceMs = held.rollout?.declaredMs ?? ("declaredMs" in held ? held.declaredMs : 0);
   const { template } = declared ?? held.spec;
-  const { pins: fleetPins = [] } = await withLoadedPins(ports, template, { pins });
+  const current = {
+    sinceMs,
+    ...pinsField("declaredMs" in held ? held.pins.get(held.templateHash) : held.pins),
+  };
+  const { pins: fleetPins = [] } = await withLoadedPins(ports, template, { pins }, current);
   return pinsField(distinctPins([...fleetPins, ...(await localImagePins(ports, template, sinceMs))]));
 }
 

@@ -5,7 +5,7 @@
  */
 import * as v from "valibot";
 import { defined } from "../../../../model/assert.ts";
-import { ImageError } from "../../../../ports/image-store.ts";
+import { ImageError, type BlobRange } from "../../../../ports/image-store.ts";
 import type { BlobSink, ImageSource } from "../image-source.ts";
 import {
   acceptedTypes,
@@ -114,6 +114,15 @@ export class ImageArchive implements ImageSource {
       if (chunk.length === 0) return;
       await sink.write(chunk);
     }
+  }
+
+  /** Reads up to `length` unverified bytes of a blob. Returns none if the archive lacks the blob. */
+  async read({ digest, offset, length }: BlobRange): Promise<Uint8Array> {
+    const synthesized = this.#synthesized.get(digest);
+    if (synthesized !== undefined) return synthesized.slice(offset, offset + length);
+    const name = this.#nameOf(digest);
+    const size = (await this.#files.size(name)) ?? 0;
+    return offset < size ? this.#files.read(name, offset, length) : new Uint8Array();
   }
 
   /**

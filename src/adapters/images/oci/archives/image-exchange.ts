@@ -3,7 +3,7 @@
  * verified against its digests.
  */
 import type { PullProgress } from "../../../../model/images/image.ts";
-import { ImageError } from "../../../../ports/image-store.ts";
+import { ImageError, type ArchiveOptions } from "../../../../ports/image-store.ts";
 import type { RegistryProcess } from "../../registry/registry-process.ts";
 import { asFiles } from "../blob-file.ts";
 import type { BlobStore } from "../blob-store.ts";
@@ -13,6 +13,7 @@ import type { ImageIndex, ImageRecord } from "../image-index.ts";
 import type { ImagePull } from "../image-pull.ts";
 import type { Manifest } from "../manifest.ts";
 import { type ImageReference, parseReference } from "../reference.ts";
+import type { ServedBlobs } from "../served-blobs.ts";
 import { openArchive } from "./archive-open.ts";
 import { namedImages } from "./archived-names.ts";
 import { ImageArchive } from "./image-archive.ts";
@@ -22,6 +23,7 @@ export interface ImageExchangePorts {
   readonly index: ImageIndex;
   readonly blobs: BlobStore;
   readonly holds: Holds;
+  readonly served: ServedBlobs;
   readonly puller: ImagePull;
   readonly registries: RegistryProcess;
 }
@@ -41,13 +43,9 @@ export class OciImageExchange {
     this.#options = options;
   }
 
-  async load(
-    path: string,
-    name: string | undefined,
-    signal: AbortSignal,
-    report: (progress: PullProgress) => void,
-  ): Promise<readonly ImageRecord[]> {
-    const { index, puller } = this.#ports;
+  async load(path: string, options: ArchiveOptions): Promise<readonly ImageRecord[]> {
+    const { name, signal, onProgress: report = () => {}, onForeign } = options;
+    const { index, puller, served } = this.#ports;
     const files = await openArchive(path, this.#options.staging, this.#options.archiveBytesMax, signal);
     try {
       const source = new ImageArchive(path, files);
@@ -55,7 +53,14 @@ export class OciImageExchange {
       for (const { reference, image } of namedImages(await source.images(), path, name)) {
         const commit = (record: ImageRecord) => index.put(record);
         const request = { reference, source: asFiles(source), digest: image.digest, report, commit };
-        records.push(await puller.pull({ ...request, origin: "node" }, signal));
+        try {
+          records.push(await puller.pull({ ...request, origin: "node" }, signal));
+        } catch (error) {
+          if (onForeign === undefined || !(error instanceof ImageError) || error.info.code !== "no-platform")
+            throw error;
+          const foreign = { ...error.info, digest: image.digest, reason: error.message };
+          await served.withArchive(source, () => onForeign(foreign));
+        }
       }
       return records;
     } finally {
