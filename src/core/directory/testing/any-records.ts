@@ -52,7 +52,14 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
   "loaded-images": () =>
     fc.record(
       {
-        ...{ slot: id, version: small, reference: name, sizeBytes: small, revision: small },
+        ...{
+          slot: id,
+          version: small,
+          reference: name,
+          sizeBytes: small,
+          loadedAtMs: small,
+          revision: small,
+        },
         digest: id.map((hex) => `sha256:${hex}${hex}`),
         architecture: fc.constantFrom("amd64", "arm64"),
         isRemoved: fc.boolean(),
