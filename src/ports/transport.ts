@@ -101,7 +101,7 @@ export interface Transport {
    * The relay then reaches this node by its ID with an empty address list: posts, calls and streams use the
    * newest reverse connection, and fail at once without one. The relay's `probe` returns `answered` if any
    * byte arrives in time, `refused` if this node's machine has recently closed the connection, and otherwise
-   * `timeout`.
+   * `timeout`. An adapter that sees TCP ACKs returns `accepted` if only this node's kernel responds.
    */
   listenThrough(relay: PeerAddress, options: { readonly timeoutMs: number }): Promise<ReverseConnection>;
   close(): Promise<void>;

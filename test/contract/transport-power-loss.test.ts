@@ -7,7 +7,9 @@ import { createRootCertificate, issueNodeCertificate } from "../../src/node/iden
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/keys.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { PeerAddress, TransportHandlers } from "../../src/ports/transport.ts";
-import type { TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
+import { encodeFrame, frameTypes } from "../../src/adapters/transports/tls/frames.ts";
+import { tlsOptions, type TlsIdentity } from "../../src/adapters/transports/tls/peer-check.ts";
+import { defined } from "../../src/model/assert.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { waitFor } from "../wait-for.ts";
 import { longTimeout } from "./long-timeout.ts";
@@ -175,6 +177,27 @@ describe.skipIf(!isInside)("inside the namespace", () => {
     const numbers = arrivals.map(({ number }) => number);
     expect(numbers).toEqual(numbers.toSorted((x, y) => x - y));
     expect(new Set(numbers).size).toBe(numbers.length);
+  });
+
+  test.concurrent("a relay tells a frozen agent from a machine without power", async () => {
+    const { host, powerOff } = newMachine();
+    const relay = await start(0, `${host}:7440`);
+    const identity = defined(identities[1], "an identity");
+    // Like a frozen agent, this client responds to nothing, while its kernel acknowledges everything.
+    using _frozen = await Bun.connect({
+      hostname: host,
+      port: 7440,
+      tls: tlsOptions(identity),
+      socket: {
+        handshake: (socket) => void socket.write(encodeFrame(frameTypes.reverse, 0, new Uint8Array())),
+        data() {},
+      },
+    });
+    const probe = () => relay.transport.probe({ id: identity.id, addresses: [] }, { timeoutMs: 250 });
+    // These probes outlast the 5 s after which a silent connection is closed.
+    for (let i = 0; i < 22; i++) await waitFor("the probe is accepted", async () => (await probe()) === "accepted");
+    await powerOff();
+    expect([await probe(), await probe()]).toContain("timeout");
   });
 
   test.concurrent("a missing route or neighbour is reported as unreachable, not refused", async () => {

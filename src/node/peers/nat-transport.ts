@@ -164,11 +164,11 @@ export class NatTransport extends RelayTransport {
   async #probeAsRelay(id: NodeId, timeoutMs: number): Promise<ProbeOutcome | "unknown"> {
     const { transport, clock } = this.#ports;
     const outcome = await transport.probe({ id, addresses: [] }, { timeoutMs });
-    if (outcome !== "timeout") return outcome;
+    if (outcome === "answered" || outcome === "refused") return outcome;
     // A congested link delays every response beyond the timeout, but heartbeats keep arriving.
     if (this.#heartbeats.hasRecent(id)) return "answered";
     // On such a link, TCP also delivers nothing for seconds after it has lost a segment.
-    if (this.#heartbeats.isCongested(id)) return "accepted";
+    if (outcome === "accepted" || this.#heartbeats.isCongested(id)) return "accepted";
     return this.#heartbeats.hasAny(id) || clock.now() - this.#startedAt > reconnectMs ? "timeout" : "unknown";
   }
 }

@@ -6,6 +6,7 @@
  * data. Ticks are used instead of elapsed time, so that a stall of this process, however long, counts as one
  * tick and is not blamed on the peer.
  */
+import { msSinceLastAck } from "../../../linux/network/tcp-info.ts";
 import { FrameDecoder, FrameError, frameTypes, type FrameType, type Message } from "./frames.ts";
 import { Outbox, type Lane } from "./outbox.ts";
 
@@ -17,7 +18,7 @@ export interface ConnectionEvents {
   awake(): void;
   /** Called exactly once, when the connection closes for any reason. */
   closed(reason: string): void;
-  /** Returns true if a stream may be saturating a slow link, where TCP stalls for seconds after a loss. */
+  /** Returns true if a live peer may be silent for long, as when a stream saturates a slow link. */
   mayStall?(): boolean;
 }
 
@@ -38,6 +39,8 @@ const empty = new Uint8Array();
 
 /** The part of a socket that a connection needs. */
 export interface ByteSocket {
+  /** The descriptor of the TCP socket, if the connection has its own. */
+  readonly fd?: number;
   write(bytes: Uint8Array): number;
   end(): void;
   terminate(): void;
@@ -90,6 +93,12 @@ export class Connection {
     return this.#isClosedByPeer;
   }
 
+  /** Returns true if the peer's kernel has sent a TCP ACK in the last `ms`, as it does for a frozen agent too. */
+  hasAckWithin(ms: number): boolean {
+    const { fd } = this.#socket;
+    return !this.#isClosed && fd !== undefined && msSinceLastAck(fd) <= ms;
+  }
+
   /** Switches the connection to new event handlers and a new message size limit. */
   setHandlers(events: ConnectionEvents, messageBytesMax?: number): void {
     this.#events = events;
@@ -134,7 +143,9 @@ export class Connection {
     // Read any data that arrived while this process was stalled before judging the peer.
     const timer = setTimeout(() => setImmediate(() => resolve(false)), timeoutMs);
     this.#probes.add(resolve);
-    this.check();
+    // Each probe sends its own ping, so that the peer's kernel has something to acknowledge.
+    if (this.#pingSent) this.send("urgent", frameTypes.ping, 0, empty);
+    else this.check();
     const hasResponded = await promise;
     clearTimeout(timer);
     this.#probes.delete(resolve);

@@ -11,6 +11,10 @@ import { timedRequest } from "./timed-request.ts";
 const quietMs = 3_000;
 /** How long a close by the peer counts as a refusal. Exceeds the longest grace period of a stopped agent. */
 const refusedMs = 120_000;
+/** After a TCP ACK, the connection of a silent peer stays open for this long. */
+const ackValidMs = 5_000;
+/** The kernel measures the age of an ACK in jiffies, which last up to this long. */
+const jiffyMs = 10;
 
 export class ReverseLink {
   readonly #peer: NodeId;
@@ -25,7 +29,7 @@ export class ReverseLink {
       message: (message) => this.#session.message(message),
       silent: () => undefined,
       awake: () => undefined,
-      mayStall: () => this.#session.hasStreams,
+      mayStall: () => this.#session.hasStreams || connection.hasAckWithin(ackValidMs),
       closed: (reason) => this.#session.fail(brokenError(peer, reason)),
     });
     connection.send("urgent", frameTypes.bind, 0, new Uint8Array());
@@ -50,7 +54,9 @@ export class ReverseLink {
   }
 
   async probe(timeoutMs: number): Promise<ProbeOutcome> {
+    const startedAtMs = performance.now();
     if (await this.#connection.responds(timeoutMs)) return "answered";
+    if (this.#connection.hasAckWithin(performance.now() - startedAtMs + jiffyMs)) return "accepted";
     return this.#connection.isClosedByPeer ? "refused" : "timeout";
   }
 
