@@ -12,6 +12,7 @@ import type { TransportHandlers } from "../../src/ports/transport.ts";
 import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
 import { loadIdentity, saveIdentity, type Identity } from "../../src/node/identity/identity.ts";
 import { IdentityError } from "../../src/node/identity/identity-error.ts";
+import { identityProblem } from "../../src/node/identity/identity-problem.ts";
 import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identity/invite.ts";
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
@@ -45,7 +46,7 @@ const createIdentity = async (name: string, at = name): Promise<Identity> =>
 /** Invite books by member ID. */
 const tables = new Map<string, InviteStore>();
 
-async function startMember(identity: Identity): Promise<TlsTransport> {
+async function startMember(identity: Identity, refusals: string[] = []): Promise<TlsTransport> {
   const inviteStore = new InviteStore(new MemoryStore({ disk: new MemoryDisk() }));
   tables.set(identity.id, inviteStore);
   const service: JoinService = new JoinService(
@@ -55,6 +56,7 @@ async function startMember(identity: Identity): Promise<TlsTransport> {
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
+      refusal: () => refusals.shift(),
     },
     { identity },
   );
@@ -110,6 +112,19 @@ test("an identity with mismatched files or loose permissions does not load", asy
   expect(await loadIdentity(join(directory, "home"))).toEqual(home);
   await chmod(path, 0o755);
   expect(await codeOf(loadIdentity(join(directory, "home")))).toBe("corrupt");
+});
+
+test("a join that exceeds a limit of the fleet needs no new invite", async () => {
+  const first = await createIdentity("home");
+  const addresses = (await startMember(first, ["the fleet is full"])).addresses();
+  const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
+  const joining = () =>
+    joinFleet({ dial: requestJoin }, { dataDirectory: join(directory, "late"), addresses, token });
+  expect(await joining().catch((error: IdentityError) => identityProblem(error).problem)).toMatchObject({
+    message: expect.stringContaining("the fleet is full"),
+    next: expect.stringContaining("did not use up the invite"),
+  });
+  expect(await codeOf(joining())).toBe("ok");
 });
 
 test("a machine running the first release is asked to upgrade, and the invite stays valid", async () => {

@@ -7,6 +7,7 @@
  * - `wrong-fleet`: the responding node belongs to another fleet.
  * - `unreachable`: no join address responded.
  * - `refused`: a member rejected the request.
+ * - `unsupported`: the invite is valid, but the fleet cannot take this machine.
  * - `copied`: the machine is a clone of another machine that runs with this identity.
  * - `failed`: the keys or certificates could not be created.
  */
@@ -18,6 +19,7 @@ export type IdentityErrorCode =
   | "wrong-fleet"
   | "unreachable"
   | "refused"
+  | "unsupported"
   | "copied"
   | "failed";
 

@@ -12,6 +12,7 @@ const problemOfIdentity: Readonly<Record<IdentityError["code"], ProblemCode>> = 
   "wrong-fleet": "invalid-request",
   unreachable: "unreachable",
   refused: "invalid-request",
+  unsupported: "invalid-request",
   copied: "conflict",
   failed: "internal",
 };
@@ -27,6 +28,7 @@ const nextOfIdentity: Readonly<Record<IdentityError["code"], Advised>> = {
   },
   unreachable: { next: "check the address given with --join, and that an agent is running there" },
   refused: newInvite,
+  unsupported: { next: "fix the cause above and join again; this attempt did not use up the invite" },
   copied: newInvite,
   failed: { next: "fix the cause above and start again" },
 };

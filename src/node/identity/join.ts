@@ -33,8 +33,8 @@ import type { InviteStore } from "./invite-store.ts";
  * Sends `request` to the member at `address` and resolves with its response. The member must first prove,
  * within `timeoutMs`, that it belongs to the fleet with this fingerprint.
  *
- * Rejects with an error whose `code` is `unreachable`, `silent` (timeout), `wrong-fleet` or `refused`. A
- * refusal carries the `isObjection` flag of the member's IdentityError.
+ * Rejects with an error whose `code` is `unreachable`, `silent` (timeout), `wrong-fleet`, `refused` or
+ * `unsupported`. A refusal carries the `isObjection` flag of the member's IdentityError.
  */
 export type JoinDial = (
   address: Address,
@@ -269,15 +269,16 @@ function codeOf(error: unknown): string {
 }
 
 /**
- * Returns the most informative error: `refused`, then `wrong-fleet`, and `unreachable` only if no address
+ * Returns the most informative error: a refusal, then `wrong-fleet`, and `unreachable` only if no address
  * responded.
  */
 function joinFailure(failures: readonly Failure[]): IdentityError {
   if (failures.length === 0)
     return new IdentityError("unreachable", "no address to join: give one with --join host:port");
   const all = failures.map(({ text }) => text).join("; ");
-  if (failures.some(({ code }) => code === "refused"))
-    return new IdentityError("refused", `the fleet refused this machine: ${all}`);
+  for (const refusal of ["unsupported", "refused"] as const)
+    if (failures.some(({ code }) => code === refusal))
+      return new IdentityError(refusal, `the fleet refused this machine: ${all}`);
   if (failures.some(({ code }) => code === "wrong-fleet"))
     return new IdentityError("wrong-fleet", `no member of the invite's fleet responded: ${all}`);
   const cause = failures.some(({ code }) => code === silent) ? silent : undefined;
@@ -341,7 +342,7 @@ export class JoinService {
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
     const refusal = this.#ports.refusal?.(isWebSocketOnly);
-    if (refusal !== undefined) throw new IdentityError("refused", refusal, { isObjection: true });
+    if (refusal !== undefined) throw new IdentityError("unsupported", refusal, { isObjection: true });
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const response: v.InferOutput<typeof responseSchema> = {
       certificatePem: await issueNodeCertificate({

@@ -332,10 +332,7 @@ export class Acceptor {
       connection?.send("urgent", frameTypes.joined, 0, await join(request, from));
     } catch (error) {
       this.#refusals.add(from, String(error), performance.now());
-      const reason = errorMessage(error);
-      const isObjection = error instanceof Error && "isObjection" in error && error.isObjection === true;
-      const id = isObjection ? joinRefusals.objection : joinRefusals.ofMember;
-      connection?.send("urgent", frameTypes.refuse, id, encodeText(reason));
+      connection?.send("urgent", frameTypes.refuse, refusalOf(error), encodeText(errorMessage(error)));
     }
     if (this.#accepted.has(accepted)) this.#setDeadline(accepted);
   }
@@ -361,4 +358,10 @@ export class Acceptor {
     this.#clearUnauthenticated(accepted);
     accepted.connection?.lost("the peer closed the connection");
   }
+}
+
+function refusalOf(error: unknown): number {
+  if (!(error instanceof Error && "isObjection" in error && error.isObjection === true))
+    return joinRefusals.ofMember;
+  return "code" in error && error.code === "unsupported" ? joinRefusals.unsupported : joinRefusals.objection;
 }

@@ -35,9 +35,10 @@ export const frameTypes = {
 
 /**
  * Kinds of join refusal, sent in the ID field of the `refuse` frame. `ofMember`: this node refuses, but
- * another node of the fleet may accept. `objection`: every node would refuse.
+ * another node of the fleet may accept. `objection`: every node would refuse. `unsupported`: an objection
+ * although the invite is valid.
  */
-export const joinRefusals = { ofMember: 1, objection: 2 } as const;
+export const joinRefusals = { ofMember: 1, objection: 2, unsupported: 3 } as const;
 
 export type FrameType = (typeof frameTypes)[keyof typeof frameTypes];
 

@@ -7,7 +7,7 @@ import { decodeText, FrameError, frameTypes, joinRefusals, type Message } from "
 import { FleetRoot } from "./peer-check.ts";
 import { loadWebSockets } from "./websocket/load.ts";
 
-type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
+type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused" | "unsupported";
 
 /**
  * A failed join request. The codes are:
@@ -15,6 +15,7 @@ type JoinFault = "unreachable" | "silent" | "wrong-fleet" | "refused";
  * - `silent`: the request timed out, for example because the server is overloaded.
  * - `wrong-fleet`: the server is not in the invite's fleet, and the request was not sent.
  * - `refused`: the server rejected the request.
+ * - `unsupported`: the invite is valid, but the fleet cannot take this machine.
  */
 export class JoinDialError extends Error {
   override readonly name = "JoinDialError";
@@ -129,6 +130,7 @@ export function requestJoin(address: Address, options: JoinDialOptions): Promise
 }
 
 function refusalIn({ id, body }: Message): JoinDialError {
+  if (id === joinRefusals.unsupported) return new JoinDialError("unsupported", decodeText(body), true);
   return new JoinDialError("refused", decodeText(body), id === joinRefusals.objection);
 }
 
