@@ -6,6 +6,7 @@ import { join } from "node:path";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { requestJoin } from "../../src/adapters/transports/tls/tls-join.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
+import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
 import { defined } from "../../src/model/assert.ts";
 import { issueNodeCertificate } from "../../src/node/identity/certificates.ts";
 import { createFleet } from "../../src/node/identity/bootstrap-fleet.ts";
@@ -35,8 +36,10 @@ interface Machine {
 }
 
 let directory = "";
+let isWebSocket = false;
 const open: TlsTransport[] = [];
 beforeEach(() => {
+  isWebSocket = false;
   directory = mkdtempSync(join(tmpdir(), "muster-keys-"));
 });
 afterEach(async () => {
@@ -58,11 +61,11 @@ async function start(name: string, identity: Identity): Promise<Machine> {
     { identity },
   );
   const transport: TlsTransport = new TlsTransport(
-    { logger, join: (request) => service.admit(request) },
+    { logger, join: (request) => service.admit(request), streams: async () => new WebSocketStreams({}) },
     {
       identity,
       keys: { chain: keyring.chain, proofPem: proof() },
-      listen: ["127.0.0.1:0"],
+      ...(isWebSocket ? { listen: [], webSocket: { listen: "127.0.0.1:0" } } : { listen: ["127.0.0.1:0"] }),
       advertise: [],
     },
   );
@@ -127,52 +130,56 @@ const without = (first: Machine, { name, identity }: Machine, members: readonly 
     members.map((one) => one.identity.id),
   );
 
-test("calls between members succeed during key rotation, and the forgotten node is rejected immediately", async () => {
-  const [n1, n2, n3] = await fleet();
-  expect(await Promise.all([call(n1, n2), call(n2, n1), call(n3, n1), call(n1, n3)])).toEqual([
-    "hello",
-    "hello",
-    "hello",
-    "hello",
-  ]);
-  const answers: string[] = [];
-  const over = new AbortController();
-  const talking = (async () => {
-    while (!over.signal.aborted) {
-      answers.push(...(await Promise.all([call(n1, n2), call(n2, n1)])));
-      for (const [from, to] of [
-        [n1, n2],
-        [n2, n1],
-      ] as const)
-        expect(await from.transport.probe(to.peer, longTimeout)).toBe("answered");
-    }
-  })();
-  /** Waits until new calls have succeeded in both directions. */
-  const talkOn = async (): Promise<void> => {
-    const enough = answers.length + 4;
-    await waitFor("more calls have succeeded", async () => (answers.length >= enough ? true : undefined));
-  };
-  const chain = await without(n1, n3, [n1, n2]);
-  expect(await n2.keyring.adopt(chain)).toBe(true);
-  expect(await call(n3, n2)).toContain("the fleet has forgotten n3, by muster node forget");
-  await talkOn();
-  expect(await n1.keyring.adopt(chain)).toBe(true);
-  await talkOn();
-  over.abort();
-  await talking;
-  expect(new Set(answers)).toEqual(new Set(["hello"]));
+test.each(["TLS", "WebSocket"])(
+  "%s: calls between members succeed during key rotation, and the forgotten node is rejected immediately",
+  async (transport) => {
+    isWebSocket = transport === "WebSocket";
+    const [n1, n2, n3] = await fleet();
+    expect(await Promise.all([call(n1, n2), call(n2, n1), call(n3, n1), call(n1, n3)])).toEqual([
+      "hello",
+      "hello",
+      "hello",
+      "hello",
+    ]);
+    const answers: string[] = [];
+    const over = new AbortController();
+    const talking = (async () => {
+      while (!over.signal.aborted) {
+        answers.push(...(await Promise.all([call(n1, n2), call(n2, n1)])));
+        for (const [from, to] of [
+          [n1, n2],
+          [n2, n1],
+        ] as const)
+          expect(await from.transport.probe(to.peer, longTimeout)).toBe("answered");
+      }
+    })();
+    /** Waits until new calls have succeeded in both directions. */
+    const talkOn = async (): Promise<void> => {
+      const enough = answers.length + 4;
+      await waitFor("more calls have succeeded", async () => (answers.length >= enough ? true : undefined));
+    };
+    const chain = await without(n1, n3, [n1, n2]);
+    expect(await n2.keyring.adopt(chain)).toBe(true);
+    expect(await call(n3, n2)).toContain("the fleet has forgotten n3, by muster node forget");
+    await talkOn();
+    expect(await n1.keyring.adopt(chain)).toBe(true);
+    await talkOn();
+    over.abort();
+    await talking;
+    expect(new Set(answers)).toEqual(new Set(["hello"]));
 
-  n3.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n3"));
-  n2.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n2"));
-  await waitFor("n1 has received a message", () => n1.heard.length > 0);
-  expect(n1.heard).toEqual(["from n2"]);
-  expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
-  expect(await call(n1, n3)).toContain("the fleet has forgotten n3");
-  // An identity that a thief could forge with the stolen keys.
-  const forged = await start("forged", await certified(n3));
-  expect(await call(forged, n1)).toContain("it must join again");
-  expect(await call(forged, n2)).toContain("it must join again");
-});
+    n3.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n3"));
+    n2.transport.datagram(n1.peer.addresses[0] ?? "", new TextEncoder().encode("from n2"));
+    await waitFor("n1 has received a message", () => n1.heard.length > 0);
+    expect(n1.heard).toEqual(["from n2"]);
+    expect(await call(n3, n1)).toContain("the fleet has forgotten n3");
+    expect(await call(n1, n3)).toContain("the fleet has forgotten n3");
+    // An identity that a thief could forge with the stolen keys.
+    const forged = await start("forged", await certified(n3));
+    expect(await call(forged, n1)).toContain("it must join again");
+    expect(await call(forged, n2)).toContain("it must join again");
+  },
+);
 
 /** Returns the kernel's lines for the TCP sockets on a port of 127.0.0.1 that a process has open. */
 function openSocketsOn(port: number): readonly string[] {
@@ -313,12 +320,17 @@ test("a machine that was unknown during the rotation rejoins with an invite and 
   expect([await call(third, n1), await call(n1, third)]).toEqual(["hello", "hello"]);
 });
 
-test("forgetting a node closes its reverse connections in both directions, and no others", async () => {
-  const [n1, n2, n3] = await fleet();
-  await n2.transport.listenThrough(n1.peer, longTimeout);
-  const inbound = await n3.transport.listenThrough(n1.peer, longTimeout);
-  const outbound = await n1.transport.listenThrough(n3.peer, longTimeout);
-  await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
-  await Promise.all([inbound.closed, outbound.closed]);
-  expect(await n1.transport.probe({ id: n2.peer.id, addresses: [] }, longTimeout)).toBe("answered");
-});
+test.each(["TLS", "WebSocket"])(
+  "%s: forgetting a node closes its reverse connections in both directions, and no others",
+  async (transport) => {
+    isWebSocket = transport === "WebSocket";
+    const [n1, n2, n3] = await fleet();
+    await n2.transport.listenThrough(n1.peer, longTimeout);
+    const inbound = await n3.transport.listenThrough(n1.peer, longTimeout);
+    const outbound = await n1.transport.listenThrough(n3.peer, longTimeout);
+    await n1.keyring.adopt(await without(n1, n3, [n1, n2]));
+    await Promise.all([inbound.closed, outbound.closed]);
+    expect(await n3.transport.listenThrough(n1.peer, longTimeout).catch(String)).toContain("forgotten n3");
+    expect(await n1.transport.probe({ id: n2.peer.id, addresses: [] }, longTimeout)).toBe("answered");
+  },
+);

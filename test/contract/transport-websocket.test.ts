@@ -1,5 +1,6 @@
 /** Tests of the WebSocket byte streams: back-pressure, and the responses of proxies. */
 import { afterEach, expect, test } from "bun:test";
+import { connect, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { dial } from "../../src/adapters/transports/tls/dial.ts";
 import { probeAddresses } from "../../src/adapters/transports/tls/probe.ts";
@@ -67,6 +68,42 @@ test.each(["client", "server"])(
   },
 );
 
+/** Starts a listener, and returns a plain TCP connection to it. */
+function rawClient(accept: (stream: Duplex) => void): Socket {
+  const listener = direct.listen({ host, port: 0 }, accept);
+  const socket = connect(listener.port, host).on("error", () => undefined);
+  cleanups.push(
+    () => socket.destroy(),
+    () => listener.close(),
+  );
+  return socket;
+}
+
+test("a client cannot keep its connection open with ordinary HTTP requests", async () => {
+  const socket = rawClient(() => undefined).resume();
+  await waitFor("the listener closes the connection", () => {
+    socket.write("GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+    return socket.destroyed;
+  });
+});
+
+test("a client that sends pings and does not read is disconnected", async () => {
+  const accepted = Promise.withResolvers<Duplex>();
+  const socket = rawClient(accepted.resolve).pause();
+  const key = Buffer.alloc(16).toString("base64");
+  socket.write(
+    `GET / HTTP/1.1\r\nHost: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: ${key}\r\n\r\n`,
+  );
+  const stream = (await accepted.promise).resume();
+  // A masked ping with the largest payload (RFC 6455, section 5.5).
+  const ping = Buffer.concat([Buffer.of(0x89, 0x80 | 125), Buffer.alloc(4 + 125)]);
+  const pings = Buffer.alloc(ping.length * 16_000, ping);
+  await waitFor("the listener closes the WebSocket", () => {
+    if (!socket.writableNeedDrain) socket.write(pings);
+    return stream.destroyed;
+  });
+});
+
 test("a probe does not take the response of a proxy for a live machine", async () => {
   const closed = `${host}:${freePort(host)}`;
   const probes = [server(502), server(), closed].flatMap((proxy) => [
@@ -80,6 +117,20 @@ test("a direct probe shows that the machine of a stalled agent is up", async () 
   const stalled = `ws://${server()}`;
   await waitFor("the probe is accepted", async () => (await probe(direct, stalled)) === "accepted");
 });
+
+test.each([
+  [407, "", "requires a password (HTTP 407)"],
+  [407, "ann:secret@", "rejected the user name or password"],
+  [403, "ann:secret@", "forbids connections"],
+])(
+  "the error for status %d of a proxy with the login %j names the cause, and no password",
+  async (status, login, cause) => {
+    const streams = new WebSocketStreams({ HTTP_PROXY: `http://${login}${server(status)}` });
+    const error = await streams.connect(`ws://${server()}`, signal).catch(String);
+    expect(error).toContain(cause);
+    expect(error).not.toContain("secret");
+  },
+);
 
 test.each([
   [403, "denies access"],

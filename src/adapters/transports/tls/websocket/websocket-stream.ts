@@ -11,8 +11,8 @@ interface Socket {
 }
 
 export const messageBytesMax = 64 * 1024;
-/** `send` buffers without limit, so a write completes only when less than this is unsent. */
-const bufferedBytesMax = 256 * 1024;
+/** `send` buffers without limit, so a write continues only when less than this is unsent. */
+export const bufferedBytesMax = 256 * 1024;
 /** Bun's client has no drain event. The interval for polling its buffer doubles from 1 ms up to this value. */
 const pollMsMax = 32;
 
@@ -38,10 +38,10 @@ export class WebSocketStream extends Duplex {
     this.#socket.resume();
   }
 
-  override _write(bytes: Uint8Array, _: BufferEncoding, done: () => void): void {
-    for (let at = 0; at < bytes.byteLength; at += messageBytesMax)
-      this.#socket.send(bytes.subarray(at, at + messageBytesMax));
-    this.#afterDrain(done, 1);
+  override _write(bytes: Uint8Array, encoding: BufferEncoding, done: () => void): void {
+    this.#socket.send(bytes.subarray(0, messageBytesMax));
+    const rest = bytes.subarray(messageBytesMax);
+    this.#afterDrain(rest.byteLength === 0 ? done : () => this._write(rest, encoding, done), 1);
   }
 
   override _final(done: () => void): void {

@@ -8,7 +8,7 @@ import { parseAddress, type HostPort } from "../address.ts";
 import type { ByteStreams, StreamListener } from "../byte-streams.ts";
 import { connectError } from "./connect-error.ts";
 import { proxyFor, type Environment } from "./proxy.ts";
-import { messageBytesMax, WebSocketStream } from "./websocket-stream.ts";
+import { bufferedBytesMax, messageBytesMax, WebSocketStream } from "./websocket-stream.ts";
 
 /** Time for a client to send its HTTP request. */
 const requestSeconds = 10;
@@ -68,10 +68,13 @@ export class WebSocketStreams implements ByteStreams {
           ? undefined
           : new Response("This port accepts only WebSocket connections.\n", {
               status: 426,
-              headers: { upgrade: "websocket" },
+              headers: { upgrade: "websocket", connection: "close" },
             }),
       websocket: {
         maxPayloadLength: messageBytesMax,
+        // Only automatic pongs reach this limit, if a client sends pings and does not read.
+        backpressureLimit: 2 * bufferedBytesMax,
+        closeOnBackpressureLimit: true,
         // The transport has its own keepalives and timeouts.
         idleTimeout: 0,
         sendPings: false,
