@@ -195,7 +195,8 @@ describe.skipIf(!isInside)("inside the namespace", () => {
     });
     const probe = () => relay.transport.probe({ id: identity.id, addresses: [] }, { timeoutMs: 250 });
     // These probes outlast the 5 s after which a silent connection is closed.
-    for (let i = 0; i < 22; i++) await waitFor("the probe is accepted", async () => (await probe()) === "accepted");
+    for (let i = 0; i < 22; i++)
+      await waitFor("the probe is accepted", async () => (await probe()) === "accepted");
     await powerOff();
     expect([await probe(), await probe()]).toContain("timeout");
   });

@@ -13,6 +13,7 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../../src/node/identity/
 import type { Clock } from "../../src/ports/clock.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { TransportHandlers } from "../../src/ports/transport.ts";
+import { isLong } from "../rounds.ts";
 import { freePort } from "./free-port.ts";
 import { reverseConnectionSuite } from "./reverse-connection-suite.ts";
 import { transportSuite, type SuiteNode, type TransportHarness } from "./transport-suite.ts";
@@ -165,5 +166,6 @@ transportSuite("TLS transport over IPv4", () => tlsHarness("127.0.0.1"));
 transportSuite("TLS transport over IPv6", () => tlsHarness("[::1]"));
 reverseConnectionSuite("TLS transport", () => tlsHarness("127.0.0.1"));
 transportSuite("WebSocket transport", () => tlsHarness("127.0.0.1", ["ws://"]));
-transportSuite("WebSocket and TLS nodes in one fleet, over IPv6", () => tlsHarness("[::1]", ["ws://", ""]));
+if (isLong)
+  transportSuite("WebSocket and TLS nodes in one fleet, over IPv6", () => tlsHarness("[::1]", ["ws://", ""]));
 reverseConnectionSuite("WebSocket transport", () => tlsHarness("127.0.0.1", ["ws://"]));

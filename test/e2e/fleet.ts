@@ -27,7 +27,7 @@ export const sharedLabVariable = "SHARED_LAB";
 export const labTransport = process.env["LAB_TRANSPORT"];
 
 /** Several labs run at a time on a saturated machine, where a ping can take longer than its 80 ms. */
-const stretchedTimers = ["--failure-timeout-factor", "3"];
+export const stretchedTimers = ["--failure-timeout-factor", "3"];
 
 export interface FleetOptions {
   /** The binaries of machines that run another build. */

@@ -1,6 +1,6 @@
 /**
- * A machine that reaches nothing but an HTTP proxy joins a fleet. n1 and n2 have WebSocket addresses behind
- * HAProxy, n3 has none, and n4 is behind tinyproxy.
+ * A machine that reaches nothing but an HTTP proxy joins a fleet. n2 is behind tinyproxy, and n1 has a
+ * WebSocket address behind HAProxy. The long run adds n3 without such an address, and n4 with one.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";
@@ -9,11 +9,13 @@ import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun, run, type Ran } from "./binary.ts";
-import { Fleet } from "./fleet.ts";
+import { Fleet, stretchedTimers } from "./fleet.ts";
 
 const host = "10.99.255.254";
 const password = "Tr0ub4dor";
 const proxy = `http://ann:${password}@${host}:3128`;
+const machines = isLong ? ["n1", "n2", "n3", "n4"] : ["n1", "n2"];
+const upWords = ["muster", "up", "--detach", ...(isLong ? [] : stretchedTimers)];
 
 describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl", ...missingTools()]))(
   "a machine behind an HTTP proxy",
@@ -45,16 +47,15 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
         machine === "n3"
           ? []
           : ["--transport", "tls,websocket", "--websocket-url", `wss://${host}/${machine}`];
-      expect(await exec(machine, ["muster", "up", "--detach", ...url, ...flags])).toMatchObject({ code: 0 });
+      expect(await exec(machine, [...upWords, ...url, ...flags])).toMatchObject({ code: 0 });
     }
 
     function upBehindProxy(url: string, variables: Readonly<Record<string, string>> = {}): Promise<Ran> {
       const usual = { HTTPS_PROXY: proxy, HTTP_PROXY: proxy, SSL_CERT_FILE: file("site.pem") };
-      return exec(
-        "n4",
-        ["muster", "up", "--detach", "--log-level", "debug", "--join", url, "--invite", token],
-        { ...usual, ...variables },
-      );
+      return exec("n2", [...upWords, "--log-level", "debug", "--join", url, "--invite", token], {
+        ...usual,
+        ...variables,
+      });
     }
 
     async function serve(port: number, words: readonly string[], config: string): Promise<void> {
@@ -69,14 +70,14 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
       );
     }
 
-    /** Waits until `from` can read the job's output, which is on n4. */
+    /** Waits until `from` can read the job's output, which is on n2. */
     const untilLogs = (from: string): Promise<unknown> =>
       waitFor(`${from} reads the logs`, async () =>
         (await fleet.on(from, "logs", "report")).out.includes("42"),
       );
 
     beforeAll(async () => {
-      fleet = await Fleet.up("wss", 4, { empty: ["n1", "n2", "n3", "n4"] });
+      fleet = await Fleet.up("wss", machines.length, { empty: machines });
       await mustRun([
         ...["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"],
         ...["-subj", "/CN=site", "-addext", `subjectAltName=IP:${host}`],
@@ -101,17 +102,17 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
        frontend fleet
          bind ${host}:443 ssl crt ${file("site.pem")}
          use_backend n1 if { path /n1 }
-         use_backend n2 if { path /n2 }
+         use_backend n4 if { path /n4 }
        backend n1
          server agent 10.99.0.1:7480
-       backend n2
-         server agent 10.99.0.2:7480`,
+       backend n4
+         server agent 10.99.0.4:7480`,
       );
       const firewall = `table inet office { chain out { type filter hook postrouting priority 0; ip daddr ${host} tcp dport 3128 accept; oifname "eth0" drop; }; }`;
-      await fleet.lab("exec", "n4", "--", "nft", firewall);
+      await fleet.lab("exec", "n2", "--", "nft", firewall);
       await up("n1");
       token = (await fleet.text("n1", "invite", "--token")).trim();
-      await Promise.all([up("n2", "--invite", token), up("n3", "--invite", token)]);
+      await Promise.all(machines.slice(2).map((machine) => up(machine, "--invite", token)));
     });
     afterAll(async () => {
       for (const server of servers) server.kill("SIGKILL");
@@ -119,7 +120,7 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
       await fleet?.down();
     });
 
-    test.each([
+    test.if(isLong).each([
       ["a missing password", "/n1", { HTTPS_PROXY: `${host}:3128` }, "requires a password (HTTP 407)"],
       [
         "a wrong password",
@@ -142,12 +143,12 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
       expect(await upBehindProxy(url)).toMatchObject({ code: 0 });
       await fleet.untilAllAlive();
       await fleet.text(
-        "n3",
+        "n1",
         "run",
         "--name",
         "report",
         "--completions=1",
-        "--constraint=node=n4",
+        "--constraint=node=n2",
         "--tolerate",
         "no-overlay",
         fleet.image,
@@ -156,25 +157,29 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
         "-c",
         "echo $((6 * 7))",
       );
-      await untilLogs("n3");
+      await untilLogs("n1");
     });
 
-    test("the machine reaches a member without a WebSocket address, and nothing shows the password", async () => {
-      await fleet.text("n4", "run", "--name", "idle", "--constraint=node=n3", fleet.image);
-      await waitFor("n4 reads the logs from n3", async () =>
-        (await fleet.on("n4", "logs", "idle")).out.includes("here is"),
+    test.if(isLong)("the machine and a member without a WebSocket address reach each other", async () => {
+      await untilLogs("n3");
+      await fleet.text("n2", "run", "--name", "idle", "--constraint=node=n3", fleet.image);
+      await waitFor("n2 reads the logs from n3", async () =>
+        (await fleet.on("n2", "logs", "idle")).out.includes("here is"),
       );
+    });
+
+    test("neither the status nor the log shows the password", async () => {
       const shown =
-        JSON.stringify([await fleet.client("n4").status(), await fleet.nodes("n1")]) + logOf("n4");
+        JSON.stringify([await fleet.client("n2").status(), await fleet.nodes("n1")]) + logOf("n2");
       expect(shown).not.toContain(password);
       expect(shown).not.toContain(btoa(`ann:${password}`));
     });
 
     test.if(isLong)("the machine stays a member while each of its relays loses power", async () => {
       const before = fleet.containers("idle").map(({ container }) => container);
-      for (const relay of ["n1", "n2"]) {
+      for (const relay of ["n1", "n4"]) {
         await fleet.lab("kill", relay);
-        await fleet.untilDead("n4", relay);
+        await fleet.untilDead("n2", relay);
         await untilLogs("n3");
         await fleet.lab("start", relay);
         await fleet.lab("kill-agent", relay);
@@ -187,12 +192,12 @@ describe.skipIf(!canRun("the WebSocket lab", ["tinyproxy", "haproxy", "openssl",
     test.if(isLong)(
       "the machine returns after a restart of its agent, and is declared dead after a power loss",
       async () => {
-        await fleet.lab("kill-agent", "n4");
+        await fleet.lab("kill-agent", "n2");
         expect(await upBehindProxy(`wss://${host}/n1`)).toMatchObject({ code: 0 });
         await fleet.untilAllAlive();
         await untilLogs("n3");
-        await fleet.lab("kill", "n4");
-        await fleet.untilDead("n3", "n4");
+        await fleet.lab("kill", "n2");
+        await fleet.untilDead("n3", "n2");
       },
     );
   },
