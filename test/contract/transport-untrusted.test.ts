@@ -249,6 +249,19 @@ test("a call returns its response even if the process stalls past the timeout", 
   expect([...(await answer)]).toEqual([7]);
 });
 
+test("a post arrives even if the process stalls while it dials", async () => {
+  const ours = await createFleet("ours");
+  const { seen, handlers } = counting();
+  const { peer } = await start(await ours(), handlers);
+  const { transport } = await start(await ours(), counting().handlers);
+  transport.post(peer, "raft", new Uint8Array(1));
+  const response = transport.call(peer, "echo", new Uint8Array(), longTimeout);
+  // The fault: this process stalls for longer than a dial may take.
+  Bun.sleepSync(1_050);
+  await response;
+  expect(seen).toEqual(["post", "call"]);
+});
+
 test("the transport listens on several IPv4 and IPv6 addresses, and fails to start if one is in use", async () => {
   const ours = await createFleet("ours");
   const both = await start(await ours(), counting().handlers, ["127.0.0.1:0", "[::1]:0"]);

@@ -23,6 +23,9 @@ export interface PeerLinkPorts {
 
 /** A machine counts as unresponsive if dialling takes longer than this. */
 const overdueMs = 1_000;
+/** Posts wait about a second for a connection. A stall of this process, however long, counts as one tick. */
+const postTicksMax = 20;
+const postTickMs = 50;
 const knockMs = 200;
 /** Redial interval if knocks get no response, because UDP may be filtered. */
 const silentRedialMs = 10_000;
@@ -46,6 +49,7 @@ export class PeerLink {
   readonly #waiters = new Set<Waiter>();
   #posts: { readonly channel: string; readonly payload: Uint8Array }[] = [];
   #postBytes = 0;
+  #postExpiry: ReturnType<typeof setInterval> | undefined;
   #isUnresponsive = false;
   #overdue: ReturnType<typeof setTimeout> | undefined;
   #knocking: ReturnType<typeof setTimeout> | undefined;
@@ -79,6 +83,10 @@ export class PeerLink {
       this.#posts.push({ channel, payload });
       this.#postBytes += payload.byteLength;
     }
+    let ticks = 0;
+    this.#postExpiry ??= setInterval(() => {
+      if (++ticks === postTicksMax) this.#dropPosts();
+    }, postTickMs);
     this.#dial();
   }
 
@@ -130,6 +138,7 @@ export class PeerLink {
 
   close(): void {
     this.#isClosed = true;
+    this.#dropPosts();
     clearTimeout(this.#overdue);
     clearTimeout(this.#knocking);
     for (const round of this.#rounds) round.cancel();
@@ -214,6 +223,10 @@ export class PeerLink {
       closed: (reason) => this.#lost(session, reason),
     });
     connection.send("urgent", frameTypes.bind, 0, new Uint8Array());
+    this.#sendWaiting(session);
+  }
+
+  #sendWaiting(session: ClientSession): void {
     for (const { channel, payload } of this.#posts) session.post(channel, payload);
     this.#dropPosts();
     const waiters = [...this.#waiters];
@@ -235,9 +248,7 @@ export class PeerLink {
     for (const round of this.#rounds) round.cancel();
     this.#rounds.clear();
     clearTimeout(this.#overdue);
-    const waiters = [...this.#waiters];
-    this.#waiters.clear();
-    for (const waiter of waiters) waiter.begin(session);
+    this.#sendWaiting(session);
   }
 
   #lost(session: ClientSession, reason: string): void {
@@ -261,7 +272,6 @@ export class PeerLink {
   #markUnresponsive(): void {
     if (this.#session !== undefined) return;
     this.#isUnresponsive = true;
-    this.#dropPosts();
     this.#knockSoon();
   }
 
@@ -277,6 +287,8 @@ export class PeerLink {
   }
 
   #dropPosts(): void {
+    clearInterval(this.#postExpiry);
+    this.#postExpiry = undefined;
     this.#posts = [];
     this.#postBytes = 0;
   }
