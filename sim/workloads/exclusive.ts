@@ -29,7 +29,10 @@ export interface ExclusiveStormResult {
   readonly instances: number;
 }
 
-export async function exclusiveStorm(seed: number): Promise<ExclusiveStormResult> {
+export async function exclusiveStorm(
+  seed: number,
+  behindNat?: readonly number[],
+): Promise<ExclusiveStormResult> {
   const rng = createRng(seed * 7_919);
   const clockRates = Array.from({ length: 5 }, () => [0.9, 1, 1.1][rng.int(3)] ?? 1);
   const options = {
@@ -40,6 +43,7 @@ export async function exclusiveStorm(seed: number): Promise<ExclusiveStormResult
     log: logDefaults,
     clockRates,
     recoverAfterMs,
+    behindNat,
   };
   const world = new World(options);
   const checker = new ExclusiveChecker(world);

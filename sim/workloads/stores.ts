@@ -25,7 +25,7 @@ interface Scenario {
  * Runs one fault-injection simulation against a store, which the first request creates. `slowest` is the rate
  * of the slowest clock.
  */
-export async function storeStorm(seed: number, slowest = 0.9) {
+export async function storeStorm(seed: number, slowest = 0.9, behindNat?: readonly number[]) {
   const rng = createRng(seed * 7_919);
   const nodes = seed % 2 === 0 ? 3 : 5;
   const clockRates = Array.from({ length: nodes }, () => [slowest, 1, 1.1][rng.int(3)] ?? 1);
@@ -38,6 +38,7 @@ export async function storeStorm(seed: number, slowest = 0.9) {
     log,
     clockRates,
     recoverAfterMs: 5_000,
+    behindNat,
   });
   const scenario: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
   const { checker } = scenario;
