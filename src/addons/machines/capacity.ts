@@ -2,91 +2,19 @@
  * Pure estimates of what the scheduler would do with one machine more or less. The scheduler has the last
  * word: a drain that does not finish is cancelled.
  */
-import type { MachineType } from "../../client/provisioning/machine-type.ts";
+import { binOf, isPlaced, largestFirst, reserve, type Bin } from "../../client/provisioning/bin-packing.ts";
 import { heldOn } from "../../client/waiting/drained.ts";
-import { deploymentName, type DeploymentSpec, type Resources } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf, needsOf, requestOf } from "../../model/deployment/template.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { localVolumeMountsOf } from "../../model/deployment/template.ts";
 import { noOverlayTaint } from "../../model/fleet/labels-and-taints.ts";
 import type { LoadedImage } from "../../model/images/loaded-image.ts";
-import { portsConflict, placeOf } from "../../model/network/host-port.ts";
-import { lacksRuntime } from "../../model/runtimes/advertised.ts";
-import { nodeRuntimes } from "../../model/runtimes/runtime-table.ts";
-import {
-  isApart,
-  isEverywhere,
-  mostPerNode,
-  placeText,
-  specMisfit,
-} from "../../model/scheduling/constraints.ts";
+import { isEverywhere, placeText } from "../../model/scheduling/constraints.ts";
 import { isGuest } from "../../model/storage/guest.ts";
-import type { DeploymentView, NodeView, PromiseView, ReplicaView, VolumesView } from "../../model/views.ts";
-
-/** A real or planned machine for bin packing. `reserve` changes it. */
-export interface Bin {
-  readonly node: Pick<NodeView, "id" | "name" | "zone" | "architecture" | "labels" | "taints" | "runtimes">;
-  free: Resources;
-  readonly replicas: DeploymentSpec[];
-}
-
-const isPlaced = ({ phase }: ReplicaView): boolean => !["completed", "stopped", "broken"].includes(phase);
-
-function binOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
-  const replicas = deployments.flatMap(({ replicas, spec }) =>
-    replicas.filter((one) => one.node === node.id && isPlaced(one)).map(() => spec),
-  );
-  return { node, free: node.free, replicas };
-}
+import type { DeploymentView, NodeView, PromiseView, VolumesView } from "../../model/views.ts";
 
 /** Returns a created machine without the taint `no-overlay`, which another such machine would get too. */
 export function poolBinOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
   return binOf({ ...node, taints: (node.taints ?? []).filter((one) => one !== noOverlayTaint) }, deployments);
-}
-
-/** Returns a new machine, with the replicas that run on every machine. */
-export function newBin(type: MachineType, deployments: readonly DeploymentView[]): Bin {
-  const bin: Bin = { node: { ...type, id: "", name: "" }, free: type.capacity, replicas: [] };
-  for (const { spec } of deployments) if (isEverywhere(spec.place) && spec.replicas > 0) reserve([bin], spec);
-  return bin;
-}
-
-export function fits({ node, free, replicas }: Bin, spec: DeploymentSpec): boolean {
-  const name = deploymentName(spec);
-  const { resources, runtime, holdsPorts, ports } = needsOf(spec.template);
-  const count = (wanted: string): number => replicas.filter((one) => deploymentName(one) === wanted).length;
-  const site = {
-    ...node,
-    runtimes: nodeRuntimes.filter((one) => node.runtimes?.includes(one) !== false),
-    labelsAndTaints: { labels: node.labels, taints: node.taints ?? [] },
-    runs: (other: string) => count(other) > 0,
-  };
-  const takesPort = ({ template }: DeploymentSpec): boolean =>
-    needsOf(template).ports.some(
-      (taken) =>
-        (taken.published ?? 0) > 0 && ports.some((port) => portsConflict(placeOf(taken), placeOf(port))),
-    );
-  return (
-    resources.cpuMillis <= Math.max(0, free.cpuMillis) &&
-    resources.memoryBytes <= Math.max(0, free.memoryBytes) &&
-    specMisfit(spec, site) === undefined &&
-    !lacksRuntime(site, runtime) &&
-    count(name) < (holdsPorts === true ? 1 : mostPerNode(spec.place, name)) &&
-    !replicas.some((other) => isApart(other.place, name) || (holdsPorts === true && takesPort(other)))
-  );
-}
-
-/** Adds a replica to the first bin that fits. Returns false if none does. */
-export function reserve(bins: readonly Bin[], spec: DeploymentSpec): boolean {
-  const bin = bins.find((one) => fits(one, spec));
-  if (bin === undefined) return false;
-  const { cpuMillis, memoryBytes } = requestOf(spec.template);
-  bin.free = { cpuMillis: bin.free.cpuMillis - cpuMillis, memoryBytes: bin.free.memoryBytes - memoryBytes };
-  bin.replicas.push(spec);
-  return true;
-}
-
-export function largestFirst(a: DeploymentSpec, b: DeploymentSpec): number {
-  const [first, second] = [requestOf(a.template), requestOf(b.template)];
-  return second.memoryBytes - first.memoryBytes || second.cpuMillis - first.cpuMillis;
 }
 
 /** Returns the number of replicas that no node accepts, and that are not tied to a particular node. */

@@ -1,21 +1,11 @@
 /** The pure decisions of the machines add-on: the next actions, given the stored state and the fleet. */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
+import { fits, largestFirst, newBin, reserve } from "../../client/provisioning/bin-packing.ts";
 import { formatDuration } from "../../format/duration.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeView } from "../../model/views.ts";
-import {
-  fits,
-  isPinned,
-  isUnneeded,
-  largestFirst,
-  newBin,
-  pendingCount,
-  poolBinOf,
-  replicasToMove,
-  reserve,
-  versionKey,
-} from "./capacity.ts";
+import { isPinned, isUnneeded, pendingCount, poolBinOf, replicasToMove, versionKey } from "./capacity.ts";
 import type { Machine, Settings, State } from "./state.ts";
 
 const drainTimeoutMs = 600_000;
