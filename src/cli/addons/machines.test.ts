@@ -110,7 +110,7 @@ test("the only copy of a loaded image and a displaced volume count as data", () 
     volumes: [],
     oldCopies,
   }));
-  const image = { reference: "web:1", digest: "", sizeBytes: 0, architecture: "amd64" };
+  const image = { reference: "web:1", digest: "", sizeBytes: 0, loadedAtMs: 0, architecture: "amd64" };
   const images = [["n0"], ["n1", "n2"]].map((holders) => ({ ...image, nodes: holders }));
   expect(nodesWithoutData({ nodes, unreachable: [] }, { promises: [], unreachable: [] }, [], images)).toEqual(
     ["id2"],
