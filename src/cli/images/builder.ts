@@ -10,13 +10,17 @@ export type BuilderName = "docker" | "buildah";
 export interface Builder {
   readonly name: BuilderName;
   readonly path: string;
+  readonly env: CliContext["env"];
 }
 
 const archiveName = "image.tar";
 const daemonTimeoutMs = 20_000;
 
 /** Returns the wanted builder. By default, that is docker if its daemon responds, and otherwise buildah. */
-export async function findBuilder(wanted: BuilderName | undefined, { env }: CliContext): Promise<Builder> {
+export async function findBuilder(
+  wanted: BuilderName | undefined,
+  { env }: Pick<CliContext, "env">,
+): Promise<Builder> {
   const reasons: string[] = [];
   for (const name of wanted === undefined ? (["docker", "buildah"] as const) : [wanted]) {
     const path = Bun.which(name, { PATH: env["PATH"] ?? "" });
@@ -26,11 +30,16 @@ export async function findBuilder(wanted: BuilderName | undefined, { env }: CliC
     }
     const child = Bun.spawn([path, "version"], {
       env,
-      stdio: ["ignore", "ignore", "pipe"],
+      stdio: ["ignore", "pipe", "pipe"],
       timeout: daemonTimeoutMs,
     });
-    const [errors, code] = await Promise.all([child.stderr.text(), child.exited]);
-    if (code === 0) return { name, path };
+    const [version, errors, code] = await Promise.all([
+      child.stdout.text(),
+      child.stderr.text(),
+      child.exited,
+    ]);
+    if (code === 0)
+      return { name, path, env: { ...(name === "docker" ? dockerDefaults(version) : {}), ...env } };
     reasons.push(`${name} does not work (${errors.trim().split("\n")[0] || "no response"})`);
   }
   throw new CommandFailure({
@@ -40,32 +49,42 @@ export async function findBuilder(wanted: BuilderName | undefined, { env }: CliC
   });
 }
 
+function dockerDefaults(version: string): Readonly<Record<string, string>> {
+  return {
+    // An attestation contains the time, so each build would have a new digest and replace the replicas.
+    BUILDX_NO_DEFAULT_ATTESTATIONS: "1",
+    // Secrets and platforms need BuildKit. Docker 23 made it the default, and moved it to an optional plugin.
+    ...(Number(/Version:\s+(\d+)/.exec(version)?.[1]) < 23 ? { DOCKER_BUILDKIT: "1" } : {}),
+  };
+}
+
 /** Builds an image, and returns the path of its archive. Creates `folder`, which the caller must delete. */
 export async function buildArchive(
   builder: Builder,
   build: ImageBuild,
   { architecture, folder }: { readonly architecture: string; readonly folder: string },
-  { env, console }: CliContext,
+  { console }: { readonly console: Pick<CliContext["console"], "interrupted" | "writeError"> },
 ): Promise<string> {
   mkdirSync(folder);
   const written = (name: string, content: string | Uint8Array): string => {
     writeFileSync(join(folder, name), content, { mode: 0o600 });
     return join(folder, name);
   };
-  const run = async (...args: readonly string[]): Promise<void> => {
+  const run = async (...args: readonly string[]): Promise<string> => {
     const child = Bun.spawn([builder.path, ...args], {
       cwd: folder,
-      // An attestation contains the time, so each build would have a new digest and replace the replicas.
-      env: { BUILDX_NO_DEFAULT_ATTESTATIONS: "1", ...env },
+      env: builder.env,
       stdio: ["ignore", "pipe", "pipe"],
       signal: console.interrupted,
     });
     // Standard output is reserved for the command's result.
-    await Promise.all(
-      [child.stdout, child.stderr].map(async (stream) => {
-        for await (const chunk of stream) await console.writeError(chunk);
-      }),
-    );
+    const show = async (stream: AsyncIterable<Uint8Array>): Promise<undefined> => {
+      for await (const chunk of stream) await console.writeError(chunk);
+    };
+    const [out = ""] = await Promise.all([
+      args[0] === "build" ? show(child.stdout) : child.stdout.text(),
+      show(child.stderr),
+    ]);
     const code = await child.exited;
     if (console.interrupted.aborted)
       throw new CommandFailure({ code: "interrupted", message: `building ${build.image} was interrupted` });
@@ -75,6 +94,7 @@ export async function buildArchive(
         message: `cannot build ${build.image} for linux/${architecture}: ${builder.name} ${args[0]} exited with code ${code}`,
         next: "fix the error above, and apply again; nothing was loaded or applied",
       });
+    return out.trim();
   };
   const { image, inlineDockerfile, pullsBase } = build;
   const common = [
@@ -87,15 +107,35 @@ export async function buildArchive(
     ),
     build.context,
   ];
-  if (builder.name === "docker") {
-    await run("build", ...(pullsBase ? ["--pull"] : []), ...common);
-    await run("save", `--output=${archiveName}`, image);
-  } else {
+  // An image of the other architecture would replace that architecture's build in the fleet.
+  const other = architecture === "amd64" ? "arm64" : "amd64";
+  const field = builder.name === "docker" ? ".Architecture" : ".OCIv1.Architecture";
+  const isOther = async (id: string): Promise<boolean> =>
+    (await run("inspect", "--type=image", `--format={{${field}}}`, id)) === other;
+  const buildWith = async (...flags: readonly string[]): Promise<string> => {
+    await run("build", "--iidfile=id", ...flags, ...common);
+    return readFileSync(join(folder, "id"), "utf8");
+  };
+  let id = image;
+  if (builder.name === "docker") await run("build", ...(pullsBase ? ["--pull"] : []), ...common);
+  else {
     // buildah has no cache without `--layers`, and its default format drops HEALTHCHECK.
-    const own = ["--layers", "--format=docker", "--iidfile=id", ...(pullsBase ? ["--pull-always"] : [])];
-    await run("build", ...own, ...common);
-    const id = readFileSync(join(folder, "id"), "utf8");
-    await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
+    id = await buildWith("--layers", "--format=docker", ...(pullsBase ? ["--pull-always"] : []));
+    // After `FROM scratch`, the cache of buildah 1.28 ignores the platform. The label lets an unchanged build
+    // find the image that was built without the cache, and so keep its digest.
+    const label = `label=muster.rebuild-of=${id}`;
+    if (await isOther(id))
+      id =
+        (await run("images", "--quiet", `--filter=${label}`)).split("\n")[0] ||
+        (await buildWith("--layers=false", "--format=docker", `--${label}`));
   }
+  if (await isOther(id))
+    throw new CommandFailure({
+      code: "invalid-spec",
+      message: `${builder.name} built ${image} for linux/${other} instead of linux/${architecture}`,
+      next: "check build.platforms and the Dockerfile's last FROM, and use BuildKit with Docker; nothing was loaded or applied",
+    });
+  if (builder.name === "docker") await run("save", `--output=${archiveName}`, image);
+  else await run("push", "--quiet", id, `docker-archive:${archiveName}:${image}`);
   return join(folder, archiveName);
 }
