@@ -84,6 +84,25 @@ test("a commit is applied once, drift is reverted, and only managed deployments 
   );
 });
 
+test("a newly loaded image is not drift, and the next change deploys it", async () => {
+  await node.muster("image pull web");
+  const archive = (await node.muster("image save web")).out;
+  const load = async (user: string): Promise<string | undefined> => {
+    await node.muster("image load -", archive.replace(/"user":"\w*"/, `"user":"${user}"`));
+    return (await client.loadedImages())[0]?.digest;
+  };
+  const first = await load("1");
+  await push({ "web.yaml": service("web") });
+  await applied();
+  const second = await load("2");
+  expect(second).not.toBe(first);
+  expect(await look()).toMatchObject({ outcome: "applied", putBack: [] });
+  expect((await view("web")).pins).toMatchObject([{ digest: first }]);
+  await push({ "web.yaml": service("web", "env: { A: b }") });
+  await applied();
+  expect((await view("web")).pins).toMatchObject([{ digest: second }]);
+});
+
 test("a sleep policy is drift only after a user has changed it", async () => {
   await push({ "web.yaml": service("web", "scale: { min: 0 }") });
   await look();
