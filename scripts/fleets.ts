@@ -51,6 +51,8 @@ if (!(await succeeds(...build)) || !(await agreesWithSources(1))) process.exit(1
 const replicationRuns = [["--seeds=18", "--regressions"], ...shards(Math.floor(moreSeeds / 2))];
 const runs = [
   [`--seeds=${fixedSeeds}`, "--regressions"],
+  // These seeds have machines behind NAT.
+  ["--from=22003", "--step=11", "--seeds=6"],
   ...shards(moreSeeds),
   ...replicationRuns.map((flags) => ["--replication", ...flags]),
 ];
