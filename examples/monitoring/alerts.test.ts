@@ -303,6 +303,8 @@ const addOns: Readonly<Record<string, string>> = {
   nats: " server=nats://nats.example.org:4222",
   ui: " host=fleet.example.org",
   kubernetes: " host=k8s.example.org",
+  "floating-ip": " address=192.0.2.100 hook=cloud",
+  machines: " hook=cloud max=1 cpu=1 memory=1Gi",
 };
 
 /** A simulated image can only run absolute paths, so this makes an add-on's command absolute. */
@@ -310,6 +312,8 @@ const doubles: Doubles = {
   runtime: (runtime) => ({
     ...runtime,
     create: (spec) => runtime.create({ ...spec, args: spec.args.with(0, join("/", spec.args[0] ?? "")) }),
+    // Every exec probe succeeds.
+    exec: (id, request) => runtime.exec(id, { ...request, args: ["exit", "0"] }),
   }),
 };
 
@@ -349,6 +353,7 @@ test.skipIf(!hasPromtool)(
     const run = async (words: string, input?: string): Promise<void> =>
       expect(await node.muster(words, input)).toMatchObject({ code: 0 });
     try {
+      await run("apply -f -", "{name: cloud, namespace: muster, image: job, replicas: 0}");
       for (const { name } of addonTable) await run(`add ${name}${addOns[name]}`);
       await run("secret set password", "sesame");
       await new MusterClient(node.socketPath).stores.put(
