@@ -20,6 +20,8 @@ const scopes: Readonly<Record<string, CommandScope>> = {
   status: "machine",
   doctor: "machine",
   image: "machine",
+  "image load": "fleet",
+  "image load --local": "machine",
   "promises --node": "machine",
   "net --node": "machine",
   "invite --once": "machine",
