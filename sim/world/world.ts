@@ -382,10 +382,10 @@ export class World {
         entropy: this.#entropy(),
         logger: this.#logger(node),
         invites: {
-          create: async ({ ttlMs, isSingle }) => {
+          create: async ({ ttlMs, isSingle, id: chosen }) => {
             const madeAtMs = clock.wallMs();
             this.#invitesMade += 1;
-            const id = this.#invitesMade.toString(16).padStart(4, "0").padEnd(32, "0");
+            const id = chosen ?? this.#invitesMade.toString(16).padStart(4, "0").padEnd(32, "0");
             const invite = { id, madeAtMs, expiresAtMs: madeAtMs + ttlMs, once: isSingle };
             return invites.record({ token: "simulated", expiresAtMs: invite.expiresAtMs, made: invite });
           },

@@ -13,6 +13,8 @@ export interface InviteRequest {
   readonly ttlMs: number;
   /** If true, the invite admits only one machine, which must join through this node. */
   readonly isSingle: boolean;
+  /** A client that chooses the ID can revoke the invite even if the response is lost. */
+  readonly id?: string;
 }
 
 export interface NodeAvailability {

@@ -104,7 +104,10 @@ interface FleetRoutes {
   "PUT /v1/nodes": WithBody<{ node: string; availability: Availability }, NodeAvailability>;
   "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
   "POST /v1/nodes/labels": WithBody<{ node: string } & LabelsAndTaintsChange, MarkedNode>;
-  "POST /v1/invites": WithBody<{ ttlMs: number; once?: boolean }, Awaited<ReturnType<FleetApi["invite"]>>>;
+  "POST /v1/invites": WithBody<
+    { ttlMs: number; once?: boolean; id?: string },
+    Awaited<ReturnType<FleetApi["invite"]>>
+  >;
   "GET /v1/invites": Bare<InvitesView>;
   "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>;
   "GET /v1/promises": WithQuery<Scope, Awaited<ReturnType<FleetApi["promises"]>>>;

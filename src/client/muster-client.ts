@@ -122,8 +122,10 @@ export class MusterClient {
   }
 
   /** With `once`, the invite admits only one machine. */
-  invite(ttlMs: number, once = false) {
-    return this.#json("POST /v1/invites", { body: { ttlMs, ...(once ? { once } : {}) } });
+  invite(ttlMs: number, once = false, id?: string) {
+    return this.#json("POST /v1/invites", {
+      body: { ttlMs, ...(once ? { once } : {}), ...(id === undefined ? {} : { id }) },
+    });
   }
 
   invites() {

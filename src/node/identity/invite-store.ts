@@ -3,6 +3,7 @@
  * used them, and those that any fleet member has revoked.
  */
 import * as v from "valibot";
+import { ProblemError } from "../../model/problems/problem.ts";
 import type { MadeInvite } from "../../model/views.ts";
 import type { Store } from "../../ports/store.ts";
 import { expiringInviteSchema, createdInviteSchema } from "../../wire/membership/invites.ts";
@@ -28,12 +29,13 @@ export class InviteStore {
     this.#revoked = new ExpiringList(store, { key: "invites-taken-back", entry: expiringInviteSchema });
   }
 
-  /** Records a new invite, and returns its token and expiry. */
+  /** Records a new invite, and returns its token and expiry. Rejects if its ID is taken. */
   async record({
     token,
     made: created,
   }: NewInvite): Promise<{ readonly token: string; readonly expiresAtMs: number }> {
-    await this.#created.add(created, created.madeAtMs);
+    if ((await this.#created.add(created, created.madeAtMs)) !== created)
+      throw new ProblemError({ code: "already-exists", message: `the invite ${created.id} already exists` });
     return { token, expiresAtMs: created.expiresAtMs };
   }
 

@@ -56,6 +56,10 @@ const inviteSchema = v.object({
   admitter: v.optional(v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/))),
 });
 
+export function newInviteId(): string {
+  return Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex");
+}
+
 /** Creates a signed invite. `ttlMs` is capped at `inviteTtlMsMax`. */
 export function createInvite(
   identity: Identity,
@@ -65,13 +69,14 @@ export function createInvite(
     readonly nowMs: number;
     /** Whether the invite is single-use. */
     readonly isSingle?: boolean;
+    readonly id?: string;
   },
 ): NewInvite {
   const invite: Invite = {
     addresses: options.addresses.slice(0, addressesMax),
     fingerprint: identity.fingerprint,
     expiresAtMs: Math.round(options.nowMs + Math.min(options.ttlMs, inviteTtlMsMax)),
-    id: Buffer.from(crypto.getRandomValues(new Uint8Array(16))).toString("hex"),
+    id: options.id ?? newInviteId(),
     ...(options.isSingle === true ? { admitter: identity.id } : {}),
   };
   const prefix = options.isSingle === true ? singlePrefix : manyPrefix;

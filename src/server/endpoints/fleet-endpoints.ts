@@ -124,7 +124,7 @@ export const fleetEndpoints = [
     summary: "Create a join token, valid for at most 30 days",
     takes: body(inviteSchema),
     response: json("invite", { status: 201 }),
-    handle: ({ api, given: { ttlMs, once } }) => api.fleet.invite({ ttlMs, isSingle: once === true }),
+    handle: ({ api, given: { once, ...wanted } }) => api.fleet.invite({ ...wanted, isSingle: once === true }),
   }),
   endpoint({
     method: "GET",

@@ -149,6 +149,7 @@ export const rolloutSchema = v.union(
 export const inviteSchema = closedObject({
   ttlMs: integerInRange(inviteTtlMsMin, inviteTtlMsMax),
   once: v.exactOptional(flag),
+  id: v.exactOptional(v.pipe(text, v.regex(/^[0-9a-f]{32}$/, expected("32 hex digits")))),
 });
 /** An invite ID, or a prefix of an invite ID. */
 export const inviteQuery = closedObject({

@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { MadeInvite } from "../../model/views.ts";
 
-const inviteId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/));
+export const inviteId = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/));
 const wallMs = v.pipe(v.number(), v.safeInteger());
 export const expiringInviteSchema = v.object({ id: inviteId, expiresAtMs: wallMs });
 export const createdInviteSchema = v.object({

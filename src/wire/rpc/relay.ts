@@ -1,5 +1,6 @@
 /** Schemas of relayed traffic: from the sender to a relay node, and from the relay to the destination. */
 import * as v from "valibot";
+import { inviteId } from "../membership/invites.ts";
 import { bytesSchema, countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
 
 /** Asks the receiver to relay a message. `name` is a method or a channel. */
@@ -47,7 +48,7 @@ export const relayMethods = {
   /** Asks a relay to create an invite for an outbound-only node. */
   relayInvite: {
     name: "relay.invite",
-    request: v.object({ ttlMs: countSchema, isSingle: v.boolean() }),
+    request: v.object({ ttlMs: countSchema, isSingle: v.boolean(), id: v.exactOptional(inviteId) }),
     response: v.object({ token: v.string(), expiresAtMs: countSchema, join: v.array(textSchema) }),
   },
 } as const;

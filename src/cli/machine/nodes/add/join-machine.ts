@@ -2,13 +2,12 @@
 import { CommandFailure } from "../../../../client/failures.ts";
 import type { MusterClient } from "../../../../client/muster-client.ts";
 import { poll } from "../../../../client/waiting/wait.ts";
-import { errorMessage } from "../../../../model/error-message.ts";
 import { noOverlayTaint } from "../../../../model/fleet/labels-and-taints.ts";
 import { shortId } from "../../../../model/ids.ts";
 import type { NodeView } from "../../../../model/views.ts";
-import { parseInvite } from "../../../../node/identity/invite.ts";
-import { SeveralFailures } from "../../../terminal/failure.ts";
+import { newInviteId } from "../../../../node/identity/invite.ts";
 import type { FleetConnection } from "./fleet-connection.ts";
+import { inviteIdPath } from "./machine-state.ts";
 import { prepareMachine, type AddOptions, type Machine } from "./prepare-machine.ts";
 import { RemoteAgent, type AgentStatus } from "./remote-agent.ts";
 
@@ -20,7 +19,6 @@ export interface AddedNode {
   readonly result: "created" | "joined" | "started" | "unchanged";
 }
 
-const inviteTtlMs = 600_000;
 const aliveTimeoutMs = 60_000;
 /** How long a node behind NAT may take for its first WireGuard handshake before the user gets a warning. */
 const overlayWaitMs = 15_000;
@@ -39,6 +37,7 @@ export async function joinMachine(
       message: `${shell.host.url} is a member of the fleet ${member.fleet}, and this fleet is ${own}; nothing was changed`,
       next: `to remove the machine from its fleet, run: ${shell.hint("muster down --forget")}`,
     });
+  await revokeLastInvite(machine, fleet.client);
   const nodes = await fleet.client.nodes();
   const added =
     member === undefined
@@ -46,6 +45,13 @@ export async function joinMachine(
       : await resumeMember(machine, nodes, options);
   await untilAlive(fleet.client, machine, added, options);
   return added;
+}
+
+async function revokeLastInvite({ lastInviteId, report }: Machine, client: MusterClient): Promise<void> {
+  if (lastInviteId === undefined) return;
+  if (!(await client.invites()).invites.some(({ id }) => id === lastInviteId)) return;
+  await client.revokeInvite(lastInviteId);
+  await report("revoked the invite of an earlier attempt");
 }
 
 export function addedNode(
@@ -91,8 +97,9 @@ async function joinWithInvite(
   refuseTakenName(machine, values.get("--name"), nodes);
   const agent = await prepareMachine(machine, options);
   refuseTakenName(machine, (await agent.settings()).get("name")?.value, await fleet.client.nodes());
-  const { token, join } = await fleet.client.invite(inviteTtlMs, true);
-  try {
+  const id = newInviteId();
+  await machine.shell.run(`echo ${id} >${inviteIdPath}`);
+  return fleet.withInvite(id, async ({ token, join }) => {
     const addresses = values.get("--join") ?? join.join(",");
     await machine.report(`joining through ${addresses}`);
     const status = await agent.start(machine, {
@@ -101,15 +108,7 @@ async function joinWithInvite(
       next: `${retryHint}; if the machine cannot reach ${addresses}, open that port, or set that member's public address with --advertise`,
     });
     return addedNode(machine, status, "joined");
-  } catch (error) {
-    const { id } = parseInvite(token);
-    await fleet.revokeInvite(id).catch((cause: unknown) => {
-      const message = `the invite for ${machine.shell.host.url} could not be revoked, and expires within ${inviteTtlMs / 60_000} minutes: ${errorMessage(cause)}`;
-      const next = `revoke it with muster invite rm ${id}`;
-      throw new SeveralFailures([error, new CommandFailure({ code: "failed", message, next })]);
-    });
-    throw error;
-  }
+  });
 }
 
 /** Agents accept a duplicate name, but the fleet then lists one of the nodes under another name. */

@@ -14,11 +14,14 @@ export interface MachineState {
   readonly program: string | undefined;
   readonly hasSystemd: boolean;
   readonly hasService: boolean;
+  readonly lastInviteId: string | undefined;
   readonly member: { readonly id: string; readonly fleet: string } | undefined;
 }
 
 /** The script that starts an agent holds this lock, and may outlive an interrupted `node add`. */
 export const lockPath = "/run/muster-node-add.lock";
+/** Holds the ID of the latest invite, so that the next `node add` can revoke what a killed one left. */
+export const inviteIdPath = "/run/muster-invite-id";
 
 /** Reads the membership from the certificates on disk, so that a stopped member is recognized too. */
 export async function readMachineState(shell: RootShell, { dataDirectory }: UpFlags): Promise<MachineState> {
@@ -29,6 +32,7 @@ export async function readMachineState(shell: RootShell, { dataDirectory }: UpFl
     [ ! -e ${lockPath} ] || flock ${lockPath} true
     echo "platform=$(uname -sm)"
     echo "program=$(command -v muster)"
+    echo "invite=$(head -n 1 ${inviteIdPath})"
     if [ -d /run/systemd/system ]; then
       echo systemd=yes
       systemctl cat muster.service >/dev/null && echo service=yes
@@ -46,6 +50,7 @@ export async function readMachineState(shell: RootShell, { dataDirectory }: UpFl
       program: fields.get("program"),
       hasSystemd: fields.has("systemd"),
       hasService: fields.has("service"),
+      lastInviteId: fields.get("invite"),
       member: fields.has("identity")
         ? { id: nodeIdOfCertificate(pem("certificate")), fleet: fleetPrefix(fingerprintOf(pem("root"))) }
         : undefined,
