@@ -147,6 +147,8 @@ function migrationHintFor(
     const ours = otherCommands.get(theirs);
     return ours === undefined ? unsupportedCommands.get(theirs) : `use ${ours}`;
   }
+  if (code === "commander.unknownOption" && command === "node" && topic === "add")
+    return "put flags of muster up after --, as in: muster node add HOST -- --zone a; --help lists the other options";
   if (code === "commander.missingArgument") return missingArgumentHints.get(command);
   if (code === "commander.excessArguments") return excessArgumentHints.get(command);
   const [, option, value] = /'(--?[\w-]+)[^']*'(?: argument '([^']*)')?/.exec(message) ?? [];

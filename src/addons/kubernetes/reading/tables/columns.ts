@@ -197,7 +197,10 @@ const columns: Readonly<Record<string, readonly Column[]>> = {
     age,
     text("Version", "status.nodeInfo.kubeletVersion"),
     ...wide(
-      text<Node>("Internal-IP", ({ status }) => status?.addresses?.[0]?.address),
+      text<Node>(
+        "Internal-IP",
+        ({ status }) => status?.addresses?.find(({ type }) => type === "InternalIP")?.address,
+      ),
       text("External-IP", () => undefined),
       text("OS-Image", "status.nodeInfo.osImage", "<unknown>"),
       text("Kernel-Version", "status.nodeInfo.kernelVersion", "<unknown>"),

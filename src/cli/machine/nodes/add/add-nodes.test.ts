@@ -12,6 +12,7 @@ test.each([
   ["https://n1", "must have the form [USER@]HOST[:PORT]"],
   ["n1 n2 -- --name a", "cannot share one --name"],
   ["n1 -- --invite=secret", "cannot pass --invite"],
+  ["n1 --zone a", "put flags of muster up after --"],
   ["n1 -- --zome a", "unknown option '--zome'"],
   ["n1 -- --cpu lots", "'lots' is invalid"],
   ["n1 -- --zone a n2", "too many arguments"],
