@@ -7,7 +7,8 @@ import { allPids, argumentsOf, parentOf } from "../../src/lab/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
-import { binaryPath, missingTools } from "./binary.ts";
+import { binaryPath, missingTools, run } from "./binary.ts";
+import { installBuildah, writeWebContext } from "./buildah.ts";
 import { Fleet } from "./fleet.ts";
 import { Laptop } from "./sshd.ts";
 
@@ -24,6 +25,10 @@ esac`;
 /** A fake sudo that admits only ann. Its setuid helper exists only in the machine's private /run. */
 const sudo = `[ "$1 $(id -un)" = "-n ann" ] || { echo "sudo: a password is required" >&2; exit 1; }
 shift; exec /run/setpriv --reuid=0 --regid=0 --clear-groups "$@"`;
+
+/** Signals processes that may have exited already. */
+const signal = (name: string, pids: readonly number[]) =>
+  run(["sh", "-c", `kill -${name} ${pids.join(" ")}`]);
 
 const isSkipped = !canRun("node add", [
   ...missingTools(),
@@ -79,9 +84,7 @@ describe.skipIf(isSkipped)("node add", () => {
   });
 
   test("--new-fleet creates a fleet and a context through sudo and a fish that prints a greeting", async () => {
-    expect(await add("--new-fleet", "n1", "--", "--encryption=on")).toMatch(
-      /^n1 \(\w+\) is the first member of a new fleet\n$/,
-    );
+    expect(await add("--new-fleet", "n1")).toMatch(/^n1 \(\w+\) is the first member of a new fleet\n$/);
     expect(JSON.parse(await laptop.text("whoami", "--json"))).toMatchObject({
       caller: "ann",
       role: "operator",
@@ -140,7 +143,7 @@ describe.skipIf(isSkipped)("node add", () => {
       );
       // A terminal sends the signal to ssh too.
       if (fault === "Ctrl-C") command.kill("SIGINT");
-      for (const pid of connections) process.kill(pid, "SIGINT");
+      await signal("INT", connections);
       expect(await command.exited).toBe(fault === "Ctrl-C" ? 130 : 3);
       expect(await invites()).toEqual([]);
       await waitFor(
@@ -150,16 +153,20 @@ describe.skipIf(isSkipped)("node add", () => {
       await fleet.lab("heal");
     });
 
+  test.if(isLong)("the next attempt revokes the invite of a killed client", async () => {
+    await fleet.lab("cut", "n2");
+    const command = laptop.start("node", "add", "root@n2");
+    await waitFor("n2 has a token", async () => (await tokenFile("n2")) || notYet("no file"));
+    await signal("KILL", [command.pid, ...allPids().filter((pid) => parentOf(pid) === command.pid)]);
+    await command.exited;
+    expect(await invites()).toHaveLength(1);
+    expect(await refusal("root@n2", "--", "--name=n1")).toContain("revoked the invite of an earlier attempt");
+    expect(await invites()).toEqual([]);
+    await fleet.lab("heal");
+  });
+
   test("one command adds a machine with systemd over IPv6 and a machine behind NAT", async () => {
-    const added = await add(
-      "--json",
-      "root@fd99::1:2",
-      "root@10.99.0.3:2222",
-      "--",
-      "--zone",
-      "home",
-      "--encryption=on",
-    );
+    const added = await add("--json", "root@fd99::1:2", "root@10.99.0.3:2222", "--", "--zone", "home");
     expect(JSON.parse(added)).toMatchObject([
       { name: "n2", result: "joined" },
       { name: "n3", result: "joined" },
@@ -170,20 +177,40 @@ describe.skipIf(isSkipped)("node add", () => {
       "ExecStart=/usr/local/bin/muster up",
     );
     expect([await invites(), await tokenFile("n2"), await tokenFile("n3")]).toEqual([[], "", ""]);
+    await waitFor(
+      "the machine behind NAT can take replicas",
+      async () =>
+        (await fleet.nodes("n1")).every(({ taints = [] }) => taints.length === 0) || notYet("it has a taint"),
+    );
   });
 
-  test("the machine behind NAT runs an image from the laptop, without a registry", async () => {
-    const archive = join(laptop.home, "home.tar");
-    await fleet.inSwitch(
-      "skopeo",
-      "copy",
-      `oci:${fleet.directory}/idle:1`,
-      `docker-archive:${archive}:home:1`,
-    );
-    await laptop.text("image", "load", archive);
-    await laptop.text("run", "home:1", "--name", "home", "--constraint", "node=n3", "--wait");
-    expect(fleet.containers("home")).toMatchObject([{ machine: "n3" }]);
-  });
+  test.if(isLong && canRun("the build on a laptop", ["buildah"]))(
+    "all machines run a Compose project that the laptop builds, without a registry",
+    async () => {
+      installBuildah(join(laptop.home, "bin"), join(laptop.home, "storage"));
+      writeWebContext(join(laptop.home, "web"));
+      const file = join(laptop.home, "compose.yaml");
+      const web = { build: { context: "web", args: { TEXT: "hello" } }, deploy: { mode: "global" } };
+      writeFileSync(file, JSON.stringify({ name: "default", services: { web } }));
+      await laptop.text("apply", "-f", file, "--build", "--builder=buildah", "--wait");
+      const replicas = await waitFor("each machine runs a replica", async () => {
+        const all = fleet.containers("web");
+        return all.length === 3 ? all : notYet(`${all.length} replicas`);
+      });
+      expect(replicas.map(({ machine }) => machine).toSorted()).toEqual(["n1", "n2", "n3"]);
+      const fetchPage = ["default-web", "/busybox", "wget", "-qO-", "http://web:8080"];
+      await laptop.text(
+        "run",
+        "--name=fetch",
+        "--completions=1",
+        "--constraint=node=n3",
+        "--wait",
+        ...fetchPage,
+      );
+      expect(await laptop.text("logs", "fetch")).toContain("hello");
+      for (const name of ["fetch", "web"]) await laptop.text("delete", name, "--wait");
+    },
+  );
 
   test("a second run changes nothing, and continues after a host that fails", async () => {
     const state = async () => [await installed("n3"), (await fleet.client("n3").status()).pid];
@@ -222,7 +249,6 @@ describe.skipIf(isSkipped)("node add", () => {
   test.if(isLong)(
     "a machine that joined after a key rotation is recognized, and keeps its name",
     async () => {
-      await laptop.text("delete", "home", "--wait");
       await fleet.lab("kill-agent", "n3");
       await fleet.untilDead("n1", "n3");
       await fleet.text("n1", "node", "forget", "n3", "--yes");
@@ -232,7 +258,7 @@ describe.skipIf(isSkipped)("node add", () => {
         "taint no-overlay",
       );
       await fleet.lab("kill-agent", "n3");
-      expect(await add("root@n3", "--", "--encryption=on")).toMatch(/^pi \S+ was already a member/);
+      expect(await add("root@n3")).toMatch(/^pi \S+ was already a member/);
     },
   );
 
