@@ -123,9 +123,7 @@ export class MusterClient {
 
   /** With `once`, the invite admits only one machine. */
   invite(ttlMs: number, once = false, id?: string) {
-    return this.#json("POST /v1/invites", {
-      body: { ttlMs, ...(once ? { once } : {}), ...(id === undefined ? {} : { id }) },
-    });
+    return this.#json("POST /v1/invites", { body: { ttlMs, ...(once && { once }), ...(id && { id }) } });
   }
 
   invites() {
