@@ -12,9 +12,10 @@ import { installBuildah, writeWebContext } from "./buildah.ts";
 import { Fleet } from "./fleet.ts";
 import { Laptop } from "./sshd.ts";
 
-/** A fake systemctl that runs the unit's command, and counts an exit as a restart. */
+/** A fake systemctl that runs the unit's command, and counts an exit as a restart. /run/pause blocks it. */
 const systemctl = `unit=/etc/systemd/system/muster.service
 is_active() { kill -0 "$(cat /run/service.pid)"; } 2>/dev/null
+while [ -e /run/pause ] && [ "$1" != cat ]; do sleep 0.1; done
 case "$1" in
   cat) cat $unit ;;
   enable) eval "setsid $(sed -n 's/^ExecStart=//p' $unit) >/run/journal 2>&1 </dev/null &"; echo $! >/run/service.pid ;;
@@ -129,7 +130,7 @@ describe.skipIf(isSkipped)("node add", () => {
 
   for (const fault of ["Ctrl-C", ...(isLong ? ["a broken connection"] : [])])
     test(`${fault} during the join leaves no invite and no token file`, async () => {
-      await fleet.lab("cut", "n2");
+      await sh("n2", "touch /run/pause");
       const command = laptop.start("node", "add", "root@n2");
       const token = await waitFor(
         "n2 has a token",
@@ -150,19 +151,23 @@ describe.skipIf(isSkipped)("node add", () => {
         "the token file is gone",
         async () => (await tokenFile("n2")) === "" || notYet("it exists"),
       );
-      await fleet.lab("heal");
+      await sh("n2", "rm /run/pause; flock /run/muster-node-add.lock true");
     });
 
   test.if(isLong)("the next attempt revokes the invite of a killed client", async () => {
-    await fleet.lab("cut", "n2");
+    await sh("n2", "touch /run/pause");
     const command = laptop.start("node", "add", "root@n2");
     await waitFor("n2 has a token", async () => (await tokenFile("n2")) || notYet("no file"));
     await signal("KILL", [command.pid, ...allPids().filter((pid) => parentOf(pid) === command.pid)]);
     await command.exited;
     expect(await invites()).toHaveLength(1);
+    await waitFor(
+      "the token file is gone",
+      async () => (await tokenFile("n2")) === "" || notYet("it exists"),
+    );
+    await sh("n2", "rm /run/pause; flock /run/muster-node-add.lock true");
     expect(await refusal("root@n2", "--", "--name=n1")).toContain("revoked the invite of an earlier attempt");
     expect(await invites()).toEqual([]);
-    await fleet.lab("heal");
   });
 
   test("one command adds a machine with systemd over IPv6 and a machine behind NAT", async () => {
