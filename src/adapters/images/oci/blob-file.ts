@@ -1,5 +1,4 @@
 /** Writes a blob to a file while hashing it, and rejects content that does not match the descriptor. */
-import { constants } from "node:fs";
 import { type FileHandle, open } from "node:fs/promises";
 import { digestMismatch } from "./digest.ts";
 import type { BlobSink, ImageFiles, ImageSource } from "./image-source.ts";
@@ -17,7 +16,9 @@ export async function writeBlob(
   fill: (sink: BlobSink) => Promise<void>,
   onBytes: (bytes: number) => void = () => {},
 ): Promise<void> {
-  const file = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
+  // The file must exist. The registry process of a killed agent would otherwise create it after the next
+  // agent's cleanup.
+  const file = await open(path, "r+");
   try {
     const writer = new BlobWriter(file, onBytes);
     await writer.resume();

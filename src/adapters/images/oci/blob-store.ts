@@ -3,7 +3,7 @@
  * verified, synced and renamed, so a file's content always matches its name.
  */
 import { renameSync } from "node:fs";
-import { mkdir, readdir, readFile, rm, stat } from "node:fs/promises";
+import { mkdir, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { renameDurably } from "../../../linux/durable-file.ts";
 import type { Descriptor } from "./manifest.ts";
@@ -66,11 +66,12 @@ export class BlobStore {
       await rm(path, { force: true });
   }
 
-  /** Calls `make` to write a verified and synced blob to a temporary path, then renames it into the store. */
+  /** Calls `make` to write a verified and synced blob to an empty file, then renames it into the store. */
   async add(digest: string, make: (path: string) => Promise<void>): Promise<void> {
     const part = join(this.#staging, `${Bun.randomUUIDv7()}.part`);
     this.#partialPaths.set(digest, part);
     try {
+      await writeFile(part, "", { flag: "wx", mode: 0o600 });
       await make(part);
       await renameDurably(part, this.path(digest));
     } catch (error) {

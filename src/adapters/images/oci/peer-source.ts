@@ -1,5 +1,5 @@
 /** Image sources that read from other nodes. Every manifest and blob is verified against its digest. */
-import { type FileHandle, open, rm } from "node:fs/promises";
+import { type FileHandle, open, truncate } from "node:fs/promises";
 import {
   ImageError,
   type BlobHolders,
@@ -34,7 +34,7 @@ export function fromHolders(holders: BlobHolders): ImageFiles {
           await writeBlob(path, descriptor, fill, onBytes);
         } catch (error) {
           onBytes(-received);
-          await rm(path, { force: true });
+          await truncate(path);
           throw error;
         }
       }),
@@ -49,7 +49,7 @@ export function withPeers(registry: ImageFiles, peers: BlobPeers | undefined): I
     blob: async (reference, descriptor, path, { signal, onBytes }) => {
       const download = (count: OnBytes): Promise<void> =>
         registry.blob(reference, descriptor, path, { signal, onBytes: count });
-      const file = await open(path, "wx", 0o600);
+      const file = await open(path, "r+");
       try {
         await peers.download(
           new PartialFile({ file, download, onBytes }, descriptor, reference.registry),
