@@ -92,7 +92,7 @@ describe.skipIf(isSkipped)("node add", () => {
     });
   });
 
-  test("a truncated copy of the binary is removed", async () => {
+  test.if(isLong)("a truncated copy of the binary is removed", async () => {
     await fake("n2", "cat", "exec head -c 100000");
     const errors = await refusal("root@n2");
     await sh("n2", "rm /run/bin/cat");
