@@ -241,7 +241,7 @@ test.each([0, 5_000])(
       const tooLarge = { ...placed, template: singleContainer({ image: "web", resources }) };
       await expect(fleet.declare(tooLarge)).rejects.toThrow("unplaceable");
       await expect(fleet.declare({ ...spec, place: { on: ["node=nobody"] } })).rejects.toThrow("unplaceable");
-      expect((await fleet.declare(placed)).notes.join()).toContain(`not responding: ${only.name}`);
+      expect((await fleet.declare(placed)).notes.join()).toContain(`not available: ${only.name}`);
       await world.startAgent(only);
       expect(await fleet.home()).toBe(only.name);
     } finally {
