@@ -4,6 +4,7 @@
  */
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { isLong } from "../rounds.ts";
 
 export const containerPrograms = ["runc", "conmon", "busybox"];
 /** The OCI runtimes that are tested. gVisor is not packaged everywhere, so it may be missing, even where CI is set. */
@@ -12,6 +13,11 @@ export function ociPrograms(): readonly string[] {
   if (Bun.which("runsc") !== null) return [...always, "runsc"];
   console.warn("skipped runsc (gVisor): it is not installed");
   return always;
+}
+
+/** Returns the OCI runtimes for slow suites, which the quick run tests only with the default runtime. */
+export function ociProgramsOfRun(): readonly string[] {
+  return isLong ? ociPrograms() : ["runc"];
 }
 
 export const networkPrograms = ["ip", "nft", "nsenter", "busybox"];

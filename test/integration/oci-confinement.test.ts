@@ -29,7 +29,7 @@ import { isLong, rounds } from "../rounds.ts";
 import { backgroundCleanup } from "../contract/background-cleanup.ts";
 import { rejection } from "../contract/runtime-rejection.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
+import { canRun, containerPrograms, ociProgramsOfRun } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 const forever = ["/bin/sleep", "100000"];
@@ -43,7 +43,7 @@ async function dispose(rig: OciRig, runtime: ContainerRuntime): Promise<void> {
   expect(existsSync(dirname(stagingDirectory(join(rig.options.root, "containers/any"))))).toBe(false);
 }
 
-for (const program of ociPrograms()) {
+for (const program of ociProgramsOfRun()) {
   /** gVisor runs its own kernel in each container, which exposes less. */
   const isSandbox = program === "runsc";
   const what = `confinement with ${program}`;

@@ -14,7 +14,7 @@ import { basename, dirname, join } from "node:path";
 import { stagingDirectory } from "../../src/adapters/runtimes/oci/mounts/staging.ts";
 import type { ContainerMount, ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
+import { canRun, containerPrograms, ociProgramsOfRun } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
 /** Counts the mounts at or from a test's directory. Other processes change the rest of the table at any time. */
@@ -23,7 +23,7 @@ const mountsOf = (directory: string): number =>
     .split("\n")
     .filter((line) => line.includes(basename(directory))).length;
 
-for (const program of ociPrograms()) {
+for (const program of ociProgramsOfRun()) {
   const isSandbox = program === "runsc";
   const what = `mounts with ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {

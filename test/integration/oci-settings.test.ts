@@ -8,10 +8,10 @@ import { join } from "node:path";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { backgroundCleanup } from "../contract/background-cleanup.ts";
 import { waitFor } from "../wait-for.ts";
-import { canRun, containerPrograms, ociPrograms } from "./machine-needs.ts";
+import { canRun, containerPrograms, ociProgramsOfRun } from "./machine-needs.ts";
 import { makeOciRig, type OciRig } from "./oci-rig.ts";
 
-for (const program of ociPrograms()) {
+for (const program of ociProgramsOfRun()) {
   const isSandbox = program === "runsc";
   const what = `settings with ${program}`;
   describe.if(canRun(what, [...containerPrograms, program]))(what, () => {
