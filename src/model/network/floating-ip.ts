@@ -9,7 +9,7 @@ export interface FloatingIp {
   readonly routed?: true;
 }
 
-/** One of a machine's own addresses on an Ethernet interface. */
+/** An address of this machine on an Ethernet interface. */
 export interface InterfaceAddress {
   readonly link: string;
   readonly address: string;

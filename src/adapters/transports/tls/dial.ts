@@ -1,4 +1,4 @@
-/** One connection attempt to one address: TCP or WebSocket, TLS, peer verification and the hello frame. */
+/** A connection attempt to one address: TCP or WebSocket, TLS, peer verification and the hello frame. */
 import type { X509Certificate } from "node:crypto";
 import { errorMessage } from "../../../model/error-message.ts";
 import { isWebSocketAddress } from "../../../model/fleet/websocket-address.ts";

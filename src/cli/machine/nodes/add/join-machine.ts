@@ -11,7 +11,7 @@ import { inviteIdPath } from "./machine-state.ts";
 import { prepareMachine, type AddOptions, type Machine } from "./prepare-machine.ts";
 import { RemoteAgent, type AgentStatus } from "./remote-agent.ts";
 
-/** One entry of the output of `--json`. */
+/** An entry in the output of `--json`. */
 export interface AddedNode {
   readonly host: string;
   readonly id: string;
