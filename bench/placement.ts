@@ -124,7 +124,7 @@ function rowsOf(file: string): readonly Resources[] {
   });
 }
 
-function total(of: readonly Resources[], what: keyof Resources): number {
+function total(of: readonly Resources[], what: "cpuMillis" | "memoryBytes"): number {
   return of.reduce((sum, one) => sum + one[what], 0);
 }
 

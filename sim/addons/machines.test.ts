@@ -8,6 +8,8 @@ import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { settingsOf } from "../../src/addons/machines/machines.ts";
 import { Reconciler, type Ports } from "../../src/addons/machines/reconciler.ts";
 import type { Machine, State } from "../../src/addons/machines/state.ts";
+import { newBin, reserve } from "../../src/client/provisioning/bin-packing.ts";
+import { flagsOfType, parseMachineType } from "../../src/client/provisioning/machine-type.ts";
 
 const gib = 2 ** 30;
 const values = {
@@ -433,4 +435,16 @@ test.each<[string, Partial<NodeView>, number]>([
   model.nodes.set("m1", { status: "alive", ...node });
   await model.run(minutes);
   expect(model.created).toEqual(["m1"]);
+});
+
+test.each([
+  [{}, 0],
+  [{ disk: "25Gi" }, 2],
+])("a new machine with %j fits %d replicas that reserve 10Gi of disk", (disk, count) => {
+  const type = parseMachineType({ ...values, ...disk });
+  if (!type.ok) throw new Error(type.error);
+  const spec = checked({ name: "db", image: "web", resources: { diskReservation: "10Gi" } }, "default");
+  const bins = [newBin(type.value, [])];
+  expect([1, 2, 3].filter(() => reserve(bins, spec))).toHaveLength(count);
+  expect(flagsOfType(type.value).includes("--disk")).toBe(count > 0);
 });

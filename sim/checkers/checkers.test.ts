@@ -131,6 +131,7 @@ test("X1 detects disks that lose acknowledged log entries", async () => {
     scan: async (table) => store.scan(table),
     readLog: async (group) => store.readLog(group),
     hasFreeSpace: () => store.hasFreeSpace(),
+    availableBytes: () => Infinity,
     close: async () => store.close(),
   });
   await withFleet({ store: forgetful }, async (rig) => {

@@ -157,6 +157,7 @@ function availableCapacity(promiseTable: PromiseTableSummary, place: Place | und
     if (line.isBound === true || rankOf(line.place) >= rankOf(place)) continue;
     capacity.cpuMillis += line.resources.cpuMillis;
     capacity.memoryBytes += line.resources.memoryBytes;
+    if (capacity.diskBytes !== undefined) capacity.diskBytes += line.resources.diskBytes ?? 0;
   }
   return capacity;
 }
@@ -180,7 +181,8 @@ function findNodeFor(world: World, state: CohortState): string | undefined {
     if (
       !isTaken &&
       capacity.cpuMillis >= resources.cpuMillis &&
-      capacity.memoryBytes >= resources.memoryBytes
+      capacity.memoryBytes >= resources.memoryBytes &&
+      (capacity.diskBytes ?? Infinity) >= (resources.diskBytes ?? 0)
     )
       return node.name;
   }

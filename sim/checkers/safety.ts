@@ -11,7 +11,7 @@ import type { World } from "../world/world.ts";
  *   lineage that is recovered after quorum loss can reuse an ID of the old one.
  * - W2: members of a cohort that have applied the same index have the same state.
  * - W3: each term of a cohort has at most one leader.
- * - W4: no promise table exceeds its node's CPU or memory, or assigns a published port twice.
+ * - W4: no promise table exceeds its node's CPU, memory or disk, or assigns a published port twice.
  * - W5: every running container is in its node's promise table.
  * - W6: in a cohort's state, at most one promise occupies a slot (invariant H1 in
  *   docs/internals/protocols/cohort.md).
@@ -126,6 +126,9 @@ export class SafetyChecker {
     }
     if (cpuMillis > summary.capacity.cpuMillis) this.#fail(`W4: ${node.name} over-committed its CPU`);
     if (memoryBytes > summary.capacity.memoryBytes) this.#fail(`W4: ${node.name} over-committed its memory`);
+    const diskBytes = summary.lines.reduce((sum, { resources }) => sum + (resources.diskBytes ?? 0), 0);
+    if (diskBytes > (summary.capacity.diskBytes ?? Infinity))
+      this.#fail(`W4: ${node.name} over-committed its disk`);
     for (const { holder, place } of summary.lines) {
       const others = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
       const conflicting = summary.lines.find(

@@ -11,6 +11,7 @@ import { methods } from "../../src/wire/rpc/methods.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { DataChecker } from "./data-checker.ts";
 import { runWriter } from "./writer.ts";
+import { ignoresOutages } from "../workloads/placement-fields.ts";
 
 export interface FleetOptions {
   readonly seed: number;
@@ -36,6 +37,7 @@ export class Fleet implements AsyncDisposable {
   constructor({ seed, nodes, trace }: FleetOptions) {
     this.rng = createRng(seed * 7_919);
     this.world = new World({
+      ignoresOutages: ignoresOutages(seed),
       seed,
       nodes,
       link: lanLink,

@@ -8,6 +8,7 @@ import { checkEqualCopies, converge, unconverged } from "./convergence.ts";
 import { FaultInjector, faultNames, faults, powerOff, type FaultName } from "./faults.ts";
 import { Fleet, type FleetOptions } from "./fleet.ts";
 import { key, User, type ActionName } from "./user.ts";
+import { HistoryChecker } from "../checkers/history.ts";
 
 export interface Profile {
   readonly name: string;
@@ -113,7 +114,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     seed,
     nodes,
     profile: profile.name,
-    problems: [...checker.violations, ...world.failures],
+    problems: [...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
     acknowledged: checker.acknowledged,
     faults: injector.count,
     convergedMs: world.clock.now() - faultsEndedAt,

@@ -7,6 +7,8 @@ import { documentCohortName } from "../../src/wire/encoding/digest.ts";
 import { lanLink, World } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { ignoresOutages } from "./placement-fields.ts";
 
 const namespace = "default";
 /** Too large for a directory record. */
@@ -72,6 +74,7 @@ async function readEverywhere(world: World, name: string): Promise<readonly stri
 export async function documentStorm(seed: number, log: string[] = []): Promise<readonly string[]> {
   const rng = createRng(seed * 7_907);
   const world = new World({
+    ignoresOutages: ignoresOutages(seed),
     seed,
     nodes: [3, 5, 2, 4, 7][seed % 5] ?? 3,
     link: lanLink,
@@ -100,7 +103,7 @@ export async function documentStorm(seed: number, log: string[] = []): Promise<r
       else if (text !== acknowledged && !unconfirmed.has(text) && !isReported)
         problems.push(`${name} is ${text}, but ${acknowledged} was acknowledged`);
     }
-    return [...problems, ...world.failures];
+    return [...problems, ...new HistoryChecker(world).finish(), ...world.failures];
   } finally {
     await world.close();
   }

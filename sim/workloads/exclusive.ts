@@ -8,6 +8,8 @@ import { logDefaults } from "../../src/node/log-options.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { templateOf } from "./profile.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { ignoresOutages } from "./placement-fields.ts";
 
 const replicas = 4;
 /**
@@ -43,6 +45,7 @@ export async function exclusiveStorm(
     log: logDefaults,
     clockRates,
     recoverAfterMs,
+    ignoresOutages: ignoresOutages(seed),
     behindNat,
   };
   const world = new World(options);
@@ -65,7 +68,15 @@ export async function exclusiveStorm(
     const problems = (await world.until(isRecovered, convergeMs))
       ? []
       : [`${world.running().length} replicas run in the end`];
-    return { problems: [...problems, ...checker.violations, ...world.failures], instances: checker.count };
+    return {
+      problems: [
+        ...problems,
+        ...checker.violations,
+        ...new HistoryChecker(world).finish(),
+        ...world.failures,
+      ],
+      instances: checker.count,
+    };
   } finally {
     await world.close();
   }

@@ -11,6 +11,8 @@ import { pause } from "../../src/ports/clock.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { ignoresOutages } from "./placement-fields.ts";
 
 const store = { namespace: "default", name: "tally" };
 
@@ -31,6 +33,7 @@ export async function storeStorm(seed: number, slowest = 0.9, behindNat?: readon
   const clockRates = Array.from({ length: nodes }, () => [slowest, 1, 1.1][rng.int(3)] ?? 1);
   const log = logDefaults;
   const world = new World({
+    ignoresOutages: ignoresOutages(seed),
     seed,
     nodes,
     link: lanLink,
@@ -77,7 +80,10 @@ export async function storeStorm(seed: number, slowest = 0.9, behindNat?: readon
     const stuck = (await world.until(makesProgress, 90_000, 200))
       ? []
       : ["the store makes no progress after the faults end"];
-    return { problems: [...stuck, ...checker.violations, ...world.failures], ...checker.counts };
+    return {
+      problems: [...stuck, ...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
+      ...checker.counts,
+    };
   } finally {
     scenario.isOver = true;
     await world.close();

@@ -22,6 +22,8 @@ import { PartitionSchedule } from "./partitions.ts";
 import { partitionedProfile, profileOf, withSleep, type Profile, type Weights } from "./profile.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { placementOptionsOf } from "./placement-fields.ts";
 
 export interface StormOptions {
   readonly seed: number;
@@ -119,6 +121,7 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     link: options.profile === undefined ? linkOf(options.seed) : lanLink,
     runtimeFailures: profile.runtimeFailures,
     log: profile.log,
+    ...placementOptionsOf(options.seed),
     behindNat: options.profile === undefined ? natOf(options.seed, profile) : undefined,
     ...(profile.recoverAfterMs === undefined ? {} : { recoverAfterMs: profile.recoverAfterMs }),
     ...(doubles === undefined ? {} : { doubles }),
@@ -179,6 +182,7 @@ class Storm {
   readonly #rng: Rng;
   readonly #profile: Profile;
   readonly #safety: SafetyChecker;
+  readonly #history: HistoryChecker;
   readonly #network: NetworkChecker;
   readonly #ledger: WriteLedger;
   readonly #exclusive: ExclusiveChecker | undefined;
@@ -194,6 +198,7 @@ class Storm {
     this.#rng = rng;
     this.#profile = profile;
     this.#safety = new SafetyChecker(world);
+    this.#history = new HistoryChecker(world);
     this.#network = new NetworkChecker(world);
     this.#ledger = new WriteLedger(world);
     this.#exclusive = profile.exclusive === undefined ? undefined : new ExclusiveChecker(world);
@@ -246,6 +251,7 @@ class Storm {
       ...this.#safety.violations.filter(isKept),
       ...(this.#faults.hasForgotten ? [] : spuriousDataLoss(world)),
       ...this.#network.violations,
+      ...this.#history.finish(),
       ...this.#ledger.violations.filter(isKept),
       ...(this.#exclusive?.violations ?? []),
       ...(this.#inPlace?.violations ?? []),
@@ -301,6 +307,7 @@ class Storm {
   #runChecks(): void {
     this.#safety.check();
     this.#network.check();
+    this.#history.check();
     this.#inPlace?.check();
     this.#ledger.observe();
   }

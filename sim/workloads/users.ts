@@ -11,6 +11,7 @@ import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.
 import { sleepModes } from "../../src/model/deployment/sleep.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { withExtraFields } from "./extra-fields.ts";
+import { withPlacementFields } from "./placement-fields.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
 const responseTimeoutMs = 20_000;
@@ -193,7 +194,11 @@ export class Users {
       ...(this.#profile.exclusive?.includes(name) === true ? { guarantee: "exclusive" } : {}),
     };
     const declared = this.#profile.hasExtraFields === true ? withExtraFields(spec, this.#requests) : spec;
-    return agent.deployments.declare(declared, { requestId, createOnly, ...pins });
+    return agent.deployments.declare(withPlacementFields(declared, this.#world.options), {
+      requestId,
+      createOnly,
+      ...pins,
+    });
   }
 
   async #awaitResponse(

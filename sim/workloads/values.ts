@@ -11,6 +11,8 @@ import { ValueChecker } from "../checkers/values.ts";
 import { lanLink, World } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
+import { HistoryChecker } from "../checkers/history.ts";
+import { ignoresOutages } from "./placement-fields.ts";
 
 export const stormStore = { namespace: "default", name: "tally" };
 
@@ -33,7 +35,14 @@ const fiveFaults: Faults = async (world, rng, startWriters) => {
 export async function valueStorm(seed: number, faults = fiveFaults) {
   const rng = createRng(seed * 7_919);
   const nodes = [3, 3, 2, 4][seed % 4] ?? 3;
-  const world = new World({ seed, nodes, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  const world = new World({
+    ignoresOutages: ignoresOutages(seed),
+    seed,
+    nodes,
+    link: lanLink,
+    runtimeFailures: 0,
+    log: logDefaults,
+  });
   const checker = new ValueChecker();
   const busy = new Set<Agent>();
   const stopWriters = new AbortController();
@@ -76,7 +85,10 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
     const end = world.clock.now() + 90_000;
     while (!(await readAndCheck()) && world.clock.now() < end) await world.run(200);
     const stuck = world.clock.now() < end ? [] : ["the store cannot be read in the end"];
-    return { problems: [...stuck, ...checker.violations, ...world.failures], writes: checker.keys.length };
+    return {
+      problems: [...stuck, ...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
+      writes: checker.keys.length,
+    };
   } finally {
     stopWriters.abort();
     await world.close();

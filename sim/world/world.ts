@@ -70,6 +70,7 @@ import { MemoryRemoteVolumes } from "../../src/adapters/remote-volumes/memory-re
 import { memoryCsiHost, type MemoryCsiOptions } from "../../src/adapters/csi/memory-csi.ts";
 import { MemoryCsiStorage } from "../../src/adapters/csi/memory-csi-storage.ts";
 import { MemoryScratch } from "../../src/adapters/scratch/memory-scratch.ts";
+import type { Resources } from "../../src/model/deployment/spec.ts";
 
 /**
  * Test doubles that wrap or replace a node's adapters, for example to verify that the checkers detect a bug.
@@ -103,7 +104,8 @@ export interface WorldOptions {
   readonly timersLateMs?: number;
   readonly doubles?: Doubles;
   /** The size of each machine. Default: 4 cores and 1 GiB. */
-  readonly capacity?: { readonly cpuMillis: number; readonly memoryBytes: number } | undefined;
+  readonly capacity?: Resources | undefined;
+  readonly ignoresOutages?: boolean;
   /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
   readonly failureTimeoutFactor?: number;
@@ -424,6 +426,7 @@ export class World {
             : undefined,
         log: this.options.log,
         pid: node.index,
+        ignoresOutages: this.options.ignoresOutages,
         failureTimeoutFactor: this.options.failureTimeoutFactor,
         protocolVersions: node.protocolVersions,
         ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),

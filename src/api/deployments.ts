@@ -11,6 +11,8 @@ import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import type { DeclaredOrder } from "../model/deployment/update-order.ts";
 import type { CohortView, DeploymentView } from "../model/views.ts";
 import type { WriteResponse, WriteOptions } from "./writes.ts";
+import type { Checkpoint } from "../model/history/chain.ts";
+import type { Verification } from "../model/history/verification.ts";
 
 /** The user-facing identifier of a deployment. */
 export interface DeploymentKey {
@@ -123,6 +125,8 @@ export interface DeploymentsApi {
   cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>>;
   /** Streams the history, oldest first. With `follow`, the stream stays open until the signal aborts. */
   events(key: DeploymentKey, query: HistoryQuery): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>>;
+  /** Verifies the history's hash chain on every Raft member, and optionally against a checkpoint. */
+  verifyEvents(key: DeploymentKey, against?: Checkpoint): Promise<Outcome<Verification, Problem>>;
 }
 
 export interface AbandonedView {

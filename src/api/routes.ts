@@ -59,6 +59,7 @@ import type { Document, DocumentView, DocumentWritten } from "../model/storage/d
 import type { VersionDocument } from "../model/deployment/template-document.ts";
 import type { DocumentBackup } from "./documents.ts";
 import type { LoadedImage } from "../model/images/loaded-image.ts";
+import type { Verification } from "../model/history/verification.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -240,6 +241,7 @@ interface DeploymentRoutes {
   "POST /v1/deployments/:namespace/:name/runs": Bare<WriteResponse>;
   "POST /v1/deployments/:namespace/:name/runs/end": Bare<WriteResponse>;
   "GET /v1/deployments/:namespace/:name/cohort": Bare<CohortView>;
+  "GET /v1/deployments/:namespace/:name/events/verify": WithQuery<{ against?: string }, Verification>;
   "GET /v1/deployments/:namespace/:name/events": WithQuery<
     { follow: boolean; since?: number; tail?: number },
     AsyncIterable<HistoryEvent>

@@ -21,10 +21,9 @@ import type { DeploymentSpec, PullPolicy } from "../model/deployment/spec.ts";
 import type { WatchRequest } from "../model/watch/stream.ts";
 import type { ResponseOf, Item, RequestOf } from "./http/calls.ts";
 import { tryEachAgentOnce, idempotencyOf, withFailover } from "./connection/failover.ts";
-import { Interrupted } from "./failures.ts";
 import { resumed } from "./streams/resumed.ts";
 import { ResumedLogs } from "./streams/resumed-logs.ts";
-import { brokenCopy, isReset, throwTruncated, valueIn, completeBody } from "./http/responses.ts";
+import { brokenCopy, isReset, throwTruncated, valueIn, completeBody, brokenSave } from "./http/responses.ts";
 import { openExecSession, send, type CallOptions } from "./http/send.ts";
 import { textLines } from "./streams/text-lines.ts";
 import { oneSocket, type AgentConnection, type Connector } from "./connection/connector.ts";
@@ -222,6 +221,10 @@ export class MusterClient {
 
   endRun(key: DeploymentKey) {
     return this.#json("POST /v1/deployments/:namespace/:name/runs/end", { key }, { headers: writeHeaders() });
+  }
+
+  verifyEvents(key: DeploymentKey, query: { readonly against?: string }) {
+    return this.#json("GET /v1/deployments/:namespace/:name/events/verify", { key, query });
   }
 
   cohort(key: DeploymentKey) {
@@ -500,12 +503,7 @@ export class MusterClient {
   async saveImages(references: readonly string[], signal: AbortSignal): Promise<AsyncIterable<Uint8Array>> {
     const sent = { body: { references: [...references] } };
     const { body } = await this.#fetch("POST /v1/images/save", sent, { signal });
-    return completeBody(body ?? new Blob([]).stream(), (cause) => {
-      if (signal.aborted) throw new Interrupted("interrupted before the archive was complete", { cause });
-      const message = "the connection was lost before the archive was complete";
-      const next = "try again; the agent's log may say why";
-      throw new ProblemError({ code: "unreachable", message, next }, { cause });
-    });
+    return completeBody(body ?? new Blob([]).stream(), brokenSave(signal));
   }
 
   #session<const R extends Route>(route: R, sent: RequestOf<R>, request: object): Promise<ExecSession> {

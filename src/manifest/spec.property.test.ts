@@ -184,6 +184,7 @@ const initFields = {
       ephemeralBytes: bytes,
       reservedCpuMillis: fc.integer({ min: 0, max: 100_000 }),
       reservedMemoryBytes: bytes,
+      reservedDiskBytes: bytes,
     },
     { requiredKeys: ["cpuMillis", "memoryBytes", "pids", "ephemeralBytes"] },
   ),
@@ -359,7 +360,11 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
         { parallel: 3, watchMs: 90_000, order: "stop-first" },
         { readyWithinMs: 500, onFailure: "pause" },
       ),
-      place: fc.constantFrom<Place[]>({ on: ["runs!=a/b"] }, { prefer: ["b", "a"], priority: "low" }),
+      place: fc.constantFrom<Place[]>(
+        { on: ["runs!=a/b"] },
+        { prefer: ["b", "a"], priority: "low" },
+        { strategy: "pack" },
+      ),
       guarantee: fc.constant("exclusive" as const),
       programs: fc.dictionary(fullName, settings, { minKeys: 1, maxKeys: 2, noNullPrototype: true }),
       hosts: fc.subarray<Json>(

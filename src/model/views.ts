@@ -19,6 +19,7 @@ import type { RuntimesView } from "./runtimes/advertised.ts";
 import type { CopiesView } from "./storage/replication.ts";
 import type { CsiVolumeView } from "./storage/csi.ts";
 import type { VolumeCopyView } from "./storage/volume-copy.ts";
+import type { Outages } from "./fleet/outages.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -52,6 +53,10 @@ export interface NodeView extends RuntimesView {
   readonly architecture: string;
   readonly capacity: Resources;
   readonly free: Resources;
+  /** The recent outages in which the node broke promises. */
+  readonly outages?: Outages;
+  /** The outage score is so high that placement prefers other nodes. */
+  readonly isUnreliable?: true;
   readonly zone?: string;
   readonly labels: Readonly<Record<string, string>>;
   /** Absent if the node has no taints. */

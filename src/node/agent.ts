@@ -105,6 +105,7 @@ export class Agent implements NodeApi {
     await renewOwnImages(modules.promiseTable, this.#ports.images);
     await modules.groups.load();
     await modules.condition.start();
+    await modules.promiseTable.outages.start();
     modules.runtimes.refresh();
     const handlers: TransportHandlers = {
       datagram: (from, payload) => modules.membership.receiveDatagram(from, payload),

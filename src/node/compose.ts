@@ -1,4 +1,5 @@
 /** The composition root: builds an agent from the real adapters. */
+import { statfsSync } from "node:fs";
 import { availableParallelism, homedir, totalmem } from "node:os";
 import { join } from "node:path";
 import { CniFabric } from "../adapters/fabrics/cni/cni-fabric.ts";
@@ -92,6 +93,8 @@ export interface RunningNode {
 
 /** Fraction of the machine's memory that is available to replicas. The rest is reserved for the system. */
 const memoryShare = 0.9;
+/** Share of the data file system that replicas may reserve by default. */
+const diskShare = 0.9;
 
 /** The CPU architecture, under the name that image indexes and Go use. */
 const architecture = process.arch === "x64" ? "amd64" : process.arch;
@@ -374,10 +377,12 @@ function openTransport(
 }
 
 /** Returns the node's capacity: the configured values, or else the machine's resources. */
-function capacityOf({ cpuMillis, memoryBytes }: NodeOptions): Resources {
+function capacityOf({ cpuMillis, memoryBytes, diskBytes, dataDirectory }: NodeOptions): Resources {
+  const { blocks, bsize } = statfsSync(dataDirectory);
   return {
     cpuMillis: cpuMillis ?? availableParallelism() * 1_000,
     memoryBytes: memoryBytes ?? Math.floor(totalmem() * memoryShare),
+    diskBytes: diskBytes ?? Math.floor(blocks * bsize * diskShare),
   };
 }
 

@@ -12,7 +12,7 @@ import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/cohort/charter.ts";
-import { relaysSince, reportedProblemsSince, runtimeBitsSince } from "../model/fleet/protocol.ts";
+import { relaysSince, reportedProblemsSince } from "../model/fleet/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
@@ -294,6 +294,7 @@ export class Modules {
         hasEditor: (namespace) => this.access.hasEditor(namespace),
         mayReportProblems: () => this.#isSupportedByAll(reportedProblemsSince),
         runtimes: this.runtimes,
+        isOutageExcused: () => availability.current === "draining" || this.#options.ignoresOutages === true,
         isClosed: () => availability.current !== "open",
         labelsAndTaints: () => labelsAndTaints.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
@@ -354,13 +355,10 @@ export class Modules {
         free: () => freeOf(this.promiseTable.summary()),
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
+        outages: () => this.promiseTable.outages.current,
+        isSupportedByAll: (version) => this.#isSupportedByAll(version),
         hasLoadedImages: () => this.loadedImages.isAdvertised,
-        runtimeBits: () => {
-          const { current } = this.runtimes;
-          return current !== undefined && this.#isSupportedByAll(runtimeBitsSince)
-            ? runtimeBitsOf(current)
-            : undefined;
-        },
+        runtimeBits: () => this.runtimes.current && runtimeBitsOf(this.runtimes.current),
         // Membership emits no event for this node's own metadata changes, so notify the agent explicitly: the
         // local cohorts also depend on this node's load.
         gossip: (meta) => this.membership.own.updateMeta(meta, this.#agent.scheduleFleetChanged),

@@ -5,6 +5,7 @@ import type { Admitter } from "../model/views.ts";
 import type { LogOptions } from "./log-options.ts";
 import type { Address, PeerAddress } from "../ports/transport.ts";
 import type { RuntimePaths } from "../model/runtimes/requirement.ts";
+import type { Resources } from "../model/deployment/spec.ts";
 
 /** The user's settings, as given to `muster up`. */
 export interface NodeOptions extends NodePolicy, RuntimePaths {
@@ -33,6 +34,7 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   /** Overrides the detected capacity of the machine. */
   readonly cpuMillis?: number;
   readonly memoryBytes?: number;
+  readonly diskBytes?: number;
   readonly plainHttpRegistries: readonly string[];
   /** `host:port` of mirrors, keyed by the registry name used in image references. */
   readonly registryMirrors: Readonly<Record<string, readonly string[]>>;
@@ -92,7 +94,9 @@ export interface AgentOptions {
   readonly addresses: readonly Address[];
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
-  readonly capacity: { readonly cpuMillis: number; readonly memoryBytes: number };
+  readonly capacity: Resources;
+  /** Makes the node record no outages. The simulator sets this to replay seeds that predate the record. */
+  readonly ignoresOutages?: boolean | undefined;
   /** The fleet's IPv6 /32 prefix, as eight hexadecimal digits (model/network/address.ts). */
   readonly fleetPrefix: string;
   /** The range from which the node takes its replica subnet. Undefined means the default range. */

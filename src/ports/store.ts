@@ -86,6 +86,8 @@ export interface Store {
    * result is false, callers must start no new work.
    */
   hasFreeSpace(): boolean;
+  /** Returns the available space of the file system that has this database. */
+  availableBytes(): number;
   close(): Promise<void>;
 }
 

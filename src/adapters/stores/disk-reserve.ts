@@ -59,20 +59,20 @@ export function keepFreePages(database: Database): void {
  * space. Reading the kept WAL adds a few milliseconds to the next start.
  */
 export function keepWalIfLowOnSpace(database: Database, directory: string): void {
-  if (!hasFree(directory, lowSpaceBytes)) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
+  if (availableBytes(directory) < lowSpaceBytes) database.fileControl(constants.SQLITE_FCNTL_PERSIST_WAL, 1);
 }
 
 /** Returns true if the directory's file system has at least `freeSpaceMinBytes` available. */
 export function hasFreeSpace(directory: string): boolean {
-  return hasFree(directory, freeSpaceMinBytes);
+  return availableBytes(directory) >= freeSpaceMinBytes;
 }
 
-function hasFree(directory: string, bytes: number): boolean {
+export function availableBytes(directory: string): number {
   try {
     const { bavail, bsize } = statfsSync(directory);
-    return bavail * bsize >= bytes;
+    return bavail * bsize;
   } catch {
     // A missing directory has no free space either.
-    return false;
+    return 0;
   }
 }

@@ -8,6 +8,7 @@ export class MemoryDisk {
   readonly logs = new Map<string, Map<number, Uint8Array>>();
   /** While true, every commit fails with `full`. */
   isFull = false;
+  availableBytes = 2 ** 40;
   /** The `MemoryStore` that has this disk open. */
   holder: MemoryStore | undefined;
 
@@ -70,6 +71,10 @@ export class MemoryStore implements Store {
     this.#pending.push({ writes, done });
     if (this.#pending.length === 1) this.#options.schedule(() => this.#flush());
     return done.promise;
+  }
+
+  availableBytes(): number {
+    return this.#disk.isFull ? 0 : this.#disk.availableBytes;
   }
 
   hasFreeSpace(): boolean {

@@ -19,7 +19,13 @@ import {
 } from "node:fs";
 import { dirname, join } from "node:path";
 import { StoreError, type Store, type StoreTable, type StoreWrite } from "../../ports/store.ts";
-import { preallocateWal, hasFreeSpace, keepFreePages, keepWalIfLowOnSpace } from "./disk-reserve.ts";
+import {
+  preallocateWal,
+  hasFreeSpace,
+  keepFreePages,
+  keepWalIfLowOnSpace,
+  availableBytes,
+} from "./disk-reserve.ts";
 import { SqliteTables } from "./sqlite-tables.ts";
 import { wipeWal } from "./wal-wipe.ts";
 
@@ -91,6 +97,10 @@ export class SqliteStore implements Store {
     this.#pending.push({ writes, done });
     if (this.#pending.length === 1) setImmediate(() => this.#flush());
     return done.promise;
+  }
+
+  availableBytes(): number {
+    return availableBytes(dirname(this.#path));
   }
 
   hasFreeSpace(): boolean {

@@ -68,6 +68,7 @@ export const machines: Addon = {
     },
     { name: "cpu", help: "cores that a new machine offers to replicas", required: true },
     { name: "memory", help: "memory that a new machine offers to replicas", required: true },
+    { name: "disk", help: "disk space that replicas may reserve on a new machine" },
     { name: "labels", help: "labels of a new machine, as KEY=VALUE, comma-separated" },
     { name: "zone", help: "zone of a new machine" },
     { name: "arch", help: "CPU architecture of a new machine", default: "amd64" },

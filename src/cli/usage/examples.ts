@@ -152,6 +152,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
     "muster events web",
     "muster events web --timeline",
     "muster events web -f --json",
+    "muster events web --verify",
   ],
   promises: ["muster promises", "muster promises --node"],
   cohort: ["muster cohort show web"],

@@ -1,6 +1,6 @@
 /** Parses an agent's responses, and builds the errors for truncated ones. */
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
-import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
+import { AgentUnresponsive, AgentUnreachable, Interrupted } from "../failures.ts";
 import type { AgentConnection } from "../connection/connector.ts";
 
 export function valueIn<T>(line: string): T {
@@ -68,4 +68,14 @@ export function brokenCopy(cause: unknown): ProblemError {
 export function isReset(error: unknown): boolean {
   const cause = error instanceof AgentUnreachable ? error.cause : undefined;
   return cause instanceof Error && "code" in cause && cause.code === "ECONNRESET";
+}
+
+/** Returns the error handler for an image archive that ends early. */
+export function brokenSave(signal: AbortSignal): (cause: unknown) => never {
+  return (cause) => {
+    if (signal.aborted) throw new Interrupted("interrupted before the archive was complete", { cause });
+    const message = "the connection was lost before the archive was complete";
+    const next = "try again; the agent's log may say why";
+    throw new ProblemError({ code: "unreachable", message, next }, { cause });
+  };
 }

@@ -6,7 +6,7 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import type { ExecSession } from "../../model/container/exec.ts";
 import { escapeReferences } from "../../model/container/expansion.ts";
-import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec, type ContainerResources } from "../../model/deployment/spec.ts";
 import { mainContainer } from "../../model/deployment/template.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView } from "../../model/views.ts";
@@ -100,7 +100,7 @@ function specOf(source: DeploymentView, { args, input, name }: HookCall, node: s
   const container = {
     ...main,
     command: [...(main.command ?? []), ...(main.expand === true ? args.map(escapeReferences) : args)],
-    resources: { ...main.resources, reservedCpuMillis: 0, reservedMemoryBytes: 0 },
+    resources: withoutReservations(main.resources),
     ...(input === undefined ? {} : { stdin: true as const }),
   };
   return {
@@ -142,4 +142,11 @@ async function exchange(
   if (bytes > outputBytesMax)
     throw new CommandFailure({ code: "failed", message: `${name} printed more than 1 MiB` });
   return { stdout: Buffer.concat(chunks.stdout).toString(), stderr: Buffer.concat(chunks.stderr).toString() };
+}
+
+function withoutReservations({
+  reservedDiskBytes: _disk,
+  ...limits
+}: ContainerResources): ContainerResources {
+  return { ...limits, reservedCpuMillis: 0, reservedMemoryBytes: 0 };
 }

@@ -7,6 +7,7 @@ import { lacksRuntime } from "../../model/runtimes/advertised.ts";
 import { nodeRuntimes } from "../../model/runtimes/runtime-table.ts";
 import { isApart, isEverywhere, mostPerNode, specMisfit } from "../../model/scheduling/constraints.ts";
 import type { DeploymentView, NodeView, ReplicaView } from "../../model/views.ts";
+import { shortageOf, subtract } from "../../model/scheduling/resources.ts";
 
 /** A real or planned machine for bin packing. `reserve` changes it. */
 export interface Bin {
@@ -48,8 +49,8 @@ export function fits({ node, free, replicas }: Bin, spec: DeploymentSpec): boole
         (taken.published ?? 0) > 0 && ports.some((port) => portsConflict(placeOf(taken), placeOf(port))),
     );
   return (
-    resources.cpuMillis <= Math.max(0, free.cpuMillis) &&
-    resources.memoryBytes <= Math.max(0, free.memoryBytes) &&
+    // Unknown disk space counts as none, so that no machine is created or deleted on a guess.
+    shortageOf({ diskBytes: 0, ...free }, resources) === undefined &&
     specMisfit(spec, site) === undefined &&
     !lacksRuntime(site, runtime) &&
     count(name) < (holdsPorts === true ? 1 : mostPerNode(spec.place, name)) &&
@@ -61,13 +62,16 @@ export function fits({ node, free, replicas }: Bin, spec: DeploymentSpec): boole
 export function reserve(bins: readonly Bin[], spec: DeploymentSpec): boolean {
   const bin = bins.find((one) => fits(one, spec));
   if (bin === undefined) return false;
-  const { cpuMillis, memoryBytes } = requestOf(spec.template);
-  bin.free = { cpuMillis: bin.free.cpuMillis - cpuMillis, memoryBytes: bin.free.memoryBytes - memoryBytes };
+  bin.free = subtract(bin.free, requestOf(spec.template));
   bin.replicas.push(spec);
   return true;
 }
 
 export function largestFirst(a: DeploymentSpec, b: DeploymentSpec): number {
   const [first, second] = [requestOf(a.template), requestOf(b.template)];
-  return second.memoryBytes - first.memoryBytes || second.cpuMillis - first.cpuMillis;
+  return (
+    second.memoryBytes - first.memoryBytes ||
+    second.cpuMillis - first.cpuMillis ||
+    (second.diskBytes ?? 0) - (first.diskBytes ?? 0)
+  );
 }

@@ -78,6 +78,7 @@ export function hintsImproved(
     if (then === undefined || isOpened(then, now)) return "node";
     if (now.free.cpuMillis > then.free.cpuMillis || now.free.memoryBytes > then.free.memoryBytes)
       freed = true;
+    if ((now.free.diskBytes ?? 0) > (then.free.diskBytes ?? 0)) freed = true;
     if (isNear && now.promises !== then.promises) freed = true;
   }
   return freed ? "free" : undefined;

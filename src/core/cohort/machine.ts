@@ -29,12 +29,15 @@ import type { CohortState, RequestOutcome } from "./state.ts";
 import { Steward } from "./leader/steward.ts";
 import { earlier, type GroupConfig, type StewardStep } from "./leader/steward-step.ts";
 import { toleranceNotes } from "./voters.ts";
+import type { Sha256 } from "../../model/history/chain.ts";
 
 export interface CohortSetup {
   readonly self: NodeId;
   readonly policy: PlacementPolicy;
   /** Without a calendar, no schedule is ever due. */
   readonly calendar?: Calendar;
+  /** Without a hash function, the history gets no hash chain. */
+  readonly sha256?: Sha256;
   /** Adding this to an Instant gives the wall clock, in milliseconds since 1970. */
   readonly wallOffsetMs: number;
 }
@@ -48,6 +51,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   readonly #self: NodeId;
   readonly #policy: PlacementPolicy;
   readonly #calendar: Calendar;
+  readonly #sha256: Sha256 | undefined;
   readonly #options: CohortOptions;
   readonly #proposals = new Proposals();
   readonly #waiting = new Set<string>();
@@ -73,6 +77,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   constructor(setup: CohortSetup, options: CohortOptions, state: CohortState | undefined) {
     this.#self = setup.self;
     this.#state = state;
+    this.#sha256 = setup.sha256;
     this.#policy = setup.policy;
     this.#calendar = setup.calendar ?? noCalendar;
     this.#wallOffsetMs = setup.wallOffsetMs;
@@ -199,6 +204,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         policy: this.#policy,
         calendar: this.#calendar,
         proposals: this.#proposals,
+        canHash: this.#sha256 !== undefined,
         proposeChange: (change) => this.#proposeChange(change),
       },
       this.#options,
@@ -208,7 +214,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
 
   #takeCommitted({ index, term, command }: Extract<CohortInput, { kind: "committed" }>, now: Instant): void {
     const before = defined(this.#state, "a state to apply the entry to");
-    const { state, history } = applyCommand(before, command, index);
+    const { state, history } = applyCommand(before, command, index, this.#sha256);
     if (state === before) return;
     this.#state = state;
     for (const event of history) this.#effects.push({ kind: "event", event });

@@ -44,6 +44,8 @@ export interface Candidate extends NamedNode {
   readonly free: Resources;
   /** Other nodes reach this node only through relays, so it is the last choice as a voter. */
   readonly isOutboundOnly?: boolean;
+  /** The node has had repeated outages, so other nodes are preferred for replicas and as voters. */
+  readonly isUnreliable?: boolean;
   /** Total resources, or undefined while unknown. */
   readonly capacity?: Resources;
   /** Number of promised replicas as last gossiped, or undefined while unknown. */
@@ -319,6 +321,8 @@ export type CohortEffect =
        * lack some fields.
        */
       readonly isAnew?: true;
+      /** When the leader's log recorded that the node was dead and had broken promises. */
+      readonly declaredDeadMs?: number;
       /** The contents of the configs that are reloaded without a restart, if any. */
       readonly copies?: readonly ConfigCopy[];
       readonly ownConfigs?: readonly OwnConfig[];

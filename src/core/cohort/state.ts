@@ -24,6 +24,7 @@ import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
 import type { SleepStatus } from "../../model/deployment/sleep.ts";
 import type { SlotCopies } from "../../model/storage/replication.ts";
+import type { HistoryOrigin } from "../../model/history/chain.ts";
 
 /**
  * The stage of a promise:
@@ -172,6 +173,8 @@ export interface CohortState {
   readonly history: readonly HistoryEvent[];
   /** Total number of history events ever written. */
   readonly historyCount: number;
+  /** Set if the deployment had an earlier history that is lost. */
+  readonly historyOrigin?: HistoryOrigin;
 }
 
 /** Returns the protocol version that a Raft member must support to interpret this state correctly. */

@@ -8,6 +8,7 @@ import { supportsProtocol, nodeName, type KnownFleet } from "./fleet.ts";
 import type { VoterChange } from "./messages.ts";
 import { isOccupying, protocolOfState, type CohortState } from "./state.ts";
 import { isWantedSlot } from "./slots.ts";
+import { compareReliability } from "../../model/fleet/outages.ts";
 
 /**
  * Returns 1 for one or two nodes, because two voters tolerate no more failures than one. Returns 5 if there
@@ -140,7 +141,7 @@ function promotion(
 /**
  * Returns the live nodes outside the Raft group whose protocol version supports the cohort's state. Nodes
  * with replicas come first, then those with the most free memory, then the lowest ID. Outbound-only nodes come
- * last.
+ * last, and unreliable nodes just before them.
  */
 function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeId[] {
   const holders = new Set<NodeId>();
@@ -152,6 +153,7 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
     .sort(
       (a, b) =>
         Number(a.isOutboundOnly === true) - Number(b.isOutboundOnly === true) ||
+        compareReliability(a, b) ||
         Number(holders.has(b.id)) - Number(holders.has(a.id)) ||
         b.free.memoryBytes - a.free.memoryBytes ||
         (a.id < b.id ? -1 : 1),

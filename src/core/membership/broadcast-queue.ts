@@ -16,10 +16,10 @@ import type { Update } from "./protocol.ts";
  */
 const QUEUE_MAX = 1024;
 /**
- * With its relays and many labels, the record of an outbound-only node can outgrow a datagram. Such a record
+ * With many labels, and the relays or placement hints of protocol 4, a record can outgrow a datagram. Such a record
  * counts as this size, so that it is still gossiped. The driver sends an oversized message over TCP.
  */
-const RELAYED_RECORD_BYTES_MAX = 800;
+const LARGE_RECORD_BYTES_MAX = 800;
 
 interface Entry {
   readonly id: NodeId;
@@ -39,8 +39,9 @@ export function subjectOf(update: Update): NodeId {
 /** Returns an upper estimate of the encoded size. JSON is never shorter than the binary wire format. */
 export function updateBytes(update: Update): number {
   const bytes = JSON.stringify(update).length;
-  const hasRelays = update.kind === "alive" && update.record.meta.relays !== undefined;
-  return hasRelays ? Math.min(bytes, RELAYED_RECORD_BYTES_MAX) : bytes;
+  const meta = update.kind === "alive" ? update.record.meta : undefined;
+  const mayOutgrow = (meta?.relays ?? meta?.disk ?? meta?.outages) !== undefined;
+  return mayOutgrow ? Math.min(bytes, LARGE_RECORD_BYTES_MAX) : bytes;
 }
 
 export class BroadcastQueue {

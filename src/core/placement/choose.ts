@@ -1,16 +1,21 @@
 /** The leader's side of scheduling: which nodes to query, and which offers to accept. */
 import type { NodeId } from "../../model/ids.ts";
-import { misfit, preference, type Site } from "../../model/scheduling/constraints.ts";
+import { misfit, preference, type Site, isPacked } from "../../model/scheduling/constraints.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { Resources } from "../../model/deployment/spec.ts";
 import type { Rng } from "../rng.ts";
 import { shuffled } from "../rng.ts";
 import { resourceRefusal } from "./quote.ts";
-import { isVm, lacksRuntime } from "../../model/runtimes/advertised.ts";
+import { lacksRuntime } from "../../model/runtimes/advertised.ts";
+import { resourceFields, subtract } from "../../model/scheduling/resources.ts";
+import { compareReliability } from "../../model/fleet/outages.ts";
 
 export interface Hint extends Omit<Site, "runs"> {
   /** Free resources as gossiped, which may be stale. */
   readonly free: Resources;
+  readonly capacity?: Resources;
+  readonly promises?: number;
+  readonly isUnreliable?: boolean;
 }
 
 export interface Sample {
@@ -32,17 +37,21 @@ export const queriedMax = 500;
 /**
  * Chooses the nodes to query: a random sample of 2 * `request.count` + 3 nodes. Choosing among a few random
  * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and the number
- * of requests does not grow with the fleet.
+ * of requests does not grow with the fleet. Preferred nodes come first, then reliable nodes, and for a packed
+ * deployment then the fullest.
  */
 export function sample(candidates: readonly Hint[], request: PlacementRequest, rng: Rng): Sample {
   const likely: NodeId[] = [];
   const unlikely: NodeId[] = [];
   const { place, resources, runtime } = request;
-  const drawn = shuffled(candidates, rng);
-  const liked =
-    place?.prefer === undefined && !isVm(runtime)
-      ? drawn
-      : drawn.toSorted((a, b) => preference(place, b, runtime) - preference(place, a, runtime));
+  const share = ({ free, capacity = free }: Hint): number => freeShare(free, capacity, resources);
+  const hasPreference = place?.prefer !== undefined || runtime !== undefined;
+  const liked = shuffled(candidates, rng).toSorted(
+    (a, b) =>
+      (hasPreference ? preference(place, b, runtime) - preference(place, a, runtime) : 0) ||
+      compareReliability(a, b) ||
+      (isPacked(place) ? share(a) - share(b) || (b.promises ?? 0) - (a.promises ?? 0) : 0),
+  );
   for (const site of liked) {
     const fits =
       !lacksRuntime(site, runtime) &&
@@ -59,8 +68,7 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
 
 /**
  * Returns one node per replica, or fewer if the offers are not enough. Nodes are ranked by the deployment's
- * placement preference, then by fewest replicas in the zone, fewest replicas on the node, fewest promises,
- * largest free share, cached images and lowest ID.
+ * placement preference, then by its strategy, then by cached images and lowest ID.
  *
  * Replicas that share a volume all go to the one node that has capacity for the most replicas.
  */
@@ -69,9 +77,9 @@ export function assign(
   request: PlacementRequest,
   heldIn: HeldInZones = new Map(),
 ): readonly NodeId[] {
-  if (request.volumes === undefined) return spread(offers, request, heldIn);
+  if (request.volumes === undefined) return takeBest(offers, request, heldIn);
   const most = Math.max(0, ...offers.map(({ slots }) => slots));
-  const [home] = spread(
+  const [home] = takeBest(
     offers.filter(({ slots }) => slots === most),
     { ...request, count: 1 },
     heldIn,
@@ -79,7 +87,11 @@ export function assign(
   return home === undefined ? [] : Array<NodeId>(Math.min(most, request.count)).fill(home);
 }
 
-function spread(offers: readonly Offer[], request: PlacementRequest, heldIn: HeldInZones): readonly NodeId[] {
+function takeBest(
+  offers: readonly Offer[],
+  request: PlacementRequest,
+  heldIn: HeldInZones,
+): readonly NodeId[] {
   const zones = new Map(heldIn);
   const open = offers.filter((offer) => offer.slots > 0).map((offer) => ({ offer, given: 0, zones }));
   const chosen: NodeId[] = [];
@@ -122,25 +134,52 @@ interface Taker {
   readonly zones: HeldInZones;
 }
 
-function compareTakers(a: Taker, b: Taker, request: PlacementRequest): number {
-  const byPreference = (b.offer.preferred ?? 0) - (a.offer.preferred ?? 0);
-  if (byPreference !== 0) return byPreference;
-  const byZone = (a.zones.get(a.offer.zone) ?? 0) - (b.zones.get(b.offer.zone) ?? 0);
-  if (byZone !== 0) return byZone;
-  const byHeld = a.offer.held + a.given - (b.offer.held + b.given);
-  if (byHeld !== 0) return byHeld;
-  const byPromises = a.offer.promises + a.given - (b.offer.promises + b.given);
-  if (byPromises !== 0) return byPromises;
-  const byShare = freeShare(b, request) - freeShare(a, request);
-  if (byShare !== 0) return byShare;
-  if (a.offer.hasImages !== b.offer.hasImages) return a.offer.hasImages ? -1 : 1;
-  return a.offer.node < b.offer.node ? -1 : 1;
+function compareTakers(a: Taker, b: Taker, { place, resources }: PlacementRequest): number {
+  return (
+    (b.offer.preferred ?? 0) - (a.offer.preferred ?? 0) ||
+    (isPacked(place) ? compareForPack : compareForSpread)(a, b, resources) ||
+    Number(b.offer.hasImages) - Number(a.offer.hasImages) ||
+    (a.offer.node < b.offer.node ? -1 : 1)
+  );
 }
 
-/** Returns the smaller of the CPU and memory shares that remain free after the assignments so far. */
-function freeShare(taker: Taker, request: PlacementRequest): number {
-  const { free, capacity } = taker.offer;
-  const share = (of: keyof Resources): number =>
-    capacity[of] === 0 ? 0 : (free[of] - taker.given * request.resources[of]) / capacity[of];
-  return Math.min(share("cpuMillis"), share("memoryBytes"));
+/**
+ * An unreliable node gets a first replica before a reliable node gets a second, because that replica adds a
+ * failure domain. Further replicas would add only risk.
+ */
+function compareForSpread(a: Taker, b: Taker, needs: Resources): number {
+  return (
+    (a.zones.get(a.offer.zone) ?? 0) - (b.zones.get(b.offer.zone) ?? 0) ||
+    Math.sign(heldBy(a)) - Math.sign(heldBy(b)) ||
+    compareReliability(a.offer, b.offer) ||
+    heldBy(a) - heldBy(b) ||
+    promisesOf(a) - promisesOf(b) ||
+    shareLeft(b, needs) - shareLeft(a, needs)
+  );
+}
+
+function compareForPack(a: Taker, b: Taker, needs: Resources): number {
+  return (
+    compareReliability(a.offer, b.offer) ||
+    shareLeft(a, needs) - shareLeft(b, needs) ||
+    promisesOf(b) - promisesOf(a)
+  );
+}
+
+const heldBy = ({ offer, given }: Taker): number => offer.held + given;
+const promisesOf = ({ offer, given }: Taker): number => offer.promises + given;
+
+/** Returns the share of a node that remains free after the assignments so far. */
+function shareLeft({ offer, given }: Taker, needs: Resources): number {
+  return freeShare(subtract(offer.free, needs, given), offer.capacity, needs);
+}
+
+/** Returns the smallest free share of any resource. Disk counts only for a replica that reserves disk. */
+function freeShare(free: Resources, capacity: Resources, needs: Resources): number {
+  const share = (of: keyof Resources): number => {
+    const total = capacity[of];
+    if (total === undefined || needs[of] === undefined) return Infinity;
+    return total === 0 ? 0 : (free[of] ?? total) / total;
+  };
+  return Math.min(...Object.values(resourceFields).map(share));
 }

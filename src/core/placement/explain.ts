@@ -1,11 +1,10 @@
 /** Explains a scheduling failure, with the nodes counted by reason. */
-import { formatMemory } from "../../format/bytes.ts";
-import { formatCpu } from "../../format/cpu.ts";
 import { mostPerNode } from "../../model/scheduling/constraints.ts";
 import type { CommonRefusal } from "../../model/scheduling/unschedulable.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import { isFixed } from "./promise-table.ts";
-import { resourceRefusal } from "./quote.ts";
+import { resourceRefusal, formatShortage, mostOf } from "./quote.ts";
+import { isResourceName, subtract } from "../../model/scheduling/resources.ts";
 
 export interface Explanation {
   /** Identifies the reasons and their node counts, ignoring amounts that change constantly. */
@@ -56,21 +55,17 @@ function amountsOf(
   group: readonly Refusal[],
   { resources }: PlacementRequest,
 ): Pick<CommonRefusal, "needs" | "most"> {
-  const reason = group[0]?.reason;
-  if (reason !== "memory" && reason !== "cpu") return {};
-  const of = reason === "memory" ? "memoryBytes" : "cpuMillis";
-  return { needs: resources[of], most: most(group, of) };
+  const reason = group[0]?.reason ?? "";
+  if (!isResourceName(reason)) return {};
+  const free = group.map((refusal) => refusal.free);
+  return { needs: mostOf(reason, [resources]), most: mostOf(reason, free) };
 }
 
-function detailOf(group: readonly Refusal[], request: PlacementRequest): string {
-  const reason = group[0]?.reason;
-  const bound = group.length > 1 ? "at most " : "";
-  const { cpuMillis, memoryBytes } = request.resources;
-  if (reason === "memory")
-    return `not enough memory (needs ${formatMemory(memoryBytes)}, ${bound}${formatMemory(most(group, "memoryBytes"))} free)${formatPreemption(group)}`;
-  if (reason === "cpu")
-    return `not enough CPU (needs ${formatCpu(cpuMillis)}, ${bound}${formatCpu(most(group, "cpuMillis"))} free)${formatPreemption(group)}`;
-  return named(group.map((refusal) => refusal.detail));
+function detailOf(group: readonly Refusal[], { resources }: PlacementRequest): string {
+  const reason = group[0]?.reason ?? "";
+  if (!isResourceName(reason)) return named(group.map((refusal) => refusal.detail));
+  const free = group.map((refusal) => refusal.free);
+  return formatShortage(reason, resources, free) + formatPreemption(group);
 }
 
 function formatPreemption(group: readonly Refusal[]): string {
@@ -88,17 +83,9 @@ function named(texts: readonly string[]): string {
   return more > 0 ? `${first}; and ${more} more` : first;
 }
 
-function most(group: readonly Refusal[], of: "cpuMillis" | "memoryBytes"): number {
-  return Math.max(0, ...group.map((refusal) => refusal.free?.[of] ?? 0));
-}
-
 /** Returns the reason why a node that offered capacity for some replicas did not offer more. */
 export function exhaustion(offer: Offer, request: PlacementRequest): Refusal {
-  const { cpuMillis, memoryBytes } = request.resources;
-  const free = {
-    cpuMillis: offer.free.cpuMillis - offer.slots * cpuMillis,
-    memoryBytes: offer.free.memoryBytes - offer.slots * memoryBytes,
-  };
+  const free = subtract(offer.free, request.resources, offer.slots);
   const short = resourceRefusal(offer.node, free, request.resources);
   if (short !== undefined) return short;
   if (offer.held + offer.slots >= mostPerNode(request.place, request.name ?? ""))

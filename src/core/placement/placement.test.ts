@@ -263,7 +263,7 @@ describe("admit", () => {
               lines: [...promiseTable.lines, lineOf({ promise: terms.id, resources: amount, ports: wanted })],
             };
         });
-        const sum = (of: keyof Resources): number =>
+        const sum = (of: "cpuMillis" | "memoryBytes"): number =>
           promiseTable.lines.reduce((total, line) => total + line.resources[of], 0);
         expect(sum("cpuMillis") + freeOf(promiseTable).cpuMillis).toBe(promiseTable.capacity.cpuMillis);
         expect(sum("memoryBytes") + freeOf(promiseTable).memoryBytes).toBe(promiseTable.capacity.memoryBytes);

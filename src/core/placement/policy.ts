@@ -1,7 +1,4 @@
-/**
- * The scheduling policy that a cohort's leader uses. Spreading replicas across zones and nodes is the only
- * policy.
- */
+/** The scheduling policy that a cohort's leader uses. Replicas are spread unless their spec asks for packing. */
 import type { NodeId } from "../../model/ids.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { Rng } from "../rng.ts";

@@ -141,3 +141,18 @@ test("a preempted deployment's reason names the deployment that preempted it", (
     "1 node: not enough CPU (needs 200m, 100m free); made room for shop/web",
   ]);
 });
+
+test("preemption frees a disk reservation, but evicts nothing if the file system lacks the space", () => {
+  const resources = { cpuMillis: 0, memoryBytes: 0, diskBytes: 60 };
+  const lines = [lineOf("disk", 0, { ...low, resources }), lineOf("cpu", 100, low)];
+  const evicted = (availableDiskBytes: number): readonly string[] | undefined =>
+    namesOf(
+      displacedBy(
+        promiseTableOf(lines, { capacity: { ...capacity, diskBytes: 100 }, availableDiskBytes }),
+        { reason: "disk" },
+        { resources },
+      ),
+    );
+  expect(evicted(60)).toEqual(["disk"]);
+  expect(evicted(59)).toBeUndefined();
+});

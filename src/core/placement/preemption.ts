@@ -1,6 +1,6 @@
 /**
- * Preemption: replicas of higher priority evict those of lower priority. Preemption frees only CPU and
- * memory, so a port or anti-affinity conflict is won by the replica that came first. Only replicas that can
+ * Preemption: replicas of higher priority evict those of lower priority. Preemption frees only
+ * reservations, so a port or anti-affinity conflict is won by the replica that came first. Only replicas that can
  * run on another node are evicted.
  */
 import type { PromiseId } from "../../model/ids.ts";
@@ -8,6 +8,7 @@ import { rankOf, type Place } from "../../model/scheduling/constraints.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
 import type { Resources } from "../../model/deployment/spec.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
+import { isResourceName, shortageOf, subtract } from "../../model/scheduling/resources.ts";
 
 interface Need {
   readonly resources: Resources;
@@ -17,29 +18,28 @@ interface Need {
 }
 
 /**
- * Returns the replicas to evict after a node has refused for lack of CPU or memory: lowest priority first,
+ * Returns the replicas to evict after a node has refused for lack of a resource: lowest priority first,
  * youngest first within a priority, and no more than necessary. Returns an empty list if replicas that are
  * already stopping free enough capacity. Returns undefined if evicting all candidates would not free enough.
  */
 export function displacedBy(
-  { capacity, lines, kept = [] }: PromiseTableSummary,
+  { capacity, lines, kept = [], availableDiskBytes = Infinity }: PromiseTableSummary,
   { reason }: Pick<Refusal, "reason">,
   { resources, place, promise }: Need,
 ): readonly PromiseRow[] | undefined {
-  if (reason !== "cpu" && reason !== "memory") return undefined;
+  if (!isResourceName(reason)) return undefined;
+  // An eviction frees a reservation, but the evicted replica may have written nothing.
+  if ((resources.diskBytes ?? 0) > availableDiskBytes) return undefined;
   const lesser = lines.filter((line) => rankOf(line.place) < rankOf(place));
   if (lesser.length === 0) return undefined;
   const staying = lines.filter(({ isGoing }) => isGoing !== true);
   const reserved = [...staying, ...kept.filter((reservation) => reservation.promise !== promise)];
-  const free = { cpuMillis: capacity.cpuMillis, memoryBytes: capacity.memoryBytes };
+  let free = capacity;
   const add = (more: Resources, sign: 1 | -1): void => {
-    free.cpuMillis += sign * more.cpuMillis;
-    free.memoryBytes += sign * more.memoryBytes;
+    free = subtract(free, more, -sign);
   };
   for (const one of reserved) add(one.resources, -1);
-  const fits = (): boolean =>
-    (resources.cpuMillis === 0 || free.cpuMillis >= resources.cpuMillis) &&
-    (resources.memoryBytes === 0 || free.memoryBytes >= resources.memoryBytes);
+  const fits = (): boolean => shortageOf(free, resources) === undefined;
   // `lines` is in admission order, so reversing it puts the youngest replica first.
   const order = lesser
     .filter((line) => line.isGoing !== true && line.isBound !== true && !isNeighbour(line, place))

@@ -8,6 +8,7 @@ import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import { placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type Resources } from "../../model/deployment/spec.ts";
 import type { PortNeeds } from "../../model/deployment/template.ts";
+import { subtract } from "../../model/scheduling/resources.ts";
 
 /** A host port that is in use. `holder` is a readable name of the deployment or process that uses it. */
 export interface TakenPort extends HostPort {
@@ -54,6 +55,13 @@ export interface PromiseTableSummary {
   readonly takenPorts: readonly TakenPort[];
   /** Whether the node's disk has space for another replica's files. */
   readonly hasDisk: boolean;
+  /**
+   * The available space of the data file system, if it is to be checked. Only this amount reflects images, and
+   * volumes that have outlived their promises.
+   */
+  readonly availableDiskBytes?: number;
+  /** The node has had repeated outages. */
+  readonly isUnreliable?: boolean;
   /** Deployments whose replicas this node recently failed to run and handed back, with the reasons. */
   readonly unable: ReadonlyMap<DeploymentId, string>;
   /** Maps each deployment that was preempted here to the deployment that preempted it. */
@@ -72,15 +80,17 @@ export const promisesMax = 500;
 /**
  * Returns the capacity minus all reservations, except capacity that is kept for `promise`. Never negative.
  */
-export function freeOf({ capacity, lines, kept = [] }: PromiseTableSummary, promise?: PromiseId): Resources {
-  let { cpuMillis, memoryBytes } = capacity;
-  for (const { resources } of [...lines, ...kept.filter((reserved) => reserved.promise !== promise)]) {
-    cpuMillis -= resources.cpuMillis;
-    memoryBytes -= resources.memoryBytes;
-  }
+export function freeOf(table: PromiseTableSummary, promise?: PromiseId): Resources {
+  const { capacity, lines, kept = [], availableDiskBytes = Infinity } = table;
+  const reserved = [...lines, ...kept.filter((one) => one.promise !== promise)];
+  const { cpuMillis, memoryBytes, diskBytes } = reserved.reduce(
+    (free, one) => subtract(free, one.resources),
+    capacity,
+  );
   return {
     cpuMillis: Math.max(0, cpuMillis),
     memoryBytes: Math.max(0, memoryBytes),
+    ...(diskBytes !== undefined && { diskBytes: Math.max(0, Math.min(diskBytes, availableDiskBytes)) }),
   };
 }
 

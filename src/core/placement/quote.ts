@@ -5,7 +5,7 @@
  * Do not reword refusals that name a deployment: the API matches their text to redact names from other
  * namespaces. `formatCause` rewords the refusals for display.
  */
-import { formatMemory } from "../../format/bytes.ts";
+import { formatMemory, formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
 import {
@@ -33,6 +33,12 @@ import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatMissingRuntime, lacksRuntime } from "../../model/runtimes/advertised.ts";
 import type { RuntimeKind } from "../../model/runtimes/runtime-table.ts";
+import {
+  countFitting,
+  resourceFields,
+  shortageOf,
+  type ResourceName,
+} from "../../model/scheduling/resources.ts";
 
 /**
  * Adds preemption details to a refusal: how many replicas would have to be evicted, their highest priority,
@@ -89,6 +95,7 @@ export function quote(
       hasImages,
       ...omitUndefined({ zone }),
       ...(preferred === 0 ? {} : { preferred }),
+      ...(table.isUnreliable === true && { isUnreliable: true }),
     },
   };
 }
@@ -164,11 +171,9 @@ function unableRefusal({ node, unable }: PromiseTableSummary, deployment: Deploy
 }
 
 function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): number {
-  const { cpuMillis, memoryBytes } = need.resources;
   let slots = promisesMax - table.lines.length;
   slots = Math.min(slots, mostPerNode(need.place, need.name ?? "") - heldOf(table, need));
-  if (cpuMillis > 0) slots = Math.min(slots, Math.floor(free.cpuMillis / cpuMillis));
-  if (memoryBytes > 0) slots = Math.min(slots, Math.floor(free.memoryBytes / memoryBytes));
+  slots = Math.min(slots, countFitting(free, need.resources));
   const isForwarded = table.sharesPorts || need.ports.every((port) => !isFixed(port.published));
   if (!isForwarded || need.holdsPorts === true) slots = Math.min(slots, 1);
   return slots;
@@ -201,21 +206,26 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
 
 /** Returns a refusal if `free` does not cover `needs`. A need of 0 always fits. */
 export function resourceRefusal(node: NodeId, free: Resources, needs: Resources): Refusal | undefined {
-  if (needs.memoryBytes > 0 && free.memoryBytes < needs.memoryBytes)
-    return {
-      node,
-      reason: "memory",
-      free,
-      detail: `not enough memory (needs ${formatMemory(needs.memoryBytes)}, ${formatMemory(free.memoryBytes)} free)`,
-    };
-  if (needs.cpuMillis > 0 && free.cpuMillis < needs.cpuMillis)
-    return {
-      node,
-      reason: "cpu",
-      free,
-      detail: `not enough CPU (needs ${formatCpu(needs.cpuMillis)}, ${formatCpu(free.cpuMillis)} free)`,
-    };
-  return undefined;
+  const reason = shortageOf(free, needs);
+  if (reason === undefined) return undefined;
+  return { node, reason, free, detail: formatShortage(reason, needs, [free]) };
+}
+
+/** Describes the shortage of a resource on nodes that have these free amounts. */
+export function formatShortage(
+  name: ResourceName,
+  needs: Resources,
+  free: readonly (Resources | undefined)[],
+): string {
+  const label = name === "cpu" ? "CPU" : name;
+  const format = { cpu: formatCpu, memory: formatMemory, disk: formatBytes }[name];
+  const bound = free.length > 1 ? "at most " : "";
+  return `not enough ${label} (needs ${format(mostOf(name, [needs]))}, ${bound}${format(mostOf(name, free))} free)`;
+}
+
+/** Returns the largest amount of one resource, and at least 0. */
+export function mostOf(name: ResourceName, amounts: readonly (Resources | undefined)[]): number {
+  return Math.max(0, ...amounts.map((one) => one?.[resourceFields[name]] ?? 0));
 }
 
 function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {

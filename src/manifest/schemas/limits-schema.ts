@@ -8,7 +8,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
 import { parsePids, parseUlimit } from "../values/container.ts";
 import { logFilesMax, parseLogFiles } from "../values/fields.ts";
-import { logBytesMin, parseCpu, parseLogBytes, parseMemory } from "../values/quantity.ts";
+import { logBytesMin, parseCpu, parseLogBytes, parseMemory, parseDisk } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { field, parsedText, type NamedTexts } from "./text-schemas.ts";
 
@@ -67,33 +67,56 @@ const resourcesSchema = v.pipe(
       }),
       "0",
     ),
+    diskReservation: v.optional(
+      field(parsedText("an amount of bytes such as 10Gi", parseDisk), {
+        type: "amount of bytes",
+        meaning:
+          "Disk space to reserve on the node for the writable layer, logs and local volumes. The `disk` limit alone reserves nothing. Must be at least 1Mi, or 0 to reserve nothing.",
+        example: "10Gi",
+        absent: "0",
+      }),
+    ),
   }),
-  v.transform(({ cpu, cpuReservation, memory, memoryReservation, pids, disk }) => ({
+  v.transform(({ cpu, cpuReservation, memory, memoryReservation, pids, disk, diskReservation }) => ({
     cpuMillis: cpu,
     memoryBytes: memory,
     pids,
     ephemeralBytes: disk,
-    ...omitUndefined({ reservedCpuMillis: cpuReservation, reservedMemoryBytes: memoryReservation }),
+    ...omitUndefined({
+      reservedCpuMillis: cpuReservation,
+      reservedMemoryBytes: memoryReservation,
+      reservedDiskBytes: diskReservation,
+    }),
   })),
 );
 
 export const resourcesForm: Form<ContainerResources> = {
   schema: v.optional(resourcesSchema, {}),
-  write: ({ cpuMillis, reservedCpuMillis, memoryBytes, reservedMemoryBytes, pids, ephemeralBytes }) => ({
+  write: ({
+    cpuMillis,
+    reservedCpuMillis,
+    memoryBytes,
+    reservedMemoryBytes,
+    pids,
+    ephemeralBytes,
+    reservedDiskBytes,
+  }) => ({
     cpu: formatCpu(cpuMillis),
     cpuReservation: reservedCpuMillis === undefined ? undefined : formatCpu(reservedCpuMillis),
     memory: exactBytes(memoryBytes),
     memoryReservation: reservedMemoryBytes === undefined ? undefined : exactBytes(reservedMemoryBytes),
     pids: `${pids}`,
     disk: exactBytes(ephemeralBytes),
+    diskReservation: reservedDiskBytes === undefined ? undefined : exactBytes(reservedDiskBytes),
   }),
   canonical: canonicalResources,
 };
 
-/** Omits a reservation that equals its limit, because that is the default. */
+/** Omits a reservation that equals its default: the limit for CPU and memory, and 0 for disk. */
 function canonicalResources({
   reservedCpuMillis,
   reservedMemoryBytes,
+  reservedDiskBytes = 0,
   ...limits
 }: ContainerResources): ContainerResources {
   return {
@@ -104,6 +127,7 @@ function canonicalResources({
     ...(reservedMemoryBytes === undefined || reservedMemoryBytes === limits.memoryBytes
       ? {}
       : { reservedMemoryBytes }),
+    ...(reservedDiskBytes === 0 ? {} : { reservedDiskBytes }),
   };
 }
 
@@ -148,6 +172,12 @@ export const resourceFlags: readonly Flag[] = [
     member: "disk",
     check: parseMemory,
     others: { "--storage-opt": "--disk, an amount such as 1Gi" },
+  },
+  {
+    usage: "--disk-reservation <amount>",
+    help: "disk space to reserve, such as 10Gi (default: none)",
+    member: "diskReservation",
+    check: parseDisk,
   },
   {
     usage: "--pids <number>",

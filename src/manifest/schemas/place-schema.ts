@@ -6,6 +6,7 @@ import {
   priorities,
   type Place,
   type Priority,
+  strategies,
 } from "../../model/scheduling/constraints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -148,6 +149,15 @@ export const placeSchema = closedObject({
     }),
     "normal",
   ),
+  strategy: v.optional(
+    field(choice(strategies), {
+      type: strategies.join(", "),
+      meaning:
+        "`spread` distributes replicas across zones and nodes. `pack` prefers the fullest node that fits, and disables rebalancing. Changing the strategy moves no replica.",
+      example: "pack",
+    }),
+    "spread",
+  ),
 });
 
 export const placeFlags: readonly Flag[] = [
@@ -194,6 +204,13 @@ export const placeFlags: readonly Flag[] = [
     choices: priorities,
     default: "normal",
   },
+  {
+    usage: "--strategy <strategy>",
+    help: "spread replicas across nodes, or pack them onto the fullest nodes",
+    member: "strategy",
+    choices: strategies,
+    default: "spread",
+  },
 ];
 
 export interface GivenPlace {
@@ -203,11 +220,12 @@ export interface GivenPlace {
   readonly perNode?: number | undefined;
   readonly everywhere?: boolean | undefined;
   readonly priority?: Priority | undefined;
+  readonly strategy?: (typeof strategies)[number] | undefined;
 }
 
 /** Converts `place` to its spec form: omits defaults and qualifies deployment names with their namespace. */
 export function canonicalPlace(
-  { on = [], prefer = [], tolerate = [], perNode, everywhere, priority = "normal" }: GivenPlace,
+  { on = [], prefer = [], tolerate = [], perNode, everywhere, priority = "normal", strategy }: GivenPlace,
   namespace: string,
 ): Pick<DeploymentSpec, "place"> {
   const full = (text: string): string => text.replace(/^(runs!?=)(?=[^/]*$)/, `$1${namespace}/`);
@@ -218,6 +236,7 @@ export function canonicalPlace(
     ...omitUndefined({ perNode }),
     ...(everywhere === true ? { everywhere } : {}),
     ...(priority === "normal" ? {} : { priority }),
+    ...(strategy === "pack" ? { strategy } : {}),
   };
   return Object.keys(place).length === 0 ? {} : { place };
 }

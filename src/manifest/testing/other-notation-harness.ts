@@ -82,6 +82,7 @@ function otherContainer(
         container.resources.reservedCpuMillis === undefined,
         formatCpu(reservationOf(container.resources).cpuMillis),
       ),
+      diskReservation: amount(container.resources.reservedDiskBytes ?? 0),
       memoryReservation: unless(
         container.resources.reservedMemoryBytes === undefined,
         amount(reservationOf(container.resources).memoryBytes),

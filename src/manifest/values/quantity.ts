@@ -75,6 +75,11 @@ export function parseMemory(text: string): Outcome<number, string> {
   return parseBytes(text, "memory", memoryBytesMin);
 }
 
+/** Parses an amount of disk space, in the notation and range of memory. */
+export function parseDisk(text: string): Outcome<number, string> {
+  return parseBytes(text, "disk space", memoryBytesMin);
+}
+
 /** Minimum size of a file system in bytes: one page. */
 export const sizeBytesMin = 4096;
 

@@ -77,6 +77,10 @@ export interface HistoryEvent {
    * version 0.1.0.
    */
   readonly helps?: readonly Advice[];
+  /** The position in the history, from 1. Like both hashes, absent until the hash chain has started. */
+  readonly number?: number;
+  readonly previousHash?: string;
+  readonly hash?: string;
 }
 
 /** Returns a `by` field to spread into a request or event, or no field if the name is undefined. */

@@ -52,13 +52,17 @@ export interface Resources {
   /** Thousandths of a core. */
   readonly cpuMillis: number;
   readonly memoryBytes: number;
+  /** Space on the data file system. Absent from a reservation without disk, and for a node while unknown. */
+  readonly diskBytes?: number;
 }
 
 /** One container's resource limits. Except for `pids`, 0 means no limit. */
-export interface ContainerResources extends Resources {
+export interface ContainerResources extends Omit<Resources, "diskBytes"> {
   /** The reservation on the node. Defaults to the limit, and never exceeds a limit that is set. */
   readonly reservedCpuMillis?: number;
   readonly reservedMemoryBytes?: number;
+  /** Disk space to reserve. Independent of `ephemeralBytes`, because the reservation also covers volumes. */
+  readonly reservedDiskBytes?: number;
   /**
    * Maximum number of processes and threads. Always set, so that no container can exhaust the node's pids.
    */
@@ -418,7 +422,11 @@ type Since<Shape> = {
 };
 
 export const portSince: Since<PortSpec> = { published: 2, local: 2, address: 2, direct: 3 };
-export const resourcesSince: Since<ContainerResources> = { reservedCpuMillis: 2, reservedMemoryBytes: 2 };
+export const resourcesSince: Since<ContainerResources> = {
+  reservedCpuMillis: 2,
+  reservedMemoryBytes: 2,
+  reservedDiskBytes: 4,
+};
 export const probesSince: Since<Probes> = { startup: 2, readiness: 2, liveness: 2, asksImage: 2 };
 export const fileSince: Since<FileSpec> = { content: 2, owner: 2, secret: 2, from: 3, reload: 3, binary: 4 };
 export const mountSince: {

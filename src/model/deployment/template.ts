@@ -102,17 +102,24 @@ export function reservationOf({
 export function requestOf(template: ReplicaTemplate): Resources {
   let cpuMillis = 0;
   let memoryBytes = 0;
+  let diskBytes = 0;
   for (const container of template.containers) {
     const reserved = reservationOf(effectiveResources(template, container));
     cpuMillis += reserved.cpuMillis;
     memoryBytes += reserved.memoryBytes;
+    diskBytes += container.resources.reservedDiskBytes ?? 0;
   }
   for (const container of template.initContainers) {
     const reserved = reservationOf(effectiveResources(template, container));
     cpuMillis = Math.max(cpuMillis, reserved.cpuMillis);
     memoryBytes = Math.max(memoryBytes, reserved.memoryBytes);
+    diskBytes = Math.max(diskBytes, container.resources.reservedDiskBytes ?? 0);
   }
-  return { cpuMillis, memoryBytes: memoryBytes + memoryOverheadOf(template) };
+  return {
+    cpuMillis,
+    memoryBytes: memoryBytes + memoryOverheadOf(template),
+    ...(diskBytes > 0 && { diskBytes }),
+  };
 }
 
 /** Returns a container's resources, with the default memory limit of its runtime. */

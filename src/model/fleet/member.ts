@@ -1,5 +1,6 @@
 /** Membership records: the metadata that a node gossips about itself, and its status as the fleet sees it. */
 import type { LabelsAndTaints } from "./labels-and-taints.ts";
+import type { Outages } from "./outages.ts";
 
 /**
  * `suspect`: a probe failed, and the node has not refuted the suspicion yet. `dead`: the suspicion timed out.
@@ -54,6 +55,9 @@ export interface MemberMeta {
   readonly capacityMemoryBytes?: number;
   readonly freeCpuMillis: number;
   readonly freeMemoryBytes: number;
+  /** Disk space for reservations. Like `outages`, gossiped only while every node supports the field. */
+  readonly disk?: readonly [freeBytes: number, capacityBytes: number];
+  readonly outages?: Outages;
   /** The number of replicas that the node has promised. */
   readonly promises?: number;
   readonly condition?: MemberCondition;

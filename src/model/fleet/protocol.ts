@@ -71,6 +71,15 @@ export const reportedProblemsSince = 4;
 /** The first protocol version whose ingress serves the host `*`. */
 export const anyHostSince = 4;
 
+/** The protocol version that added `place.strategy`. */
+const strategySince = 4;
+
+/** The protocol version that added the gossip fields `disk` and `outages`. */
+export const placementHintsSince = 4;
+
+/** The protocol version that added the hashes of history events, and the RPC `cohort.history`. */
+export const historyChainSince = 4;
+
 /** The protocol version that added documents. */
 export const documentsSince = 4;
 
@@ -157,7 +166,8 @@ function protocolOfContainer(container: ContainerTemplate): number {
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
   const ofUpdate = spec.update?.onFailure === "wait" ? waitOnFailureSince : oldestProtocol;
-  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), ofUpdate);
+  const ofPlace = newestIn(spec.place ?? {}, { strategy: strategySince });
+  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), ofUpdate, ofPlace);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

@@ -35,7 +35,13 @@ export function hasRaisedPriority(place: Place | undefined): boolean {
 export function growthProblem(growth: Growth, quota: Quota = {}): Problem | undefined {
   const { namespace, name, place, before, after } = growth;
   if (!hasRaisedPriority(place)) return undefined;
-  const grows = (resource: keyof Resources): boolean =>
+  if ((after.reserved.diskBytes ?? 0) > (before.reserved.diskBytes ?? 0))
+    return {
+      code: "forbidden",
+      message: `${namespace}/${name} has the priority ${place?.priority}, so a larger disk reservation could evict other deployments; this requires an operator`,
+      next: "ask an operator to make the change",
+    };
+  const grows = (resource: "cpuMillis" | "memoryBytes"): boolean =>
     quota[resource] === undefined &&
     (after.limits[resource] > before.limits[resource] ||
       after.reserved[resource] > before.reserved[resource]);

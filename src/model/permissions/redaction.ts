@@ -11,6 +11,8 @@ import { withRemoteOptions } from "../storage/remote-volume.ts";
  * cannot be applied.
  */
 export const withheld = "muster-withheld";
+/** Replaces the name of a deployment that the caller may not see. */
+export const otherDeployment = "a deployment of another namespace";
 
 export function withheldSpec(spec: DeploymentSpec): DeploymentSpec {
   const template = withPrivateTexts(spec.template, () => withheld);

@@ -34,7 +34,7 @@ export interface NamedQuota {
 export type Amounts = Readonly<Record<QuotaResource, number>>;
 
 /** The resources that one replica counts towards a quota. */
-export interface ReplicaLimits extends Resources {
+export interface ReplicaLimits extends Pick<Resources, LimitedResource> {
   /**
    * Resources for which some container has no limit. That container's reservation is counted instead. Absent
    * if all containers have both CPU and memory limits.

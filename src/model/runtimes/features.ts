@@ -17,6 +17,7 @@ type Universal =
       | "logs"
     )
   | ("resources" | "cpuMillis" | "memoryBytes" | "reservedCpuMillis" | "reservedMemoryBytes")
+  | "reservedDiskBytes"
   | (
       | "labels"
       | "containers"

@@ -19,6 +19,8 @@ export type Constraint = string;
 export const priorities = ["low", "normal", "high", "critical"] as const;
 export type Priority = (typeof priorities)[number];
 
+export const strategies = ["spread", "pack"] as const;
+
 export interface Place {
   /** Sorted constraints that must all hold. If undefined, any node qualifies. */
   readonly on?: readonly Constraint[];
@@ -35,6 +37,8 @@ export interface Place {
   readonly everywhere?: true;
   /** If capacity is short, replicas with a lower priority are evicted. Defaults to `normal`. */
   readonly priority?: Priority;
+  /** Prefers the fullest node that fits. If undefined, replicas are spread. */
+  readonly strategy?: "pack";
 }
 
 /** Maximum number of constraints in one list. */
@@ -159,6 +163,10 @@ export function isNearOthers(place: Place | undefined): boolean {
   return place?.on?.some((constraint) => constraint.startsWith("runs=")) === true;
 }
 
+export function isPacked(place: Place | undefined): boolean {
+  return place?.strategy === "pack";
+}
+
 export function isEverywhere(place: Place | undefined): boolean {
   return place?.everywhere === true;
 }
@@ -181,16 +189,17 @@ export function placeText({
   perNode,
   everywhere,
   priority,
+  strategy,
 }: Place = {}): string {
   const parts = [on.join(), prefer.join(), tolerate.join(), perNode ?? "", everywhere ?? ""];
-  // The priority is appended only if set, so that text from before priorities existed stays the same.
-  const text = [...parts, ...(priority === undefined ? [] : [priority])].join("|");
+  // Later fields are appended only if set, so that text from before they existed stays the same.
+  const text = parts.join("|") + `|${priority ?? ""}|${strategy ?? ""}`.replace(/\|+$/, "");
   return /^\|*$/.test(text) ? "" : text;
 }
 
 /** The inverse of `placeText`. */
 export function parsePlaceText(text: string): Place {
-  const [on, prefer, tolerate, perNode, everywhere, priority] = text
+  const [on, prefer, tolerate, perNode, everywhere, priority, strategy] = text
     .split("|")
     .map((part) => (part === "" ? undefined : part));
   return {
@@ -200,6 +209,7 @@ export function parsePlaceText(text: string): Place {
     ...(perNode === undefined ? {} : { perNode: Number(perNode) }),
     ...(everywhere === undefined ? {} : { everywhere: true }),
     ...(isPriority(priority) ? { priority } : {}),
+    ...(strategy === "pack" ? { strategy } : {}),
   };
 }
 
@@ -211,7 +221,15 @@ export function isPriority(text: string | undefined): text is Priority {
  * Formats a placement as `on disk=ssd, zone!=b; prefers zone=a`. The text is stored in histories, so it must
  * not change.
  */
-export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priority }: Place = {}): string {
+export function formatPlace({
+  on,
+  prefer,
+  tolerate,
+  perNode,
+  everywhere,
+  priority,
+  strategy,
+}: Place = {}): string {
   const parts = [
     ...(everywhere === undefined ? [] : ["one on each machine"]),
     ...(on === undefined ? [] : [`on ${on.join(", ")}`]),
@@ -219,6 +237,7 @@ export function formatPlace({ on, prefer, tolerate, perNode, everywhere, priorit
     ...(tolerate === undefined ? [] : [`tolerates ${tolerate.join(", ")}`]),
     ...(perNode === undefined ? [] : [`at most ${perNode} on a machine`]),
     ...(priority === undefined ? [] : [`priority ${priority}`]),
+    ...(strategy === undefined ? [] : ["packed"]),
   ];
   return parts.join("; ") || "anywhere";
 }

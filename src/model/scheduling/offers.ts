@@ -39,6 +39,8 @@ export interface PlacementRequest extends PortNeeds {
   readonly place?: Place;
   /** Set for a replica with replicated volumes. */
   readonly storage?: StorageNeed;
+  /** The replica's volumes already take up space on the node, so the node skips its check of available space. */
+  readonly hasData?: true;
 }
 
 /** A node's offer. An offer reserves nothing. */
@@ -63,6 +65,8 @@ export interface Offer {
   readonly zone?: string;
   /** The node's score from `preference` in constraints.ts. Defaults to 0. */
   readonly preferred?: number;
+  /** The node has had repeated outages. See model/fleet/outages.ts. */
+  readonly isUnreliable?: true;
 }
 
 /** The evictions that a node needs to fit one more replica. */
@@ -79,6 +83,7 @@ export interface Displacement {
 export const refusalReasons = [
   "cpu",
   "memory",
+  "disk",
   "port-taken",
   "path",
   "place",
@@ -97,7 +102,7 @@ export interface Refusal {
   readonly node: NodeId;
   readonly reason: (typeof refusalReasons)[number];
   readonly detail: string;
-  /** The node's free amount of the resource, when the reason is cpu or memory. */
+  /** The node's free amount of the resource, when the reason is cpu, memory or disk. */
   readonly free?: Resources;
   /** The node that has a shared volume of the replica. */
   readonly home?: NodeId;

@@ -8,13 +8,14 @@ import type { Advised } from "../problems/advice.ts";
 import type { DeploymentName } from "../ids.ts";
 import type { Refusal } from "./offers.ts";
 import type { OpenEnum } from "../open-enum.ts";
+import type { Outages } from "../fleet/outages.ts";
 
 /** A refusal that several nodes gave to the same request for offers. */
 export interface CommonRefusal {
   readonly reason: OpenEnum<Refusal["reason"]>;
   /** The sorted names of the first `refusersMax` nodes. */
   readonly nodes: readonly string[];
-  /** The amount that one replica needs: millicores for `cpu`, bytes for `memory`. */
+  /** The amount that one replica needs: millicores for `cpu`, bytes for `memory` and `disk`. */
   readonly needs?: number;
   /** The most that any of the nodes had free, in the same unit. */
   readonly most?: number;
@@ -62,6 +63,8 @@ export interface Why extends Omit<CommonRefusal, "reason"> {
   /** The number of replicas that this reason affects. 0 if an update is waiting while all replicas run. */
   readonly replicas: number;
   readonly reason: OpenEnum<Refusal["reason"] | Obstacle["kind"]>;
+  /** The recent outages of the cohort's nodes among `nodes`. Absent if they had none. */
+  readonly outages?: readonly (Outages & { readonly nodeName: string })[];
   /** The suggested fix. */
   readonly next?: string;
 }

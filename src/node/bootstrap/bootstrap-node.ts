@@ -4,7 +4,7 @@
  * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteResponse } from "../../api/writes.ts";
-import { fleetOf, supportsProtocol } from "../../core/cohort/fleet.ts";
+import { fleetOf, supportsProtocol, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
@@ -16,7 +16,7 @@ import type { Charter, CharterDeclaration } from "../../model/cohort/charter.ts"
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { protocolOfSpec, historyChainSince } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
@@ -175,7 +175,7 @@ class BootstrapNode {
     const first = await initialPlacement(this.#ports, this.#request, offerResults);
     this.#offerResults = offerResults;
     this.#first = first;
-    const nodes = this.#reachableFirst(
+    const nodes = this.#dependableFirst(
       this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents)),
     );
     const isPlaceable =
@@ -210,12 +210,17 @@ class BootstrapNode {
     return withoutLeaving.length > 0 ? withoutLeaving : nodes;
   }
 
-  /** Moves outbound-only nodes to the end, because their votes also depend on their relays. */
-  #reachableFirst(nodes: readonly NodeId[]): readonly NodeId[] {
-    const last = new Set(
-      this.#ports.fleet().alive.flatMap(({ id, isOutboundOnly }) => (isOutboundOnly === true ? id : [])),
+  /** Moves unreliable nodes to the end, followed by outbound-only nodes, whose votes depend on their relays. */
+  #dependableFirst(nodes: readonly NodeId[]): readonly NodeId[] {
+    const ranks = new Map(
+      this.#ports
+        .fleet()
+        .alive.map((one) => [
+          one.id,
+          2 * Number(one.isOutboundOnly === true) + Number(one.isUnreliable === true),
+        ]),
     );
-    return nodes.toSorted((a, b) => Number(last.has(a)) - Number(last.has(b)));
+    return nodes.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
   }
 
   async #admit(): Promise<void> {
@@ -234,7 +239,12 @@ class BootstrapNode {
   #bootstrapCohort({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the initial placement");
-    this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
+    const mayStartChain = outdatedNodeNames(fleetOf(this.#ports.fleet()), historyChainSince).length === 0;
+    this.#initialState ??= initialState(charter, this.#request, first, {
+      lead,
+      atMs: clock.wallMs(),
+      mayStartChain,
+    });
     const request = { charter, snapshot: this.#initialState.snapshot, lead };
     const timeoutMs = bootstrapTimeoutMs + documentTransferMs(this.#request.spec.template);
     const calls = peers.callEach(nodes, methods.found, request, timeoutMs);

@@ -10,7 +10,7 @@ export async function mayWaitForMachine(
   { template }: DeploymentSpec,
   { refusals }: OfferResults,
 ): Promise<boolean> {
-  const isCurable = refusals.some(({ reason }) => ["cpu", "memory", "place"].includes(reason));
+  const isCurable = refusals.some(({ reason }) => ["cpu", "memory", "disk", "place"].includes(reason));
   if (!isCurable || (template.oneOff ?? template.floatingIp) !== undefined) return false;
   const ids = await directory.deploymentsOf(systemNamespace).catch(() => []);
   const charters = await Promise.all(ids.map((id) => directory.charterOf(id).catch(() => undefined)));

@@ -28,6 +28,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isScheduledJob } from "../../model/deployment/workload.ts";
 import { sourceDataNode } from "./one-off-data.ts";
 import type { StoreState } from "../../core/cohort/store/state.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
+import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-chain.ts";
 
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
@@ -175,7 +177,11 @@ export function initialState(
     left,
   }: InitialSpec,
   { places, homes, hadCopies }: InitialPlacement,
-  { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
+  {
+    lead,
+    atMs,
+    mayStartChain,
+  }: { readonly lead: NodeId; readonly atMs: number; readonly mayStartChain: boolean },
 ): InitialState {
   const { group, epoch, founder, voters } = charter;
   const base =
@@ -188,7 +194,26 @@ export function initialState(
       : recoveredState(withHomes(left.state, homes), {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
         });
-  const state: CohortState = hadCopies ? { ...base, hadCopies } : base;
+  const state = chained(
+    hadCopies ? { ...base, hadCopies } : base,
+    omitUndefined({ left, hasBegun }),
+    mayStartChain,
+  );
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
   return { charter, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
+}
+
+/** Continues the hash chain of the surviving state, or else starts a chain if every node supports that. */
+function chained(
+  state: CohortState,
+  { left, hasBegun }: Pick<InitialSpec, "left" | "hasBegun">,
+  mayStart: boolean,
+): CohortState {
+  const head = left && chainHead(left.state);
+  if (head !== undefined) return withChain(state, head, sha256Hex);
+  if (!mayStart) return state;
+  const started = withChain(state, chainStart(state), sha256Hex);
+  if (left === undefined) return hasBegun === true ? { ...started, historyOrigin: "backup" } : started;
+  // Only a state that was rebuilt from the directory record has never had a leader.
+  return left.state.steward === undefined ? { ...started, historyOrigin: "directory-record" } : started;
 }

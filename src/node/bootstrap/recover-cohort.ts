@@ -27,6 +27,7 @@ import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
 import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";
 import { recoverVolumes } from "./recover-volumes.ts";
 import { usesLeases } from "../../core/cohort/leader/leases.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 
 export interface RecoverCohortPorts extends BootstrapPorts, Pick<NamingPorts, "view"> {}
 
@@ -114,7 +115,7 @@ function withDeclared(state: CohortState, charter: Charter, node: NodeId): Cohor
   // Only this node applies the command, so `comparesSettings` can be set even if other nodes run a release
   // without that field.
   const restoreCommand = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
-  return applyCommand(state, restoreCommand, state.index + 1).state;
+  return applyCommand(state, restoreCommand, state.index + 1, sha256Hex).state;
 }
 
 /** Like `withDeclared`, and also adds the job runs that only the directory record has. */
@@ -131,7 +132,7 @@ function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]
     const from = { group: state.group, specVersion: 0, line: [] };
     const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: `held/${node}` } as const;
     if (held.length > 0)
-      next = applyCommand(next, { kind: "met", node, from, held, ...stamp }, next.index + 1).state;
+      next = applyCommand(next, { kind: "met", node, from, held, ...stamp }, next.index + 1, sha256Hex).state;
   }
   return next;
 }

@@ -134,6 +134,7 @@ function wouldFit(
   const capacity = {
     cpuMillis: meta.capacityCpuMillis ?? meta.freeCpuMillis,
     memoryBytes: meta.capacityMemoryBytes ?? meta.freeMemoryBytes,
+    ...(meta.disk && { diskBytes: meta.disk[1] }),
   };
   return (
     !lacksRuntime(site, runtime) &&

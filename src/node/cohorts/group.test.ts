@@ -48,6 +48,7 @@ const store: Store = {
   scan: async () => [],
   readLog: async () => [],
   hasFreeSpace: () => true,
+  availableBytes: () => Infinity,
   close: async () => {},
 };
 

@@ -49,6 +49,7 @@ import { LeaseRequests } from "./leader/lease-requests.ts";
 import { Snapshots } from "./raft/snapshots.ts";
 import { WaitingRequests } from "./leader/waiting-requests.ts";
 import { Confirmations } from "./leader/confirmations.ts";
+import { sha256Hex } from "../../wire/encoding/digest.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
@@ -152,6 +153,7 @@ export class Group {
         self: options.self,
         policy: ports.policy,
         calendar,
+        sha256: sha256Hex,
         wallOffsetMs: ports.clock.wallMs() - ports.clock.now(),
       },
       defaultCohortOptions,

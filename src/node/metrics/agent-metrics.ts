@@ -5,11 +5,13 @@ import { instancePhases, type InstancePhase } from "../../model/cohort/promise.t
 import type { NodeView, StatusView } from "../../model/views.ts";
 import type { GroupStatus } from "../cohorts/raft/group-status.ts";
 import { isDocument } from "../../model/storage/document.ts";
+import { isUnreliable, type Outages } from "../../model/fleet/outages.ts";
 
 export interface AgentParts {
   readonly status: StatusView;
   readonly fleet: { members(): readonly { readonly status: string }[] };
   readonly promiseTable: {
+    readonly outages?: { readonly current: Outages | undefined };
     summary(): PromiseTableSummary;
     entries(): readonly { readonly report: { readonly phase: InstancePhase } }[];
   };
@@ -24,6 +26,7 @@ interface Cohort {
 }
 
 export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts): readonly MetricFamily[] {
+  const outages = promiseTable.outages?.current;
   const left = fleet.members().filter((member) => member.status === "left").length;
   return [
     {
@@ -56,6 +59,18 @@ export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts
     },
     promisesByPhase(promiseTable.entries().map(({ report }) => report.phase)),
     ...reservations(promiseTable.summary()),
+    single(
+      "gauge",
+      "muster_outage_score",
+      "Outages in which this node broke promises, halved every 6 hours.",
+      outages?.score ?? 0,
+    ),
+    single(
+      "gauge",
+      "muster_unreliable",
+      "1 while placement prefers other nodes because of this node's outages.",
+      Number(isUnreliable(outages)),
+    ),
     ...cohorts(groups.all()),
   ];
 }
@@ -88,7 +103,7 @@ function promisesByPhase(held: Iterable<InstancePhase>): MetricFamily {
 
 function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[] {
   const free = freeOf(promiseTable);
-  const { cpuMillis, memoryBytes } = promiseTable.capacity;
+  const { cpuMillis, memoryBytes, diskBytes = 0 } = promiseTable.capacity;
   return [
     single("gauge", "muster_capacity_cpu_cores", "CPU capacity of this node.", cpuMillis / 1000),
     single(
@@ -103,6 +118,18 @@ function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[
       "muster_reserved_memory_bytes",
       "Memory reserved by promises on this node.",
       memoryBytes - free.memoryBytes,
+    ),
+    single(
+      "gauge",
+      "muster_capacity_disk_bytes",
+      "Disk space that replicas may reserve on this node.",
+      diskBytes,
+    ),
+    single(
+      "gauge",
+      "muster_reserved_disk_bytes",
+      "Disk space reserved by promises on this node.",
+      diskBytes - (free.diskBytes ?? 0),
     ),
   ];
 }

@@ -38,6 +38,10 @@ export class MeteredStore implements Store {
     return this.#store.readLog(group);
   }
 
+  availableBytes(): number {
+    return this.#store.availableBytes();
+  }
+
   hasFreeSpace(): boolean {
     return this.#store.hasFreeSpace();
   }

@@ -88,6 +88,7 @@ const store = (commit: Store["commit"]): Store => ({
   scan: async () => [],
   readLog: async () => [],
   hasFreeSpace: () => true,
+  availableBytes: () => Infinity,
   close: async () => {},
 });
 

@@ -35,7 +35,7 @@ export async function offersOf(
   plan: Plan,
 ): Promise<Outcome<readonly Offer[], string>> {
   const offers: Offer[] = [];
-  const needed = { cpuMillis: 0, memoryBytes: 0 };
+  const needed = { cpuMillis: 0, memoryBytes: 0, diskBytes: 0 };
   for (const view of plan.views) {
     const { slots = [] } = plan.cargo.parties.find(({ deployment }) => deployment === view.id) ?? {};
     const running = view.replicas.filter(
@@ -54,6 +54,9 @@ export async function offersOf(
     if (needed.cpuMillis > free.cpuMillis) return refused("has too little free CPU for all the replicas");
     if (needed.memoryBytes > free.memoryBytes)
       return refused("has too little free memory for all the replicas");
+    needed.diskBytes += (request.resources.diskBytes ?? 0) * running.length;
+    if (needed.diskBytes > (free.diskBytes ?? Infinity))
+      return refused("has too little free disk for all the replicas");
     offers.push(response.offer);
   }
   return ok(offers);
@@ -73,7 +76,7 @@ function needsAmong({ spec }: DeploymentView, { views }: Plan) {
 
 /**
  * Orders candidate nodes, best first: by placement preference, then fewest replicas of these deployments,
- * then images already present, then fewest promises.
+ * then reliability, then images already present, then fewest promises.
  */
 export function compareOffers(a: readonly Offer[], b: readonly Offer[]): number {
   const by = (measure: (offer: Offer) => number): number =>
@@ -81,6 +84,7 @@ export function compareOffers(a: readonly Offer[], b: readonly Offer[]): number 
   return (
     by(({ preferred = 0 }) => -preferred) ||
     by(({ held }) => held) ||
+    by(({ isUnreliable }) => Number(isUnreliable === true)) ||
     by(({ hasImages }) => -Number(hasImages)) ||
     by(({ promises }) => promises)
   );

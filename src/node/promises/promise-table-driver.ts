@@ -41,6 +41,8 @@ import { SleepSteps } from "./instances/sleep-steps.ts";
 import { MountSteps } from "./mounts/mount-steps.ts";
 import { loadRecords, writesOf } from "./stored-promises.ts";
 import { replaceIfScratchFull, ScratchDirectories } from "./instances/scratch-directories.ts";
+import { OwnOutages } from "./own-outages.ts";
+import { siteOf } from "./admission/site.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -50,6 +52,7 @@ export class PromiseTableDriver {
   readonly reloads: Reloads;
   readonly problems: ProblemLeases;
   readonly mounts: MountSteps;
+  readonly outages: OwnOutages;
   readonly #ports: PromiseTableDriverPorts;
   readonly #options: PromiseTableDriverOptions;
   readonly #machine: SupervisorMachine;
@@ -74,6 +77,7 @@ export class PromiseTableDriver {
     this.#options = options;
     this.#machine = new SupervisorMachine(options.supervisor);
     this.crashOutput = new CrashOutput(ports);
+    this.outages = new OwnOutages(ports);
     this.outputs = new RunOutputs(ports);
     const feed = (input: SupervisorInput): void => this.#lane.feed(input);
     this.#inventory = new Inventory(ports, feed);
@@ -145,6 +149,7 @@ export class PromiseTableDriver {
       replaceIfScratchFull(this, status);
     });
     const found = await this.#inventory.first();
+    this.outages.detectReboot({ records, ...found });
     this.mounts.start(live);
     this.#lane.feed({ kind: "start", records, ...found, wallMs: clock.wallMs() });
     this.#unwatchHolds = fabric.holds?.watch((endpointId) =>
@@ -156,6 +161,7 @@ export class PromiseTableDriver {
     this.#reservations.close();
     this.#limits.close();
     this.problems.close();
+    this.outages.close();
     this.crashOutput.close();
     this.#lane.close();
     this.#unwatch?.();
@@ -180,21 +186,14 @@ export class PromiseTableDriver {
   }
 
   summary(takenPorts: readonly TakenPort[] = []): PromiseTableSummary {
-    const { node, name, zone, architecture, capacity, policy } = this.#options;
-    const { labelsAndTaints } = this.#ports;
-    const entries = this.#machine.summary();
-    const lines = entries.map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
+    const { node, capacity, policy } = this.#options;
+    const lines = this.held().map(({ group: _group, replica: _replica, ...held }): PromiseRow => ({
       ...held,
       ...(this.#reservations.isGoing(held.promise) ? { isGoing: true } : {}),
     }));
     return {
       node,
-      site: {
-        name,
-        labelsAndTaints: labelsAndTaints(),
-        ...omitUndefined({ zone, runtimes: this.#ports.runtimes.current }),
-        architecture,
-      },
+      site: siteOf(this.#ports, this.#options),
       ...omitUndefined({ policy }),
       capacity,
       lines,
@@ -204,6 +203,7 @@ export class PromiseTableDriver {
       sharesPorts: this.#ports.sharesPorts(),
       isClosed: this.#ports.isClosed(),
       hasDisk: this.#ports.store.hasFreeSpace(),
+      isUnreliable: this.outages.isUnreliable,
       unable: this.#failed.reasons(this.#ports.clock.now()),
       isStopping: this.#isStopping,
       released: this.#machine.released(),

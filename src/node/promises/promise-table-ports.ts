@@ -17,9 +17,15 @@ import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
 import type { CsiHost } from "../../ports/csi.ts";
 import type { ScratchStore } from "../../ports/scratch-store.ts";
 import type { LoadResolver } from "../images/loaded/load-resolver.ts";
+import type { OwnOutagesPorts } from "./own-outages.ts";
 
 export interface PromiseTableDriverPorts
-  extends AwardPorts, InstanceLeasePorts, CrashOutputPorts, ProblemLeasePorts {
+  extends
+    AwardPorts,
+    InstanceLeasePorts,
+    CrashOutputPorts,
+    ProblemLeasePorts,
+    Pick<OwnOutagesPorts, "isOutageExcused"> {
   readonly turn: Turn;
   readonly images: ImageStore;
   readonly loads: LoadResolver;

@@ -20,6 +20,7 @@ const store: Store = {
   scan: async () => [],
   readLog: async () => [],
   hasFreeSpace: () => true,
+  availableBytes: () => Infinity,
   close: async () => {},
 };
 

@@ -23,6 +23,7 @@ function rig(commit: (writes: readonly StoreWrite[]) => Promise<void>) {
     scan: async () => records,
     readLog: async () => [],
     hasFreeSpace: () => true,
+    availableBytes: () => Infinity,
     close: async () => {},
   };
   return { ports: { store, logger }, said };

@@ -42,6 +42,9 @@ class FakeStore implements Store {
     return [];
   }
 
+  availableBytes(): number {
+    return Infinity;
+  }
   hasFreeSpace(): boolean {
     return this.refusals <= 0;
   }

@@ -25,6 +25,8 @@ import { valueOf } from "../http/requests.ts";
 import { orderHeader, orderIn } from "../requests/order-header.ts";
 import { templateDocumentBytesMax } from "../../model/deployment/template-document.ts";
 import { ownConfigsBytesMax } from "../../model/storage/own-config.ts";
+import { checkpointOf } from "../../model/history/chain.ts";
+import { verifyQuery } from "../requests/verify-query.ts";
 
 /** Escapes in JSON can double the size of a document. */
 const specBody = body(specSchema, {
@@ -241,6 +243,21 @@ export const deploymentEndpoints = [
     takes: noInput,
     response: json("cohort"),
     handle: async ({ api, key }) => valueOf(await api.deployments.cohort(key)),
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/deployments/:namespace/:name/events/verify",
+    needs: "look",
+    summary: "Verify the hash chain of a deployment's history on every voter",
+    takes: query(verifyQuery),
+    response: json("verification"),
+    handle: async ({ api, key, given }) =>
+      valueOf(
+        await api.deployments.verifyEvents(
+          key,
+          given.against === undefined ? undefined : checkpointOf(given.against),
+        ),
+      ),
   }),
   endpoint({
     method: "GET",

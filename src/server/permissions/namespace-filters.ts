@@ -8,7 +8,7 @@ import type { MetricFamily, MetricLabels } from "../../model/usage/metric.ts";
 import type { NetworkView } from "../../model/network/network-views.ts";
 import { imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { otherDeployment } from "./redact.ts";
+import { otherDeployment } from "../../model/permissions/redaction.ts";
 
 export function inCallerNamespaces<T extends { readonly namespace: string }>(
   caller: Caller,

@@ -20,7 +20,8 @@ import type { Caller } from "../../model/permissions/caller.ts";
 import { InstanceProbes, type InstanceProbesPorts } from "../../node/promises/instances/probes.ts";
 import { Reservations } from "../../node/promises/admission/reservations.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { otherDeployment, redacted } from "./redact.ts";
+import { redacted } from "./redact.ts";
+import { otherDeployment } from "../../model/permissions/redaction.ts";
 
 const viewer: Caller = { name: "vera", role: "viewer", namespaces: ["shop"] };
 const shown = (text: string | undefined) => redacted(viewer, text, "shop");

@@ -4,7 +4,13 @@
  * automatically.
  */
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
-import { withheld, withheldHashes, withheldQuotes, withheldSpec } from "../../model/permissions/redaction.ts";
+import {
+  withheld,
+  withheldHashes,
+  withheldQuotes,
+  withheldSpec,
+  otherDeployment,
+} from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 /**
@@ -18,7 +24,6 @@ const otherNamePatterns = [
   // Match only at the start of a word. Trying every position of a long word would take seconds.
   /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
 ];
-export const otherDeployment = "a deployment of another namespace";
 
 /** Fields that may hold a password, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content"];

@@ -193,6 +193,7 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     inspect: (key) => withCallerErrors(caller, api.inspect(key)),
     cohort: (key) => api.cohort(key),
     events: (key, query) => withCallerErrors(caller, api.events(key, query)),
+    verifyEvents: (key, against) => withCallerErrors(caller, api.verifyEvents(key, against)),
   };
 }
 

@@ -200,6 +200,16 @@ describe("a raised priority", () => {
     await succeeds(root, "namespace quota shop --none");
   });
 
+  test("prevents an editor from rolling back to a larger disk reservation", async () => {
+    for (const diskReservation of ["2Gi", "1Gi"])
+      await succeeds(
+        root,
+        apply,
+        manifest("disk", { place: { priority: "high" }, resources: { diskReservation } }),
+      );
+    expect(await refusalOf(editor, "rollout undo shop/disk --to 1")).toContain("a larger disk reservation");
+  });
+
   test("prevents an editor from rolling back to a larger reservation under the same limit", async () => {
     const reserving = (memory: string): string =>
       manifest("reserving", {

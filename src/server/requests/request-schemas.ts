@@ -6,7 +6,7 @@ import { availabilities } from "../../model/fleet/member.ts";
 import { milestones, prerequisitesMax, type Prerequisites } from "../../model/deployment/start-order.ts";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
-import { constraintsMax, priorities } from "../../model/scheduling/constraints.ts";
+import { constraintsMax, priorities, strategies } from "../../model/scheduling/constraints.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Demand, Intent } from "../../model/quota/quota.ts";
 import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -51,6 +51,7 @@ const placeSchema = closedObject({
   perNode: v.exactOptional(integerInRange(1, replicasMax)),
   everywhere: v.exactOptional(flag),
   priority: v.exactOptional(choiceOf(priorities)),
+  strategy: v.exactOptional(choiceOf(strategies)),
 });
 
 export const prerequisitesSchema: Checked<Prerequisites> = v.pipe(
@@ -249,9 +250,11 @@ const demandSchema = v.pipe(
     limits: closedObject(limitFieldsOf(amount)),
     place: v.exactOptional(placeSchema),
   }),
-  v.transform(({ place, ...demand }): Demand =>
-    place?.everywhere === true ? { ...demand, place: { ...place, everywhere: true } } : demand,
-  ),
+  v.transform(({ place, ...demand }): Demand => {
+    if (place?.everywhere !== true) return demand;
+    const { strategy: _strategy, ...rules } = place;
+    return { ...demand, place: { ...rules, everywhere: true } };
+  }),
 );
 export const intentSchema: Checked<Intent> = closedObject({
   declared: v.array(demandSchema, expected("a list of deployments")),

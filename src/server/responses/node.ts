@@ -16,6 +16,7 @@ import { memberConditions, memberStatuses } from "../../model/fleet/member.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
+import { outagesFields } from "../../wire/schemas/outages.ts";
 
 export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>): Checked<NodeView> {
   const texts = array(string());
@@ -39,6 +40,17 @@ export function nodeViewOf(count: Checked<number>, resources: Checked<Resources>
     architecture: string(),
     capacity: resources,
     free: resources,
+    outages: exactOptional(
+      pipe(
+        strictObject(outagesFields),
+        description(
+          "Recent outages in which the node broke promises. Each adds 1 to the score, which halves every 6 hours.",
+        ),
+      ),
+    ),
+    isUnreliable: exactOptional(
+      pipe(literal(true), description("The outage score is at least 1.5, so placement prefers other nodes.")),
+    ),
     zone: exactOptional(string()),
     labels: record(string(), string()),
     taints: exactOptional(

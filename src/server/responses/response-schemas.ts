@@ -54,6 +54,7 @@ import { nodeViewOf } from "./node.ts";
 import type { AbandonedView } from "../../api/deployments.ts";
 import { documentResponses } from "./documents.ts";
 import { imageResponses } from "./images.ts";
+import { verification } from "./verification.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -62,7 +63,7 @@ function of<T>(schema: Checked<T>): Checked<T> {
 
 const count = pipe(number(), safeInteger(), minValue(0));
 const texts = array(string());
-const resources = strictObject({ cpuMillis: count, memoryBytes: count });
+const resources = strictObject({ cpuMillis: count, memoryBytes: count, diskBytes: exactOptional(count) });
 const described = <Schema extends GenericSchema>(schema: Schema, text: string) =>
   pipe(schema, description(text));
 
@@ -154,6 +155,9 @@ const event: Checked<HistoryEvent> = strictObject({
     ),
   ),
   helps: exactOptional(helps),
+  number: exactOptional(described(count, "The position in the history's hash chain, from 1.")),
+  previousHash: exactOptional(string()),
+  hash: exactOptional(string()),
 });
 
 const usage: Checked<UsageView> = strictObject({
@@ -163,6 +167,7 @@ const usage: Checked<UsageView> = strictObject({
 
 export const responses = {
   advice,
+  verification,
   problem: strictObject({ problem }),
   empty,
   status: of<StatusView>(

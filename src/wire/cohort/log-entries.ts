@@ -30,12 +30,14 @@ import {
   openEnumSchema,
 } from "../schemas/scalars.ts";
 import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
-import { obstacleOf, peerViewRules } from "../views/deployments.ts";
+import { peerViewRules } from "../views/deployments.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
 import { storePrefix } from "../../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
 import { slotCopiesSchema, storageRequestSchema, secondaryStepSchema } from "./slot-storage.ts";
 import { hashSchema, specVersionSchema } from "./spec-version.ts";
+import { obstacleOf } from "../views/obstacles.ts";
+import { chainFields, checkpointSchema, historyOriginSchema } from "../schemas/history-chain.ts";
 
 export const requestIdLengthMax = 64;
 export const requestIdSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(requestIdLengthMax));
@@ -190,7 +192,13 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...stamp, ...dueFields }),
   v.object({ ...stamp, kind: v.literal("too-late"), run: countSchema }),
   v.object({ ...deleteChange, ...request }),
-  v.object({ ...stamp, kind: v.literal("steward"), node: idSchema, term: countSchema }),
+  v.object({
+    ...stamp,
+    kind: v.literal("steward"),
+    node: idSchema,
+    term: countSchema,
+    chain: v.exactOptional(checkpointSchema),
+  }),
   v.object({
     ...stamp,
     kind: v.literal("award"),
@@ -276,6 +284,7 @@ export const historyEventSchema = v.object({
   cause: textSchema,
   heardMs: v.exactOptional(millisSchema),
   helps: v.exactOptional(helpsSchema),
+  ...chainFields,
 });
 
 const promiseRecordSchema = v.object({
@@ -404,4 +413,5 @@ export const cohortStateSchema = v.object({
   unplaced: v.object(unplaced),
   history: v.array(historyEventSchema),
   historyCount: countSchema,
+  historyOrigin: v.exactOptional(historyOriginSchema),
 });

@@ -7,6 +7,7 @@ import {
   gossipedNetworksMax,
 } from "../../model/fleet/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
+import { outagesSchema } from "../schemas/outages.ts";
 
 const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));
 const statusSchema = v.picklist(memberStatuses);
@@ -47,6 +48,8 @@ export const memberMetaSchema = v.object({
   capacityMemoryBytes: v.exactOptional(countSchema),
   freeCpuMillis: countSchema,
   freeMemoryBytes: countSchema,
+  disk: v.exactOptional(v.tuple([countSchema, countSchema])),
+  outages: v.exactOptional(outagesSchema),
   promises: v.exactOptional(countSchema),
   condition: v.exactOptional(v.picklist(memberConditions)),
   isNew: v.exactOptional(v.literal(true)),

@@ -58,6 +58,7 @@ import { storageMethod, foundCopiesMethod } from "../cohort/slot-storage.ts";
 import { layerMethods } from "./image-blobs.ts";
 import { readDocuments } from "./documents.ts";
 import { loadedImageMethods } from "./loaded-images.ts";
+import { historyResponseSchema } from "./history.ts";
 
 /** A request for offers. */
 const callRequestSchema = placementRequestSchema;
@@ -110,6 +111,8 @@ const inquireRequestSchema = v.object({
   cohort: cohortRefSchema,
   /** Asks the node to send all status reports again, with higher sequence numbers. */
   isAnew: v.exactOptional(v.literal(true)),
+  /** When the leader's log recorded that the node was dead and had broken promises. */
+  declaredDeadMs: v.exactOptional(millisSchema),
   /** The current contents of the configs that running containers reload without a restart. */
   copies: v.exactOptional(copiesSchema),
   ownConfigs: v.exactOptional(ownConfigsSchema),
@@ -313,6 +316,7 @@ export const methods = {
   remains: { name: "cohort.remains", request: remainsRequestSchema, response: remainsResponseSchema },
   lead: { name: "cohort.lead", request: groupRequestSchema, response: emptySchema },
   view: { name: "cohort.view", request: viewRequestSchema, response: viewResponseSchema },
+  history: { name: "cohort.history", request: remainsRequestSchema, response: historyResponseSchema },
   runs: { name: "cohort.runs", request: groupRequestSchema, response: runsResponseSchema },
   clock: { name: "node.clock", request: emptySchema, response: v.object({ wallMs: millisSchema }) },
   excerpt: { name: "cohort.excerpt", request: excerptRequestSchema, response: excerptResponseSchema },

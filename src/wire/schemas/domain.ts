@@ -201,6 +201,7 @@ export const placementRequestSchema = v.object({
     ),
   ),
   resources: resourcesSchema,
+  hasData: v.exactOptional(v.literal(true)),
   ports: portsSchema,
   images: v.pipe(v.array(v.pipe(v.string(), v.maxLength(1_024))), v.maxLength(128)),
   volumes: v.exactOptional(sharedVolumesSchema),
@@ -227,6 +228,7 @@ export const offerSchema = v.object({
   hasCopy: v.exactOptional(v.literal(true)),
   zone: v.exactOptional(nameSchema),
   preferred: v.exactOptional(countSchema),
+  isUnreliable: v.exactOptional(v.literal(true)),
 });
 
 export const refusalSchema = v.object({

@@ -75,6 +75,7 @@ export const placeSchema = v.object({
   perNode: v.exactOptional(countSchema),
   everywhere: v.exactOptional(v.literal(true)),
   priority: v.exactOptional(v.picklist(priorities)),
+  strategy: v.exactOptional(v.literal("pack")),
 });
 /** `NAMESPACE/NAME`. */
 export const deploymentNameSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127 + storePrefix.length));

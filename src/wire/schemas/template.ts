@@ -261,6 +261,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
       ephemeralBytes: is.memory,
       reservedCpuMillis: optional(is.cpu),
       reservedMemoryBytes: optional(is.memory),
+      reservedDiskBytes: optional(is.memory),
     }),
     ports: is.list("ports", portOf(is)),
     probes: is.object({
@@ -425,4 +426,8 @@ export const templateSchema = templateOf(peerRules);
 export const ownConfigsSchema = ownConfigsOf(peerRules);
 export const probeSchema = probeOf(peerRules);
 export const portsSchema = peerRules.list("ports", portOf(peerRules));
-export const resourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });
+export const resourcesSchema = v.object({
+  cpuMillis: countSchema,
+  memoryBytes: countSchema,
+  diskBytes: v.exactOptional(countSchema),
+});

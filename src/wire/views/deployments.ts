@@ -9,8 +9,6 @@ import { machineAccesses } from "../../model/permissions/machine-access.ts";
 import { memberStatuses } from "../../model/fleet/member.ts";
 import { pinOrigins, type Pin } from "../../model/images/pin.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
-import { obstacleKinds, type Obstacle, type Why } from "../../model/scheduling/unschedulable.ts";
-import { refusalReasons } from "../../model/scheduling/offers.ts";
 import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
@@ -38,6 +36,7 @@ import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } fr
 import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import { copiesViewOf, volumeCopyViewOf } from "./copies.ts";
+import { obstacleOf, schedulingReasonOf } from "./obstacles.ts";
 
 export interface ViewRules {
   readonly object: TemplateRules["object"];
@@ -192,7 +191,7 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
         limits: optional(is.object(limitFieldsOf(is.count))),
         reserved: optional(
           described(
-            is.object({ cpuMillis: is.count, memoryBytes: is.count }),
+            is.object({ cpuMillis: is.count, memoryBytes: is.count, diskBytes: optional(is.count) }),
             "The resources that one replica reserves.",
           ),
         ),
@@ -207,52 +206,6 @@ function rolloutViewOf(is: ViewRules): Checked<RolloutView> {
       } satisfies FieldsOf<FormerVersionView>),
     ),
   } satisfies FieldsOf<RolloutView>);
-}
-
-function commonRefusalFields(is: ViewRules) {
-  return {
-    nodes: described(texts, "The names of the nodes that refused."),
-    needs: optional(
-      described(
-        is.count,
-        "The amount that one replica needs: thousandths of a core for `cpu`, bytes for `memory`.",
-      ),
-    ),
-    most: optional(
-      described(
-        is.count,
-        "The largest amount that any of these nodes had free, in the same unit as `needs`.",
-      ),
-    ),
-    detail: text,
-  };
-}
-
-function schedulingReasonOf(is: ViewRules): Checked<Why> {
-  return is.object({
-    replicas: described(
-      is.count,
-      "Number of replicas that cannot be scheduled for this reason; 0 if all are running and only an update is waiting.",
-    ),
-    reason: is.word([...refusalReasons, ...obstacleKinds]),
-    ...commonRefusalFields(is),
-    next: optional(text),
-  } satisfies FieldsOf<Why>);
-}
-
-export function obstacleOf(is: ViewRules): Checked<Obstacle> {
-  const dataFields = { nodeName: text, replicas: v.array(is.count) };
-  return v.union([
-    is.object({ kind: v.literal("data-away"), ...dataFields }),
-    is.object({ kind: v.literal("data-refused"), ...dataFields, detail: text, isLasting: flag }),
-    is.object({ kind: v.literal("no-image"), nodeName: text, image: optional(text), detail: text }),
-    is.object({
-      kind: v.literal("no-place"),
-      reasons: texts,
-      isLasting: flag,
-      refusals: optional(v.array(is.object({ reason: is.word(refusalReasons), ...commonRefusalFields(is) }))),
-    }),
-  ]);
 }
 
 export function deploymentFieldsOf(is: ViewRules) {
@@ -388,7 +341,7 @@ export function promiseViewOf(is: ViewRules): Checked<PromiseView> {
     restarts: is.count,
     sinceMs: is.count,
     message: optional(text),
-    resources: is.object({ cpuMillis: is.count, memoryBytes: is.count }),
+    resources: is.object({ cpuMillis: is.count, memoryBytes: is.count, diskBytes: optional(is.count) }),
     unnamedData: optional(v.array(text)),
   } satisfies FieldsOf<PromiseView>);
 }

@@ -20,6 +20,7 @@ import type { DashboardState } from "./dashboard-state.ts";
 import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
+import { formatOutages } from "../../../format/outages.ts";
 
 export interface FleetViewModel {
   readonly isSynced: boolean;
@@ -60,6 +61,8 @@ export interface NodeRow extends ResourceUsage {
   readonly runtimes: string;
   /** Such as `outbound-only via n1`. Empty for a node that accepts connections. */
   readonly relays: string;
+  /** Such as `unreliable: 2 outages, rebooted 5m ago`. Empty for a node without recent outages. */
+  readonly outages: string;
   readonly version: string;
   readonly labels: readonly string[];
   readonly capacity: Resources;
@@ -180,6 +183,7 @@ function nodeRow(
     status: sanitize(is.condition ?? status),
     note: status === "dead" && heardMs !== undefined ? `last seen ${formatAge(nowMs - heardMs)} ago` : "",
     runtimes: sanitize(formatNodeRuntimes(is)),
+    outages: formatOutages(is, nowMs),
     relays: sanitize(formatRelays(is)),
     zone: sanitize(is.zone ?? ""),
     version: sanitize(is.version),

@@ -23,6 +23,8 @@ import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../../root.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { formatCause, formatKind } from "../../../format/event-cause.ts";
+import { verifyEvents } from "../verify/verify-events.ts";
+import { parseCheckpoint } from "../../../model/history/chain.ts";
 
 export function registerEvents(program: Program, context: CliContext): void {
   program
@@ -40,8 +42,22 @@ export function registerEvents(program: Program, context: CliContext): void {
       "group related events into incidents, each with a headline and the time of each step",
     )
     .option("--story", "same as --timeline")
+    .option("--verify", "check the history's hash chain on every voter, and print the newest number and hash")
+    .option(
+      "--against <number:hash>",
+      "with --verify: also check a number and hash that you have kept",
+      flag(parseCheckpoint),
+    )
+    .option("--file <path>", "with --verify: check exported events without a fleet (- for standard input)")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
+      const { verify, against, file, since, ...listing } = options;
+      if (verify === true && (since > 0 || Object.keys(listing).length > 0))
+        throw usageFailure(
+          "--verify checks a whole history, and cannot be used with -A, --follow, --since, --nodes or --timeline",
+        );
+      if (verify === true) return verifyEvents(context, name, flags);
+      if ((against ?? file) !== undefined) throw usageFailure("--against and --file require --verify");
       if (name !== undefined && options.nodes === true)
         throw usageFailure("--nodes cannot be used with a deployment name", "omit the name");
       if (name === undefined && options.since > 0)

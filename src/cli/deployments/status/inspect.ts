@@ -163,8 +163,9 @@ function runFacts({ working, waiting, last, nextDueMs }: JobView, zone: string):
   return nextDueMs === undefined ? facts : [...facts, ["next run", formatDueTime(nextDueMs, zone)]];
 }
 
-function formatReservation({ cpuMillis, memoryBytes }: Resources): string {
-  return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}`;
+function formatReservation({ cpuMillis, memoryBytes, diskBytes }: Resources): string {
+  const disk = diskBytes === undefined ? "" : `, disk ${formatBytes(diskBytes)}`;
+  return `cpu ${formatCpu(cpuMillis)}, memory ${formatBytes(memoryBytes)}${disk}`;
 }
 
 /**

@@ -12,7 +12,7 @@ import { checkDocument } from "../../../manifest/validation/errors.ts";
 import { listOf, parsedText } from "../../../manifest/schemas/text-schemas.ts";
 import { nearest } from "../../../manifest/validation/nearest.ts";
 import { parseName, parsePortNumber } from "../../../manifest/values/fields.ts";
-import { parseCpu, parseMemory } from "../../../manifest/values/quantity.ts";
+import { parseCpu, parseMemory, parseDisk } from "../../../manifest/values/quantity.ts";
 import type { Fault } from "../../../manifest/yaml/source.ts";
 import {
   defaultPort,
@@ -200,6 +200,10 @@ const entries = {
   memory: scalarSetting("an amount of memory such as 4Gi", parseMemory, {
     flag: "--memory <amount>",
     help: "memory to offer to replicas, overriding the detected amount",
+  }),
+  disk: scalarSetting("an amount of disk space such as 100Gi", parseDisk, {
+    flag: "--disk <amount>",
+    help: "disk space that replicas may reserve (default: 90% of the data file system)",
   }),
   plainHttpRegistries: listSetting("HOST:PORT", parseRegistry, {
     flag: "--plain-http-registry <host:port>",

@@ -122,6 +122,7 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     registryMirrors: _mirrors,
     cpu,
     memory,
+    disk,
     imageDiskHigh,
     imageDiskLow,
     apiPort: _apiPort,
@@ -138,7 +139,7 @@ export function nodeOptions(config: UpConfig, dataDirectory: string): NodeOption
     vmDir: config.vmDir ?? join(dataDirectory, "vm-guest"),
     ...omitUndefined({ invite }),
     labels: labelsOf(config),
-    ...omitUndefined({ cpuMillis: cpu, memoryBytes: memory }),
+    ...omitUndefined({ cpuMillis: cpu, memoryBytes: memory, diskBytes: disk }),
     ...recoveryOf(recoverAfter),
     ...webSocketOptions(config, same.listen),
     selfCommand: childCommand(),
@@ -220,6 +221,7 @@ function formatValue(setting: SettingName, config: UpConfig): string {
       .join(",");
   if (setting === "cpu" && config.cpu !== undefined) return formatCpu(config.cpu);
   if (setting === "memory" && config.memory !== undefined) return formatBytes(config.memory);
+  if (setting === "disk" && config.disk !== undefined) return formatBytes(config.disk);
   if (value === undefined) return "";
   return Array.isArray(value) ? value.join(",") : String(value);
 }

@@ -9,6 +9,7 @@ import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
+import { formatOutages } from "../../../format/outages.ts";
 
 export function registerNodes(program: Program, context: CliContext): void {
   program.command("nodes").action(async (_options, command) => {
@@ -30,15 +31,24 @@ function needsUpgrade({ status, protocol }: NodeView): boolean {
   return status !== "left" && protocol !== undefined && isOutdated(protocol);
 }
 
+function formatDisk({ free, capacity }: NodeView): string {
+  if (capacity.diskBytes === undefined) return "";
+  return `${formatBytes(free.diskBytes ?? 0)} of ${formatBytes(capacity.diskBytes)}`;
+}
+
 function formatNodes(nodes: readonly NodeView[]): string {
   const areTainted = nodes.some(({ taints }) => taints !== undefined);
   const hasRuntimes = nodes.some(({ runtimes }) => runtimes !== undefined);
+  const hasDisk = nodes.some(({ capacity }) => capacity.diskBytes !== undefined);
+  const hasOutages = nodes.some(({ outages }) => outages !== undefined);
   return formatTable(
     [
       ...["NAME", "ID", "STATUS", "ADDRESS", "CPU FREE", "MEMORY FREE", "ZONE", "LABELS"],
       ...(areTainted ? ["TAINTS"] : []),
       "VERSION",
       ...(hasRuntimes ? ["RUNTIMES"] : []),
+      ...(hasDisk ? ["DISK FREE"] : []),
+      ...(hasOutages ? ["OUTAGES"] : []),
     ],
     nodes.map((node) => [
       node.self ? `${node.name} *` : node.name,
@@ -52,6 +62,8 @@ function formatNodes(nodes: readonly NodeView[]): string {
       ...(areTainted ? [(node.taints ?? []).join(",")] : []),
       node.version,
       ...(hasRuntimes ? [formatNodeRuntimes(node)] : []),
+      ...(hasDisk ? [formatDisk(node)] : []),
+      ...(hasOutages ? [formatOutages(node, Date.now())] : []),
     ]),
   );
 }

@@ -69,7 +69,7 @@ function betterSteward(
   const withCapacity = voters
     .flatMap((id) => fleet.alive.get(id) ?? [])
     .filter((one) => one.id !== self && one.isClosed !== true && one.isLeaving !== true)
-    .filter((one) => freeShare(one) >= successorFreeShare)
+    .filter((one) => freeShare(one) >= successorFreeShare && one.isUnreliable !== true)
     .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   const isFull = isNearlyFull(own);
   const able = isFull ? withCapacity : withCapacity.filter((one) => isWeak(own.capacity, one.capacity));
@@ -86,7 +86,7 @@ export function isNearlyFull(node: Candidate): boolean {
 
 /** Returns the smaller of the free shares of CPU and memory. */
 function freeShare({ free, capacity }: Candidate): number {
-  const share = (of: keyof Resources): number =>
+  const share = (of: "cpuMillis" | "memoryBytes"): number =>
     capacity === undefined || capacity[of] === 0 ? 1 : free[of] / capacity[of];
   return Math.min(share("cpuMillis"), share("memoryBytes"));
 }

@@ -17,6 +17,7 @@ import { reloadedCopies } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { ownConfigsBytesMax, reloadedOwnConfigs } from "../../../model/storage/own-config.ts";
+import { deathField } from "./returning-nodes.ts";
 
 interface Sent {
   readonly firstAt: Instant;
@@ -187,7 +188,8 @@ export class PendingCalls {
           ...(copies.length === 0 ? {} : { copies }),
           ...(ownConfigs.length === 0 ? {} : { ownConfigs }),
         };
-        step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads });
+        const death = deathField(state, step.fleet, to);
+        step.emit({ kind: "inquire", to, inquiry: inquiry.id, cohort, ...isAnew, ...reloads, ...death });
       }
       this.#deadline = earlier(this.#deadline, dueAt);
     }

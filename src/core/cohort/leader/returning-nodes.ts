@@ -3,7 +3,7 @@
  * because its disk may have been restored to an older state.
  */
 import type { NodeId } from "../../../model/ids.ts";
-import type { KnownFleet } from "../fleet.ts";
+import { type KnownFleet, lossOf } from "../fleet.ts";
 import type { CohortState } from "../state.ts";
 
 export class ReturningNodes {
@@ -34,4 +34,17 @@ export class ReturningNodes {
       return now !== undefined && (wasAway || (known !== undefined && life !== known));
     });
   }
+}
+
+/** Returns when the log recorded the node's death, if a promise on the node is still broken for that reason. */
+export function deathField(
+  { promises, history }: CohortState,
+  fleet: KnownFleet,
+  node: NodeId,
+): { readonly declaredDeadMs?: number } {
+  const { reason } = lossOf(fleet, node);
+  const event = history.findLast(
+    (one) => one.node === node && one.cause === reason && promises.get(one.promise ?? "")?.stage === "broken",
+  );
+  return event === undefined ? {} : { declaredDeadMs: event.atMs };
 }

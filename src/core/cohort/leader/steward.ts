@@ -40,6 +40,8 @@ import { OneOffExpiry } from "./one-off-expiry.ts";
 import { UnknownNodes } from "./unknown-nodes.ts";
 import { formatSleep } from "../../../model/deployment/sleep.ts";
 import { CopiesController } from "../storage/copies-controller.ts";
+import { ChainStarter } from "./chain-starter.ts";
+import { chainBase, chainHead } from "../log/history-chain.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -77,6 +79,7 @@ export class Steward {
       readonly policy: PlacementPolicy;
       readonly calendar: Calendar;
       readonly proposals: Proposals;
+      readonly canHash: boolean;
       readonly proposeChange: (change: VoterChange) => number;
     },
     options: CohortOptions,
@@ -91,6 +94,7 @@ export class Steward {
     this.#copies = new CopiesController(ports.policy, this.#scheduler);
     this.jobs = new JobController(ports.calendar);
     this.#controllers = [
+      ...(ports.canHash ? [new ChainStarter(who.self)] : []),
       this.#unknown,
       this.#reports,
       { advance: (step) => this.#inquireReturned(step) },
@@ -316,7 +320,9 @@ export class Steward {
     }
     this.#pausedUntil = undefined;
     if (!this.isActive(step.state)) {
-      if (!step.isInFlight("steward")) step.propose({ kind: "steward", node: this.self, term: this.term });
+      const chain = chainHead(step.state) && { chain: chainBase(step.state) };
+      if (!step.isInFlight("steward"))
+        step.propose({ kind: "steward", node: this.self, term: this.term, ...chain });
       return;
     }
     this.#leases.begin(step, this.term);

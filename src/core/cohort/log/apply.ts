@@ -29,6 +29,8 @@ import { applyAwaited } from "../versions/held-update.ts";
 import { applySized } from "../load/apply-sized.ts";
 import { applySecondary } from "../storage/apply-roles.ts";
 import { applyRelease } from "./release.ts";
+import type { Sha256 } from "../../../model/history/chain.ts";
+import { appended, withChain } from "./history-chain.ts";
 
 export interface Applied {
   readonly state: CohortState;
@@ -38,10 +40,18 @@ export interface Applied {
 
 /**
  * Returns the state after applying `command` at `index`. An index that was already applied changes nothing.
+ * `sha256` is required once the history has a hash chain.
  */
-export function applyCommand(state: CohortState, command: CohortCommand, index: number): Applied {
+export function applyCommand(
+  state: CohortState,
+  command: CohortCommand,
+  index: number,
+  sha256?: Sha256,
+): Applied {
   if (index <= state.index) return { state, history: [] };
-  const draft = openDraft(state, index, command);
+  const chain = command.kind === "steward" ? command.chain : undefined;
+  const base = chain === undefined || sha256 === undefined ? state : withChain(state, chain, sha256);
+  const draft = openDraft(base, index, command);
   switch (command.kind) {
     case "declare":
     case "scale":
@@ -66,6 +76,7 @@ export function applyCommand(state: CohortState, command: CohortCommand, index: 
       applySteward(draft, command);
   }
   settleJob(draft, command.kind === "report" ? command.batches.flatMap(({ reports }) => reports) : []);
+  draft.history = appended(base, draft.history, sha256);
   return { state: closeDraft(draft), history: draft.history };
 }
 

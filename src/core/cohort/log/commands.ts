@@ -27,6 +27,7 @@ import type { ConfigCopy } from "../../../model/storage/config.ts";
 import type { StorageChange } from "../storage/slot-storage.ts";
 import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
 import type { CopyFallback } from "../storage/forget-copies.ts";
+import type { Checkpoint } from "../../../model/history/chain.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -124,7 +125,13 @@ export type StewardChange =
   | DueChange
   | SecondaryChange
   /** The first entry of a new leader. The leader acts only after this entry is committed. */
-  | { readonly kind: "steward"; readonly node: NodeId; readonly term: number }
+  | {
+      readonly kind: "steward";
+      readonly node: NodeId;
+      readonly term: number;
+      /** A member whose history has no hashes computes them from this checkpoint. */
+      readonly chain?: Checkpoint;
+    }
   /**
    * New promises, which get their IDs when the entry is applied. An award is ignored if its slot is occupied
    * or out of range, or if the template is outdated.

@@ -60,7 +60,7 @@ export interface Draft {
   store: CohortState["store"];
   readonly promises: Map<PromiseId, PromiseRecord>;
   readonly requests: Map<string, RequestOutcome>;
-  readonly history: HistoryEvent[];
+  history: HistoryEvent[];
   locks: CohortState["locks"];
 }
 
@@ -199,6 +199,7 @@ export function closeDraft(draft: Draft): CohortState {
     ...(draft.store === undefined || draft.status !== "active" ? {} : { store: draft.store }),
     history: history.length === 0 ? base.history : [...base.history, ...history].slice(-historyMax),
     historyCount: base.historyCount + history.length,
+    ...omitUndefined({ historyOrigin: base.historyOrigin }),
   };
 }
 

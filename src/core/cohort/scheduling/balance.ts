@@ -12,6 +12,7 @@ import {
   specMisfit,
   mostPerNode,
   specPreference,
+  isPacked,
 } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { canOverlap, stopsBeforeMoving, requestOf } from "../../../model/deployment/template.ts";
@@ -22,6 +23,7 @@ import { wantedSlots } from "../slots.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { StewardStep } from "../leader/steward-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
+import { shortageOf } from "../../../model/scheduling/resources.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -76,7 +78,8 @@ export class Balance {
     }
     const open = [...fleet.alive.values()].filter(({ id }) => !this.#avoided.has(id));
     for (const id of this.#pinned) if (!state.promises.has(id)) this.#pinned.delete(id);
-    const move = isSteady(state) ? bestMove(step, open, this.#pinned) : undefined;
+    const move =
+      isSteady(state) && !isPacked(state.spec.place) ? bestMove(step, open, this.#pinned) : undefined;
     if (move === undefined) {
       this.#unevenSince = undefined;
       this.#query = undefined;
@@ -154,8 +157,8 @@ function bestMove(
       specMisfit(spec, node) === undefined &&
       !lacksRuntime(node, neededRuntime(spec.template)) &&
       held(node.id) < most &&
-      node.free.cpuMillis >= needs.cpuMillis &&
-      node.free.memoryBytes >= needs.memoryBytes,
+      node.isUnreliable !== true &&
+      shortageOf(node.free, needs) === undefined,
   );
   let best: { readonly move: Move; readonly gain: number } | undefined;
   for (const promise of highestOfEachNode(promises.values().filter(({ id }) => !pinned.has(id)))) {

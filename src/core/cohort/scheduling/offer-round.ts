@@ -3,6 +3,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
 import { isVm } from "../../../model/runtimes/advertised.ts";
+import { isPacked } from "../../../model/scheduling/constraints.ts";
 
 /**
  * Number of responses to wait for beyond the number of replicas. Without extra offers to choose from, the
@@ -79,7 +80,8 @@ export class OfferRound {
     const { count } = this.request;
     const hasEnough = slots >= count;
     // A VM waits for all responses, because the last one may come from the only node with KVM.
-    const wanted = isVm(this.request.runtime) ? Infinity : count + choiceMin;
+    // Packing waits likewise for the fullest node.
+    const wanted = isVm(this.request.runtime) || isPacked(this.request.place) ? Infinity : count + choiceMin;
     if (hasEnough && responseCount >= Math.min(wanted, this.#queried.size)) return "close";
     if (responseCount < this.#queried.size && now < this.#closesAt) return "wait";
     return hasEnough || this.#rest.length === 0 ? "close" : "widen";

@@ -12,7 +12,7 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { storedWaitingUpdateText } from "../../../model/scheduling/unschedulable.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
-import { isEverywhere, specMisfit, specPreference } from "../../../model/scheduling/constraints.ts";
+import { isEverywhere, specMisfit, specPreference, isPacked } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -26,6 +26,7 @@ import type { StewardStep } from "../leader/steward-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { storageNeedOf } from "../../../model/storage/replication.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
+import { compareReliability } from "../../../model/fleet/outages.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -216,10 +217,14 @@ function nextOf(
       (a, b) =>
         a.isLacking - b.isLacking ||
         b.preferred - a.preferred ||
-        a.inZone - b.inZone ||
-        a.beside - b.beside ||
-        a.isOther - b.isOther ||
-        b.free.memoryBytes - a.free.memoryBytes ||
+        (isPacked(place)
+          ? compareReliability(a, b) || a.isOther - b.isOther || a.free.memoryBytes - b.free.memoryBytes
+          : a.inZone - b.inZone ||
+            Math.sign(a.beside) - Math.sign(b.beside) ||
+            compareReliability(a, b) ||
+            a.beside - b.beside ||
+            a.isOther - b.isOther ||
+            b.free.memoryBytes - a.free.memoryBytes) ||
         (a.id < b.id ? -1 : 1),
     )[0]?.id;
 }

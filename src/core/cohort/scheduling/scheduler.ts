@@ -27,12 +27,13 @@ import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { isNearOthers, specMisfit } from "../../../model/scheduling/constraints.ts";
+import { isNearOthers, specMisfit, isPacked } from "../../../model/scheduling/constraints.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, pauseLimitMs, withSlots } from "./slot-offers.ts";
+import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
+import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 
 interface Spare {
   readonly callId: number;
@@ -168,7 +169,7 @@ export class Scheduler {
       uncleared: nodesToClear(step.state),
       call: (to, count) => {
         const callId = this.#nextCallId++;
-        step.emit({ kind: "call", callId, to, request: requestFor(step.state, count) });
+        step.emit({ kind: "call", callId, to, request: withData(requestFor(step.state, count)) });
         return callId;
       },
     });
@@ -189,7 +190,7 @@ export class Scheduler {
     if (step.isInFlight("award")) return;
     const awards: BoundSlot[] = [];
     for (const replica of free) {
-      const node = this.#expected.get(replica);
+      const node = isPackedSuccessor(step.state, replica) ? undefined : this.#expected.get(replica);
       if (node !== undefined && step.fleet.alive.has(node) && !this.#isBackedOff(node, step))
         awards.push({ replica, node });
       this.#expected.delete(replica);
@@ -233,7 +234,7 @@ export class Scheduler {
   #open(step: StewardStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && step.now < this.#retry.at) return;
     const request = withSlots(requestFor(step.state, missing.length), missing);
-    const { first, rest } = this.#policy.sample(this.#candidates(step), request);
+    const { first, rest } = withPackedNodes(step.state, this.#policy.sample(this.#candidates(step), request));
     this.#round = new OfferRound(
       {
         id: this.#nextCallId,
@@ -384,7 +385,8 @@ export class Scheduler {
       for (const { replica } of awards) this.#preempting.delete(replica);
       const { templateHash, reason } = from;
       step.propose({ kind: "award", templateHash, awards, reason });
-      this.#spare = { ...from, offers: leftOf(from.offers, taken) };
+      // The unused offers come from emptier nodes, although the chosen node may have more capacity than it offered.
+      if (!isPacked(step.state.spec.place)) this.#spare = { ...from, offers: leftOf(from.offers, taken) };
     }
     return taken;
   }
@@ -471,19 +473,4 @@ function nodesToClear(state: CohortState): ReadonlySet<NodeId> {
   const nodes = new Set<NodeId>();
   for (const promise of state.promises.values()) if (!isOccupying(promise)) nodes.add(promise.node);
   return nodes;
-}
-
-function countOf(taken: ReadonlyMap<NodeId, number>): number {
-  let count = 0;
-  for (const slots of taken.values()) count += slots;
-  return count;
-}
-
-function leftOf(offers: readonly Offer[], taken: ReadonlyMap<NodeId, number>): readonly Offer[] {
-  return offers
-    .map((offer) => ({
-      ...offer,
-      slots: offer.slots - (taken.get(offer.node) ?? 0),
-    }))
-    .filter((offer) => offer.slots > 0);
 }

@@ -39,3 +39,25 @@ export function matchSlots(
   }
   return awards;
 }
+
+/** Returns the request for the node that already has the replicas' volume data. */
+export function withData(request: PlacementRequest): PlacementRequest {
+  return request.resources.diskBytes === undefined ? request : { ...request, hasData: true };
+}
+
+/** Returns the number of replicas that all nodes have taken. */
+export function countOf(taken: ReadonlyMap<NodeId, number>): number {
+  let count = 0;
+  for (const slots of taken.values()) count += slots;
+  return count;
+}
+
+/** Returns the offers without the slots that were taken. */
+export function leftOf(offers: readonly Offer[], taken: ReadonlyMap<NodeId, number>): readonly Offer[] {
+  return offers
+    .map((offer) => ({
+      ...offer,
+      slots: offer.slots - (taken.get(offer.node) ?? 0),
+    }))
+    .filter((offer) => offer.slots > 0);
+}

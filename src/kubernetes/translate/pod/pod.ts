@@ -122,20 +122,16 @@ function resourcesOf(resources: Field<ResourceRequirements>): Draft {
       amount.error(
         "only cpu, memory and ephemeral-storage are supported: remove it, or use devices in a Muster manifest",
       );
-  const disk = limits.get("ephemeral-storage");
-  const reservedDisk = quantityOf(requests.get("ephemeral-storage"));
-  // A Pod's requests default to its limits.
-  if (reservedDisk.value && reservedDisk.value !== quantityOf(disk).value)
-    reservedDisk.note("is ignored: Muster does not reserve disk space");
+  const reserved = (name: string): Draft =>
+    quantityOf(requests.get(name)).map((bytes) => bytes && Math.max(bytes, memoryBytesMin));
   return resources.with({
     cpu: limits.get("cpu"),
     memory: limits.get("memory"),
-    disk,
+    disk: limits.get("ephemeral-storage"),
     pids: pidsLimit,
     cpuReservation: requests.get("cpu"),
-    memoryReservation: quantityOf(requests.get("memory")).map(
-      (bytes) => bytes && Math.max(bytes, memoryBytesMin),
-    ),
+    memoryReservation: reserved("memory"),
+    diskReservation: reserved("ephemeral-storage"),
   });
 }
 

@@ -7,6 +7,7 @@ import type { CohortState } from "../../../core/cohort/state.ts";
 import type { LogDump } from "../../../core/consensus/consensus-machine.ts";
 import type { StoredState } from "../../../core/consensus/entry-log.ts";
 import { commandOf } from "./log-encoding.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
 
 /**
  * `term` and `index` are those of the member's last log entry, committed or not. Recovery compares them to
@@ -27,7 +28,7 @@ export function survivingStateOf(
   let state = applied;
   for (const entry of entries) {
     const command = entry.index > state.index ? commandOf(entry) : undefined;
-    if (command !== undefined) ({ state } = applyCommand(state, command, entry.index));
+    if (command !== undefined) ({ state } = applyCommand(state, command, entry.index, sha256Hex));
   }
   return { term, index, decided, state };
 }

@@ -44,6 +44,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
 import { advertisedBy } from "../../../model/runtimes/advertised.ts";
 import { copiesField } from "./copies-views.ts";
+import { placementHintsOf } from "../../fleet/membership/fleet-state.ts";
 
 /** This node's view of the fleet's membership, used to look up the names and statuses of nodes. */
 export interface FleetView {
@@ -75,9 +76,9 @@ export function nodeView(member: MemberRecord, self: NodeId, own: LabelsAndTaint
     protocol: meta.protocolVersions[1],
     ...omitUndefined({ life: meta.life }),
     architecture: meta.architecture ?? "unknown",
-    capacity: { cpuMillis: meta.capacityCpuMillis ?? 0, memoryBytes: meta.capacityMemoryBytes ?? 0 },
-    free: { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes },
-    ...omitUndefined({ zone: meta.zone }),
+    capacity: { cpuMillis: 0, memoryBytes: 0 },
+    ...placementHintsOf(meta),
+    ...omitUndefined({ zone: meta.zone, outages: meta.outages }),
     labels,
     ...(taints.length === 0 ? {} : { taints }),
     self: member.id === self,
@@ -218,7 +219,7 @@ export function deploymentView(
       isUp: (node) => isUp(fleet, node),
     }),
     unplaced: state.unplaced.reasons,
-    ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles) }),
+    ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles, fleet) }),
     ...helpsField(helps),
     rollout: { ...rolloutView(state), ...heldFailure(state) },
     ...heldUpdateField(state),

@@ -11,8 +11,30 @@ import {
   type Why,
 } from "../../../model/scheduling/unschedulable.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { NodeId } from "../../../model/ids.ts";
 
-export function whyOf(state: CohortState, obstacles: readonly Obstacle[]): readonly Why[] {
+/** Returns the reasons, each with the recent outages of the cohort's nodes that it names. */
+export function whyOf(
+  state: CohortState,
+  obstacles: readonly Obstacle[],
+  fleet: { member(id: NodeId): MemberRecord | undefined },
+): readonly Why[] {
+  const ids = new Set([
+    ...state.voters,
+    ...state.homes.values(),
+    ...state.promises.values().map(({ node }) => node),
+  ]);
+  const members = obstacles.length === 0 ? [] : [...ids].flatMap((id) => fleet.member(id) ?? []);
+  return reasonsOf(state, obstacles).map((why) => {
+    const outages = members.flatMap(({ name, meta }) =>
+      meta.outages !== undefined && why.nodes.includes(name) ? { nodeName: name, ...meta.outages } : [],
+    );
+    return outages.length === 0 ? why : { ...why, outages };
+  });
+}
+
+function reasonsOf(state: CohortState, obstacles: readonly Obstacle[]): readonly Why[] {
   return obstacles.flatMap((obstacle): readonly Why[] => {
     const { kind: reason } = obstacle;
     if (obstacle.kind === "no-place") {

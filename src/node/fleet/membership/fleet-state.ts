@@ -12,6 +12,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { AgentOptions } from "../../options.ts";
 import { bytesOf } from "../node-settings/own-labels.ts";
 import { advertisedBy } from "../../../model/runtimes/advertised.ts";
+import { isUnreliable } from "../../../model/fleet/outages.ts";
 
 /** Free memory is gossiped in steps of this size, so that small changes cause no gossip. */
 const memoryStepBytes = 16 * 1024 * 1024;
@@ -57,14 +58,12 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
     // Omit the protocol version of a node whose release is too old for this fleet. That version would
     // otherwise block features that all nodes must support.
     const node = { id, name, ...(isOutdated(protocol) ? {} : { protocol }), ...zone };
-    const free = { cpuMillis: meta.freeCpuMillis, memoryBytes: meta.freeMemoryBytes };
     const condition = id === own.self ? own.condition : meta.condition;
     const labelsAndTaints = id === own.self ? own.labelsAndTaints : meta;
     if (status === "alive")
       alive.push({
         ...node,
-        free,
-        ...capacityOf(meta),
+        ...placementHintsOf(meta),
         ...advertisedBy(meta),
         ...omitUndefined({ promises: meta.promises, architecture: meta.architecture }),
         ...(labelsAndTaints.labels === undefined
@@ -97,9 +96,21 @@ function lastSeenField(heardMs: number | undefined): { readonly heardMs?: number
   return heardMs === undefined ? {} : { heardMs };
 }
 
-function capacityOf({ capacityCpuMillis, capacityMemoryBytes }: MemberMeta): Pick<Candidate, "capacity"> {
-  if (capacityCpuMillis === undefined || capacityMemoryBytes === undefined) return {};
-  return { capacity: { cpuMillis: capacityCpuMillis, memoryBytes: capacityMemoryBytes } };
+/** Returns a member's gossiped resources and reliability. */
+export function placementHintsOf(
+  meta: MemberMeta,
+): Pick<Candidate, "free" | "capacity"> & { readonly isUnreliable?: true } {
+  const { capacityCpuMillis: cpuMillis, capacityMemoryBytes: memoryBytes, disk } = meta;
+  const hasCapacity = cpuMillis !== undefined && memoryBytes !== undefined;
+  return {
+    free: {
+      cpuMillis: meta.freeCpuMillis,
+      memoryBytes: meta.freeMemoryBytes,
+      ...(disk && { diskBytes: disk[0] }),
+    },
+    ...(hasCapacity && { capacity: { cpuMillis, memoryBytes, ...(disk && { diskBytes: disk[1] }) } }),
+    ...(isUnreliable(meta.outages) && { isUnreliable: true }),
+  };
 }
 
 /**

@@ -16,17 +16,24 @@ import type { Entropy } from "../../../ports/entropy.ts";
 import { gossipedMeta, gossipedLabelsAndTaints } from "./fleet-state.ts";
 import type { Membership } from "./membership.ts";
 import type { AgentOptions } from "../../options.ts";
+import type { Outages } from "../../../model/fleet/outages.ts";
+import type { Store } from "../../../ports/store.ts";
+import { placementHintsSince, runtimeBitsSince } from "../../../model/fleet/protocol.ts";
 
 /** Free resources are gossiped at most this often. */
 const debounceMs = 1_000;
+/** Interval for polling the available disk space and the outage score, which change without an event. */
+const pollMs = 60_000;
 
 export interface MetaGossipPorts {
   readonly clock: Clock;
   readonly entropy: Entropy;
   readonly free: () => Resources;
   readonly labelsAndTaints: () => LabelsAndTaints;
-  /** Returns undefined while any member would drop the field. */
   readonly runtimeBits: () => number | undefined;
+  readonly store: Pick<Store, "availableBytes">;
+  readonly outages: () => Outages | undefined;
+  readonly isSupportedByAll: (version: number) => boolean;
   readonly hasLoadedImages: () => boolean;
   /** How many replicas are promised here. */
   readonly promises: () => number;
@@ -38,6 +45,7 @@ export class MetaGossip {
   readonly #ports: MetaGossipPorts;
   readonly #options: AgentOptions;
   #cancel: (() => void) | undefined;
+  #cancelPoll: (() => void) | undefined;
   #lastGossiped = "";
   #condition: MemberCondition | undefined;
   #block: number | undefined;
@@ -114,6 +122,7 @@ export class MetaGossip {
     const { free, labelsAndTaints, promises, membership, gossip } = this.#ports;
     const { metricsListen } = this.#options;
     const block = this.#block;
+    const runtimeBits = this.#ports.runtimeBits();
     const meta = gossipedMeta(this.#options, free(), {
       ...omitUndefined({ condition: this.#condition }),
       ...gossipedLabelsAndTaints(labelsAndTaints()),
@@ -122,8 +131,10 @@ export class MetaGossip {
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
-      ...omitUndefined({ metricsListen, runtimeBits: this.#ports.runtimeBits() }),
+      ...omitUndefined({ metricsListen }),
+      ...(runtimeBits !== undefined && this.#ports.isSupportedByAll(runtimeBitsSince) && { runtimeBits }),
       ...(this.#ports.hasLoadedImages() ? { hasLoadedImages: true } : {}),
+      ...this.#placementHints(),
       life: this.#bootId,
       ...(membership.isNew ? { isNew: true } : {}),
     });
@@ -135,8 +146,24 @@ export class MetaGossip {
     gossip(meta);
   }
 
+  #placementHints(): Pick<MemberMeta, "disk" | "outages"> {
+    const { clock, free, store, isSupportedByAll } = this.#ports;
+    const [outages, capacity] = [this.#ports.outages(), this.#options.capacity.diskBytes];
+    if ((outages ?? capacity) === undefined || !isSupportedByAll(placementHintsSince)) return {};
+    this.#cancelPoll?.();
+    this.#cancelPoll = clock.at(clock.now() + pollMs, () => this.#gossip());
+    const freeBytes = Math.min(free().diskBytes ?? 0, roundedDown(store.availableBytes()));
+    return { ...(capacity !== undefined && { disk: [freeBytes, capacity] }), ...omitUndefined({ outages }) };
+  }
+
   close(): void {
+    this.#cancelPoll?.();
     this.#isClosed = true;
     this.#cancel?.();
   }
+}
+
+/** Rounds down by at most 1/32, so that ordinary writes to the disk cause no gossip. */
+function roundedDown(bytes: number): number {
+  return bytes - (bytes % 2 ** Math.max(20, Math.floor(Math.log2(bytes)) - 5));
 }

@@ -28,6 +28,7 @@ import { formatMissingOwner } from "../../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../../model/storage/guest.ts";
 import { csiNeedsOf } from "../../../model/storage/csi.ts";
 import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
+import type { Store } from "../../../ports/store.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -36,6 +37,7 @@ export interface OffersPorts extends PreparationsPorts {
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
   };
   readonly images: ImageStore;
+  readonly store: Pick<Store, "availableBytes">;
   readonly nodeImages: { readonly standby: StandbyImages };
   readonly disks?: ReplicatedDisks;
   readonly csiVolumes: {
@@ -109,7 +111,11 @@ export class Offers {
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
-    const summary = await this.#summary({ deployment, ...needs }, old && endpointIdOf(old));
+    const hasData = old !== undefined || storage !== undefined;
+    const summary = await this.#summary(
+      { deployment, ...needs, ...(hasData && { hasData }) },
+      old && endpointIdOf(old),
+    );
     const lines = summary.lines.filter(({ promise }) => promise !== replaces);
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     // A cordoned secondary still takes over in a failover.
@@ -165,14 +171,21 @@ export class Offers {
   }
 
   async #summary(
-    { deployment, ports, runtime }: Pick<PlacementRequest, "deployment" | "ports" | "runtime">,
+    {
+      deployment,
+      ports,
+      runtime,
+      hasData,
+    }: Pick<PlacementRequest, "deployment" | "ports" | "runtime" | "hasData">,
     except?: string,
   ): Promise<PromiseTableSummary> {
-    const { promiseTable, fabric, portsOfOthers, runtimes } = this.#ports;
+    const { promiseTable, fabric, portsOfOthers, runtimes, store } = this.#ports;
     // The user may have installed the runtime since the last poll.
     if (runtime !== undefined) runtimes.refresh();
     const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
-    return promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
+    const summary = promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
+    // A replica that has filled its reservation must not be refused because of its own data.
+    return hasData === true ? summary : { ...summary, availableDiskBytes: store.availableBytes() };
   }
 }
 

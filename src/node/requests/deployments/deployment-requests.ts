@@ -69,6 +69,7 @@ import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { CsiVolumesApi } from "../volumes/with-csi.ts";
 import { deleteLost, isLost } from "./lost-deployment.ts";
 import { placementProblem } from "./placement-check.ts";
+import { verifyEvents } from "./history-requests.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -437,6 +438,9 @@ export class DeploymentRequests implements DeploymentsApi {
     const living = await livingCharter(this.#ports, key);
     return living.ok ? this.#reads.readCohort(living.value) : living;
   }
+
+  readonly verifyEvents: DeploymentsApi["verifyEvents"] = (key, against) =>
+    verifyEvents(this.#ports, key, against);
 
   async events(
     key: DeploymentKey,

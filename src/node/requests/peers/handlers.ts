@@ -34,6 +34,7 @@ import type { Turn } from "../../turn/turn.ts";
 import { cohortView, deploymentView, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { serveStorageRequest } from "../../cohorts/leader/storage-requests.ts";
 import { localCopies } from "../../cohorts/copy-survey.ts";
+import { storedHistoryOf } from "../../../core/cohort/log/history-chain.ts";
 
 export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
@@ -72,22 +73,27 @@ function installTableHandlers(ports: HandlerPorts): void {
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
     return promiseTable.release(own, reason, cohort);
   });
-  peers.handle(methods.inquire, async (from, { cohort: sent, isAnew = false, copies, ownConfigs }) => {
-    const cohort = await withInheritablePredecessors(ports, sent);
-    reporter.learnSteward(cohort.group, from);
-    promiseTable.cohortChanged(cohort);
-    // If the config contents in the request could not be applied, mark the response as partial. A partial
-    // response makes the leader repeat the request, with the config contents.
-    const isBehind =
-      (copies ?? ownConfigs) !== undefined &&
-      !(await promiseTable.reloads.take(cohort, { copies: copies ?? [], ownConfigs: ownConfigs ?? [] }));
-    const reports = await Promise.all(
-      (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
-    );
-    return isBehind || runsForOthers(promiseTable, cohort)
-      ? ({ reports, isPartial: true } as const)
-      : { reports };
-  });
+  peers.handle(
+    methods.inquire,
+    async (from, { cohort: sent, isAnew = false, copies, ownConfigs, declaredDeadMs }) => {
+      if (declaredDeadMs !== undefined)
+        promiseTable.outages.declaredDead(sent.group, declaredDeadMs, promiseTable.entries());
+      const cohort = await withInheritablePredecessors(ports, sent);
+      reporter.learnSteward(cohort.group, from);
+      promiseTable.cohortChanged(cohort);
+      // If the config contents in the request could not be applied, mark the response as partial. A partial
+      // response makes the leader repeat the request, with the config contents.
+      const isBehind =
+        (copies ?? ownConfigs) !== undefined &&
+        !(await promiseTable.reloads.take(cohort, { copies: copies ?? [], ownConfigs: ownConfigs ?? [] }));
+      const reports = await Promise.all(
+        (await promiseTable.reportsOf(cohort.group, isAnew)).map(promiseTable.withOutput),
+      );
+      return isBehind || runsForOthers(promiseTable, cohort)
+        ? ({ reports, isPartial: true } as const)
+        : { reports };
+    },
+  );
   peers.handle(methods.acknowledge, async (from, { cohort: sent, acked, unknown }) => {
     const cohort = await withInheritablePredecessors(ports, sent);
     reporter.learnSteward(cohort.group, from);
@@ -206,6 +212,10 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
         ? deploymentView(state, view, member.steward, freshness, member.loadPercent)
         : cohortView(state, member.status(), view, freshness);
     return { kind: "view", json: JSON.stringify(response) } as const;
+  });
+  peers.handle(methods.history, async (_from, { deployment }) => {
+    const member = await groups.createdOf(deployment);
+    return member?.state === undefined ? {} : { history: storedHistoryOf(member.state, member.status()) };
   });
   peers.handle(methods.runs, async (_from, { group }) => {
     const member = await groups.joined(group);

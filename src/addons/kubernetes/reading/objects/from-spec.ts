@@ -98,6 +98,7 @@ function containerOf({
     memoryBytes,
     reservedCpuMillis = cpuMillis,
     reservedMemoryBytes = memoryBytes,
+    reservedDiskBytes,
   } = resources;
   return {
     name,
@@ -114,17 +115,18 @@ function containerOf({
     })),
     resources: {
       limits: quantitiesOf(cpuMillis, memoryBytes),
-      requests: quantitiesOf(reservedCpuMillis, reservedMemoryBytes),
+      requests: quantitiesOf(reservedCpuMillis, reservedMemoryBytes, reservedDiskBytes),
     },
     stdin,
     tty: terminal,
   };
 }
 
-function quantitiesOf(cpuMillis: number, memoryBytes: number): object {
+function quantitiesOf(cpuMillis: number, memoryBytes: number, diskBytes = 0): object {
   return {
     ...(cpuMillis > 0 && { cpu: `${cpuMillis}m` }),
     ...(memoryBytes > 0 && { memory: `${Math.ceil(memoryBytes / 1024)}Ki` }),
+    ...(diskBytes > 0 && { "ephemeral-storage": `${Math.ceil(diskBytes / 1024)}Ki` }),
   };
 }
 

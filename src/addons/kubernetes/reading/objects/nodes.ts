@@ -32,6 +32,9 @@ export function nodeOf(node: NodeView): KubernetesObject {
   const capacity = {
     cpu: canonicalQuantity(`${node.capacity.cpuMillis}m`),
     memory: `${Math.floor(node.capacity.memoryBytes / 1024)}Ki`,
+    ...(node.capacity.diskBytes !== undefined && {
+      "ephemeral-storage": `${Math.floor(node.capacity.diskBytes / 1024)}Ki`,
+    }),
   };
   const isReady = status === "alive";
   const cause = { reason: isReady ? "AgentReady" : "AgentNotReady", message: `the node is ${status}` };

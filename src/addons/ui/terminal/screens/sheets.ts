@@ -63,7 +63,7 @@ export function machinesSheet({ fleet: { viewModel } }: State, columns: number):
         : []),
       [
         dim(
-          [`${one.criticalText} ${one.relays}`.trim(), one.zone, ...one.labels, one.runtimes]
+          [one.outages, `${one.criticalText} ${one.relays}`.trim(), one.zone, ...one.labels, one.runtimes]
             .join(" ")
             .trim(),
         ),

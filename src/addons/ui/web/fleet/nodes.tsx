@@ -42,6 +42,11 @@ export function Meters({ machine }: { readonly machine: NodeRow }) {
       <Meter name="CPU" share={machine.cpuShare} total={`${capacity.cpuMillis / 1000} cores`} />
       <Meter name="Memory" share={machine.memoryShare} total={formatByteSize(capacity.memoryBytes)} />
       {machine.relays !== "" && <small class="state">{machine.relays}</small>}
+      {machine.outages !== "" && (
+        <small class="state" title={machine.outages}>
+          {machine.outages}
+        </small>
+      )}
     </>
   );
 }

@@ -1,0 +1,75 @@
+/** Checks that the verification of histories raises no false alarm. No storm edits stored data. */
+import { storedHistoryOf } from "../../src/core/cohort/log/history-chain.ts";
+import type { HistoryEvent } from "../../src/model/cohort/event.ts";
+import { deploymentName } from "../../src/model/deployment/spec.ts";
+import type { Verification } from "../../src/model/history/verification.ts";
+import { verifyCopies } from "../../src/model/history/verify-copies.ts";
+import { verifyExport } from "../../src/model/history/verify-export.ts";
+import { sha256Hex } from "../../src/wire/encoding/digest.ts";
+import type { World } from "../world/world.ts";
+
+/** Hashing every copy at every step would dominate a storm's CPU time. */
+const intervalMs = 2_000;
+
+/**
+ * Checks these invariants:
+ * - E1: the copies of a deployment's history on the live nodes are intact, whatever their lineages.
+ * - E2: an export of every event that any member ever showed is intact.
+ */
+export class HistoryChecker {
+  readonly #world: World;
+  readonly #seen = new WeakSet<readonly HistoryEvent[]>();
+  readonly #exported = new Map<string | undefined, HistoryEvent>();
+  readonly #violations = new Set<string>();
+  #dueAt = 0;
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  check(): void {
+    if (this.#world.clock.now() < this.#dueAt) return;
+    this.#dueAt = this.#world.clock.now() + intervalMs;
+    this.#checkCopies();
+  }
+
+  /** Runs the last checks, and returns all violations. */
+  finish(): readonly string[] {
+    this.#checkCopies();
+    const events = this.#exported.values().map((event, at) => ({ ...event, line: at + 1 }));
+    for (const [name, own] of Map.groupBy(events, ({ deployment }) => deployment))
+      this.#expectIntact("E2", verifyExport(name, own, undefined, sha256Hex));
+    return [...this.#violations];
+  }
+
+  #checkCopies(): void {
+    const all = this.#world.live.flatMap(({ name: nodeName, agent }) =>
+      (agent?.cohorts() ?? []).flatMap(({ state }) =>
+        state === undefined
+          ? []
+          : {
+              ...storedHistoryOf(state, { ...state, learners: [] }),
+              nodeName,
+              name: deploymentName(state.spec),
+            },
+      ),
+    );
+    for (const [deployment, copies] of Map.groupBy(all, ({ name }) => name)) {
+      const changed = copies.filter(({ events }) => !this.#seen.has(events));
+      for (const { events } of changed) {
+        this.#seen.add(events);
+        for (const event of events) this.#exported.set(event.hash, event);
+      }
+      const group = changed[0]?.group;
+      if (group !== undefined)
+        this.#expectIntact(
+          "E1",
+          verifyCopies({ deployment, group, copies, absences: [] }, undefined, sha256Hex),
+        );
+    }
+  }
+
+  #expectIntact(invariant: string, { deployment, verdict, findings }: Verification): void {
+    if (verdict !== "intact") this.#violations.add(`${invariant}: ${deployment}: ${findings[0]?.message}`);
+  }
+}

@@ -1,0 +1,61 @@
+/** Fetches a deployment's history from every Raft member, and verifies the copies. Needs no leader. */
+import type { Charter } from "../../../model/cohort/charter.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
+import { historyChainSince } from "../../../model/fleet/protocol.ts";
+import type { Checkpoint } from "../../../model/history/chain.ts";
+import type { Finding, Verification } from "../../../model/history/verification.ts";
+import { verifyCopies, type HistoryCopy } from "../../../model/history/verify-copies.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ok, refused, type Outcome } from "../../../model/outcome.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { nodeNameOf } from "../views/deployment-views.ts";
+import type { HistoryPorts } from "./history-stream.ts";
+
+type Ports = Pick<HistoryPorts, "peers" | "view">;
+
+const timeoutMs = 4_000;
+
+export async function verifyHistory(
+  ports: Ports,
+  charter: Charter,
+  against: Checkpoint | undefined,
+): Promise<Verification> {
+  const { group } = charter;
+  const responses = new Map<NodeId, Outcome<HistoryCopy, Finding>>();
+  const fetchFrom = async (nodes: readonly NodeId[]): Promise<readonly HistoryCopy[]> => {
+    const missing = nodes.filter((node) => !responses.has(node));
+    await Promise.all(
+      missing.map(async (node) => responses.set(node, await fetchCopy(ports, node, charter))),
+    );
+    return [...responses.values()].flatMap((one) => (one.ok ? one.value : []));
+  };
+  // The directory record lists no learners, and may lag behind a change of voters.
+  const [newest] = (await fetchFrom(charter.voters))
+    .filter((one) => one.group === group)
+    .toSorted((a, b) => b.count - a.count);
+  const voters = newest?.voters ?? charter.voters;
+  const copies = await fetchFrom([...voters, ...(newest?.learners ?? [])]);
+  const absences = [...responses].flatMap(([node, one]): readonly Finding[] =>
+    one.ok ? [] : [voters.includes(node) ? one.error : { ...one.error, kind: "note" }],
+  );
+  return verifyCopies({ deployment: deploymentName(charter), group, copies, absences }, against, sha256Hex);
+}
+
+async function fetchCopy(
+  { peers, view }: Ports,
+  node: NodeId,
+  { deployment }: Charter,
+): Promise<Outcome<HistoryCopy, Finding>> {
+  const nodeName = nodeNameOf(view, node);
+  const absent = (text: string): Outcome<HistoryCopy, Finding> =>
+    refused({ kind: "unverified", nodeName, message: `${nodeName} ${text}` });
+  if ((view.member(node)?.meta.protocolVersions[1] ?? Infinity) < historyChainSince)
+    return absent("runs an earlier release, which keeps no hashes; upgrade it");
+  const response = await peers.call(node, methods.history, { deployment }, timeoutMs).catch(() => undefined);
+  if (response === undefined)
+    return absent("did not respond; try again when it is back or has been replaced");
+  if (response.history === undefined)
+    return absent("has no readable copy of the history; see its agent's log");
+  return ok({ ...response.history, nodeName });
+}
