@@ -7,6 +7,7 @@ import { verifyCopies } from "../../src/model/history/verify-copies.ts";
 import { verifyExport } from "../../src/model/history/verify-export.ts";
 import { sha256Hex } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
+import { forkAtElectionText } from "../../src/model/history/chain.ts";
 
 /** Hashing every copy at every step would dominate a storm's CPU time. */
 const intervalMs = 2_000;
@@ -33,13 +34,16 @@ export class HistoryChecker {
     this.#checkCopies();
   }
 
-  /** Runs the last checks, and returns all violations. */
-  finish(): readonly string[] {
+  /**
+   * Runs the last checks, and returns all violations. After most voters have lost state, copies can really
+   * differ. Verification must then report a fork, and no damage.
+   */
+  finish(hasLostState = false): readonly string[] {
     this.#checkCopies();
     const events = this.#exported.values().map((event, at) => ({ ...event, line: at + 1 }));
     for (const [name, own] of Map.groupBy(events, ({ deployment }) => deployment))
       this.#expectIntact("E2", verifyExport(name, own, undefined, sha256Hex));
-    return [...this.#violations];
+    return [...this.#violations].filter((text) => !hasLostState || !text.endsWith(forkAtElectionText));
   }
 
   #checkCopies(): void {
@@ -69,7 +73,9 @@ export class HistoryChecker {
     }
   }
 
-  #expectIntact(invariant: string, { deployment, verdict, findings }: Verification): void {
-    if (verdict !== "intact") this.#violations.add(`${invariant}: ${deployment}: ${findings[0]?.message}`);
+  #expectIntact(invariant: string, { deployment, findings }: Verification): void {
+    for (const { kind, message } of findings)
+      if (kind === "damaged" || kind === "unverified")
+        this.#violations.add(`${invariant}: ${deployment}: ${message}`);
   }
 }

@@ -251,7 +251,7 @@ class Storm {
       ...this.#safety.violations.filter(isKept),
       ...(this.#faults.hasForgotten ? [] : spuriousDataLoss(world)),
       ...this.#network.violations,
-      ...this.#history.finish(),
+      ...this.#history.finish(this.#faults.hasForgotten),
       ...this.#ledger.violations.filter(isKept),
       ...(this.#exclusive?.violations ?? []),
       ...(this.#inPlace?.violations ?? []),

@@ -52,6 +52,16 @@ export function linked(head: Checkpoint, events: readonly HistoryEvent[], sha256
   });
 }
 
+/**
+ * Returns whether two different events with the same number may be the start of two logs of one lineage. If most
+ * voters return with old disks, a new leader overwrites committed entries, and its election comes first.
+ */
+export function isForkAtElection(a: HistoryEvent, b: HistoryEvent): boolean {
+  return a.atMs !== b.atMs && (a.kind === "steward" || b.kind === "steward");
+}
+
+export const forkAtElectionText = "the log forked at an election, as when most voters return with old disks";
+
 export function formatCheckpoint({ number, hash }: Checkpoint): string {
   return `${number}:${hash}`;
 }

@@ -12,6 +12,8 @@ import {
   type Checkpoint,
   type HistoryOrigin,
   type Sha256,
+  forkAtElectionText,
+  isForkAtElection,
 } from "./chain.ts";
 import { verificationOf, type Finding, type Verification } from "./verification.ts";
 
@@ -119,17 +121,22 @@ function firstDifference(copy: HistoryCopy, all: readonly HistoryCopy[]): Findin
     const [number, content] = [firstNumber(copy) + at, contentOf(event)];
     const holders = all.filter((one) => one.group === copy.group && eventAt(one, number) !== undefined);
     const others = holders.filter((one) => contentOf(eventAt(one, number) ?? event) !== content);
-    if (2 * others.length >= holders.length)
-      return damage(
-        copy,
-        number,
-        `differs from the event on ${others
-          .map(({ nodeName }) => nodeName)
-          .toSorted()
-          .join(", ")}`,
-      );
+    if (2 * others.length < holders.length) continue;
+    const names = others.map(({ nodeName }) => nodeName).toSorted();
+    const finding = damage(copy, number, `differs from the event on ${names.join(", ")}`);
+    return others.every((other) => haveForked(copy, other))
+      ? { ...finding, kind: "unverified", message: `${finding.message}: ${forkAtElectionText}` }
+      : finding;
   }
   return undefined;
+}
+
+function haveForked(a: HistoryCopy, b: HistoryCopy): boolean {
+  for (const [at, event] of a.events.entries()) {
+    const other = eventAt(b, firstNumber(a) + at) ?? event;
+    if (contentOf(other) !== contentOf(event)) return isForkAtElection(event, other);
+  }
+  return false;
 }
 
 /** Returns a lineage's name: its group ID without the deployment's ID. */

@@ -13,6 +13,8 @@ import {
   type ChainedEvent,
   type Checkpoint,
   type Sha256,
+  forkAtElectionText,
+  isForkAtElection,
 } from "./chain.ts";
 import { verificationOf, type Finding, type Verification } from "./verification.ts";
 
@@ -109,17 +111,25 @@ function* forksIn(children: ReadonlyMap<string, readonly Link[]>): Generator<Fin
     const [first, second] = branches;
     if (previousHash === zeroHash || first === undefined || second === undefined) continue;
     const [a, b] = [first, second].map((one) => (recoveries.get(one) ?? one).epoch);
-    yield branches.filter((one) => recoveries.get(one) === undefined).length > 1
-      ? findingAt(
-          "damaged",
-          second,
-          `differs from the event at line ${first.line}, and no recovery explains that`,
-        )
-      : findingAt(
-          "fork",
-          second,
-          `and the event at line ${first.line} continue in different lineages, of epochs ${b} and ${a}`,
-        );
+    const [one, other] = branches.filter((branch) => recoveries.get(branch) === undefined);
+    if (one === undefined || other === undefined)
+      yield findingAt(
+        "fork",
+        second,
+        `and the event at line ${first.line} continue in different lineages, of epochs ${b} and ${a}`,
+      );
+    else if (isForkAtElection(one, other))
+      yield findingAt(
+        "unverified",
+        other,
+        `differs from the event at line ${one.line}: ${forkAtElectionText}`,
+      );
+    else
+      yield findingAt(
+        "damaged",
+        other,
+        `differs from the event at line ${one.line}, and no recovery explains that`,
+      );
   }
 }
 

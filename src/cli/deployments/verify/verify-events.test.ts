@@ -73,6 +73,7 @@ test.each([
   ["damaged: event 1 at line 1 does not match", 1, linesOf([{ ...web[0], by: "eve" }, ...web])],
   ["damaged: event 3 at line 2 follows an event that is missing", 1, linesOf(web.toSpliced(1, 1))],
   ["damaged: event 6 at line 5 follows", 1, linesOf([...web, ...chainOf({ atMs: 0 }, web[3]).slice(1)])],
+  ["forked at an election", 1, linesOf([...web, ...chainOf({ kind: "steward", atMs: 2 }, web[1])])],
   ["no recovery explains", 1, linesOf([...web, ...chainOf({}, web[1])])],
   ["unverified: event 4 at line 4 is redacted", 1, linesOf(web).replace("four", "muster-withheld")],
   [

@@ -84,3 +84,10 @@ test("a cause that is cut within a surrogate pair has the same hash after UTF-8 
   expect(stored).not.toEqual([...history]);
   expect(stored.map(contentOf)).toEqual(history.map(contentOf));
 });
+
+test("copies that diverge at an election are unverified, and other differences are damage", () => {
+  const election = { kind: "steward", node: "b", term: 2, atMs: 9, actor: "b", proposal: 0 } as const;
+  const { state } = applyCommand(started, election, 2, sha256Hex);
+  expect(verify([grown(started, 3), grown(state, 2)]).verdict).toBe("unverified");
+  expect(verify([grown(state, 2, "edited"), grown(state, 2)]).verdict).toBe("damaged");
+});
