@@ -156,7 +156,9 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         );
 
     async function eventsOf(name: string): Promise<readonly string[]> {
-      return (await fleet.text("n1", "events", name, "--json")).trim().split("\n");
+      const lines = (await fleet.text("n1", "events", name, "--json")).trim().split("\n");
+      // Existing events gain these fields when the last machine is upgraded.
+      return lines.map((line) => line.replace(/,"number":\d+,"previousHash":"\w+","hash":"\w+"/, ""));
     }
 
     /**

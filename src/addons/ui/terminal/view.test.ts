@@ -14,6 +14,7 @@ import type { Size } from "./screen.ts";
 import { frameOf } from "./screens/frame.ts";
 import { firstState, withFleet, type Effect, type Fleet } from "./state.ts";
 import { step } from "./step.ts";
+import { machinesSheet } from "./screens/sheets.ts";
 
 const nowMs = 1_000_000_000;
 const resources = { cpuMillis: 2000, memoryBytes: 2 ** 30 };
@@ -398,4 +399,12 @@ test("the dashboard shows a copy as unknown unless a leader has confirmed its st
   const copies = [{ replica: 0, copies: [copy], stopsWithout: [], isStale: true }] as const;
   const { state, size } = new Harness([...three, deployment("db", ["n2"], {}, { copies })]);
   expect(frameOf(state, size).lines.map(textOf).join("\n")).toMatch(/db .*\[\?\]/);
+});
+
+test("the list of machines shows the outages of an unreliable node", () => {
+  const line = machine("n1");
+  const outages = { score: 2, count: 2, lastMs: nowMs - 300_000, lastKind: "reboot" };
+  if ("is" in line) Object.assign(line.is, { outages, isUnreliable: true });
+  const { lines } = machinesSheet(new Harness([line]).state, 200);
+  expect(lines.map(textOf).join()).toContain("unreliable: 2 outages, rebooted 5m ago");
 });
