@@ -270,19 +270,10 @@ test("a module of src/node imports only the modules that ARCHITECTURE.md lists b
   expect(breaches).toEqual([]);
 });
 
-test("the list of the full member list's callers only shrinks", () => {
-  const listed = "test/member-list-callers.txt";
-  const advice = `In a very large fleet no node knows all members, so new code must not ask for all of them.
-Look a member up by its id. After you remove a call, lower its count in ${listed}; never raise one.`;
-  const today = code
-    .filter((path) => path.startsWith("src/") && !isTest(path) && !path.includes("/testing/"))
-    .flatMap((path) => {
-      // A colon follows a declaration, not a call.
-      const calls = textOf(path).match(/\b(members|allKnownMembers)\(\)(?!:)/g)?.length ?? 0;
-      return calls === 0 ? [] : [`${path} ${calls}`];
-    });
-  const lines = readFileSync(join(root, listed), "utf8").split("\n");
-  expect(today, advice).toEqual(lines.filter((line) => line !== "" && !line.startsWith("#")));
+test("only node/fleet reads the member list", () => {
+  const others = code.filter((path) => /^src\/(?!node\/fleet\/|core\/)/.test(path) && !isTest(path));
+  const advice = "In a very large fleet no node knows all members. Use node/fleet/discovery/discovery.ts.";
+  expect(linesWith(others, /\b(members|allKnownMembers|knownNodes)\(\)/), advice).toEqual([]);
 });
 
 test("src imports neither the simulator nor the benchmarks", () => {

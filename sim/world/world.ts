@@ -116,6 +116,8 @@ export interface WorldOptions {
   readonly zones?: readonly string[];
   /** The indexes of the nodes that are behind NAT. The first node cannot be one of them. */
   readonly behindNat?: readonly number[] | undefined;
+  /** Gives the fleet partial views of this size. */
+  readonly viewSize?: number | undefined;
 }
 
 export const lanLink: LinkConditions = {
@@ -417,6 +419,7 @@ export class World {
         capacity: this.options.capacity ?? { cpuMillis: 4_000, memoryBytes: 1_024 * mebibyte },
         fleetPrefix: "fd000001",
         seeds: this.#seedsOf(node),
+        viewSize: this.options.viewSize,
         joinAt: [],
         outboundOnly: node.outboundOnly,
         // Only fleets with NAT simulate the dial-back of a join, which would change every recorded seed.
@@ -592,9 +595,13 @@ export class World {
   #seedsOf(node: SimulatedNode): { id: NodeId; addresses: string[] }[] {
     if (node.index === 1 || node.isApart === true) return [];
     const others = this.nodes.filter((other) => other !== node && !other.isGone && other.isApart !== true);
-    return others
-      .filter(({ index }) => this.options.behindNat?.includes(index) !== true)
-      .map(({ id, address }) => ({ id, addresses: [address] }));
+    const reachable = others.filter(({ index }) => this.options.behindNat?.includes(index) !== true);
+    // With partial views, a joining node gets a few live members, and finds its neighbours by itself.
+    const seeds =
+      this.options.viewSize === undefined
+        ? reachable
+        : reachable.filter(({ agent }) => agent !== undefined).slice(-3);
+    return seeds.map(({ id, address }) => ({ id, addresses: [address] }));
   }
 
   #endAgentRun(node: SimulatedNode): void {
@@ -618,7 +625,7 @@ export class World {
       host: digest.slice(0, 32),
       originalAt: undefined,
       name: `n${index}`,
-      address: `10.0.0.${index}:7440`,
+      address: `10.0.${index >> 8}.${index & 255}:7440`,
       disk: new MemoryDisk(),
       images: new Map(),
       volumes: new MemoryVolumes(),

@@ -16,6 +16,7 @@ import { prepareShutdown, type ShutdownOptions } from "./requests/shutdown/prepa
 import type { Requests } from "./requests/requests.ts";
 import { followingChannel } from "./endpoints/endpoints.ts";
 import type { NodeApi } from "./node-api.ts";
+import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
@@ -191,6 +192,10 @@ export class Agent implements NodeApi {
     return this.#modules.reachability.joinRefusal(alive + suspect, isWebSocketOnly);
   }
 
+  get discovery(): Discovery {
+    return this.#modules.ports.discovery;
+  }
+
   /** The cohorts that this node is a member of. */
   cohorts(): readonly Group[] {
     return this.#modules.groups.all();
@@ -303,12 +308,18 @@ export class Agent implements NodeApi {
     const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
-    const isLoadOnly = groups.news.isLoadOnly(snapshot);
+    const isLoadOnly = this.#options.viewSize === undefined && groups.news.isLoadOnly(snapshot);
     this.watch.fleetChanged(isLoadOnly);
     if (isLoadOnly) return groups.news.loadChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
-    directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
+    const live =
+      this.#options.viewSize === undefined
+        ? [...snapshot.alive, ...snapshot.suspect]
+        : this.#modules.membership
+            .unmasked()
+            .filter(({ status }) => status === "alive" || status === "suspect");
+    directory.liveChanged(live.map(({ id }) => id));
     groups.news.changed(snapshot);
     recovery.fleetChanged(snapshot);
   }

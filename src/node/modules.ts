@@ -25,6 +25,9 @@ import { indexRefOf } from "./fleet/directory/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
 import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
+import type { Discovery } from "./fleet/discovery/discovery.ts";
+import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
+import { PartialDiscovery } from "./fleet/discovery/partial-discovery.ts";
 import type { Group } from "./cohorts/group.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
@@ -75,8 +78,8 @@ export interface ModuleEvents {
 }
 
 export class Modules {
-  /** The ports, wrapped for metrics. */
-  readonly ports: AgentPorts;
+  /** The ports, wrapped for metrics, and the way to find members, which most modules need. */
+  readonly ports: AgentPorts & { readonly discovery: Discovery };
   readonly condition: OwnCondition;
   readonly runtimes: OwnRuntimes;
   readonly turn: Turn;
@@ -119,17 +122,18 @@ export class Modules {
     this.meters = new Meters(dependencies);
     this.#options = options;
     const transport = this.#createNatTransport(dependencies);
-    const ports = (this.ports = { ...dependencies, ...this.meters.ports, transport });
-    const { clock, entropy } = ports;
-    this.condition = new OwnCondition({ ...ports, changed: agent.conditionChanged }, options);
-    this.runtimes = new OwnRuntimes({ ...ports, changed: () => this.metaGossip.changed() }, options.policy);
+    const metered = { ...dependencies, ...this.meters.ports, transport };
+    const { clock, entropy } = metered;
+    this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
+    this.runtimes = new OwnRuntimes({ ...metered, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
-    this.turn = new Turn({ ...ports, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
+    this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
-    this.transport = new RelayTransport({ ...ports, through: (id) => this.reachability.detourTo(id) });
-    this.membership = this.#createMembership(seed());
+    this.transport = new RelayTransport({ ...metered, through: (id) => this.reachability.detourTo(id) });
+    this.membership = this.#createMembership(metered, seed());
     const peerPorts = { transport: this.transport, clock, fleet: this.membership };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
+    const ports = (this.ports = { ...metered, discovery: this.#createDiscovery(metered) });
     this.reachability = this.#createReachability(transport);
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
@@ -236,11 +240,16 @@ export class Modules {
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
   }
 
-  #createMembership(seed: number): Membership {
+  #createDiscovery(metered: AgentPorts): Discovery {
+    const ports = { ...metered, membership: this.membership, peers: this.peers };
+    return this.#options.viewSize === undefined ? new FullDiscovery(ports) : new PartialDiscovery(ports);
+  }
+
+  #createMembership(ports: AgentPorts, seed: number): Membership {
     const options = this.#options;
     const meta = gossipedMeta(options, options.capacity);
     const membership = stretchedDefaults(options.failureTimeoutFactor ?? 1);
-    return new Membership({ ...this.ports, detours: this.transport }, { ...options, meta, seed, membership });
+    return new Membership({ ...ports, detours: this.transport }, { ...options, meta, seed, membership });
   }
 
   #createNatTransport(ports: AgentPorts): NatTransport {

@@ -104,6 +104,8 @@ export interface AgentOptions {
   /** Makes the node outbound-only without a dial-back. */
   readonly outboundOnly?: boolean | undefined;
   readonly isWebSocketOnly?: boolean | undefined;
+  /** The size of the leaf set, in a fleet with partial views. Undefined if every node knows all members. */
+  readonly viewSize?: number | undefined;
   readonly seeds: readonly PeerAddress[];
   /** The member that admitted this node to the fleet. Undefined unless the node joined during this start. */
   readonly admittedBy?: Admitter | undefined;

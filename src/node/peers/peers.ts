@@ -30,7 +30,7 @@ export interface PeersPorts {
 }
 
 /** Deeply readonly, because sending never modifies a value. */
-type Frozen<T> = T extends Uint8Array
+export type Frozen<T> = T extends Uint8Array
   ? Uint8Array
   : T extends readonly (infer Item)[]
     ? readonly Frozen<Item>[]

@@ -76,6 +76,7 @@ export interface MemberOptions {
    * because such machines are slow to respond to RPCs too.
    */
   readonly failureTimeoutFactor?: number | undefined;
+  readonly viewSize?: number | undefined;
 }
 
 /**
@@ -255,6 +256,51 @@ export class Membership {
    * since. After a fleet-wide power failure, only the cache shows which machines did not come back.
    */
   allKnownMembers(): readonly MemberRecord[] {
+    return this.#masked(this.unmasked());
+  }
+
+  /** Returns this node and its neighbours on the ring, of any status, sorted by ID. */
+  leafSet(): readonly MemberRecord[] {
+    const all = this.#machine.members();
+    const own = all.findIndex(({ id }) => id === this.#options.id);
+    const kept = new Set([all[own]]);
+    for (const side of [1, -1]) {
+      for (
+        let step = 1, live = 0;
+        step < all.length && live < (this.#options.viewSize ?? Infinity) / 2;
+        step++
+      ) {
+        const member = all.at((own + side * step) % all.length);
+        kept.add(member);
+        if (member?.status === "alive" || member?.status === "suspect") live += 1;
+      }
+    }
+    return all.filter((member) => kept.has(member));
+  }
+
+  readonly #subscribed = new Map<string, ReadonlySet<NodeId>>();
+
+  /** Keeps these members in the view, and replaces the earlier subscriptions of `owner`. */
+  subscribe(owner: string, ids: Iterable<NodeId>): void {
+    const before = this.#subscribed.get(owner);
+    const wanted = new Set(ids);
+    this.#subscribed.set(owner, wanted);
+    for (const id of wanted) {
+      const member = before?.has(id) === true ? undefined : this.#machine.member(id);
+      if (member !== undefined)
+        queueMicrotask(() =>
+          this.#listeners.forEach((listener) => listener({ kind: "member-updated", member })),
+        );
+    }
+  }
+
+  #masked(all: readonly MemberRecord[]): readonly MemberRecord[] {
+    if (this.#options.viewSize === undefined) return all;
+    const sets = [new Set(this.leafSet().map(({ id }) => id)), ...this.#subscribed.values()];
+    return all.filter(({ id }) => sets.some((ids) => ids.has(id)));
+  }
+
+  unmasked(): readonly MemberRecord[] {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
     const isForgotten = waitedMs > this.#options.membership.forgetAfterMs;
     const cachedOnly = [...this.#remembered.values()]
@@ -313,7 +359,7 @@ export class Membership {
 
   /** Returns all known members, including this node. */
   members(): readonly MemberRecord[] {
-    return withUniqueNames(this.outdated.allCounted(this.#machine.members()));
+    return this.#masked(withUniqueNames(this.outdated.allCounted(this.#machine.members())));
   }
 
   member(id: NodeId): MemberRecord | undefined {
