@@ -7,12 +7,13 @@
  *   bun sim/main.ts --seeds 40 --regressions        adds regression seeds, determinism and coverage checks
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  *   bun sim/main.ts --replication --seeds 2000      storms on replicated volumes; also with --seed
+ *   bun sim/main.ts --view-size 10 [--nodes 40]     storms on fleets with partial views; also with --seed
  */
 import { parseArgs } from "node:util";
 import { Coverage } from "./checkers/coverage.ts";
 import { replicationStorm } from "./replication/storm.ts";
 import { regressions as generalRegressions } from "./seeds/regressions.ts";
-import { storm as generalStorm, type StormSummary } from "./workloads/storm.ts";
+import { storm as generalStorm, type StormOptions, type StormSummary } from "./workloads/storm.ts";
 
 const { values } = parseArgs({
   options: {
@@ -22,11 +23,26 @@ const { values } = parseArgs({
     step: { type: "string", default: "1" },
     regressions: { type: "boolean", default: false },
     replication: { type: "boolean", default: false },
+    "view-size": { type: "string" },
+    nodes: { type: "string", default: "40" },
     trace: { type: "boolean", default: false },
   },
 });
 
-const storm = values.replication ? replicationStorm : generalStorm;
+const viewSize = values["view-size"];
+const large =
+  viewSize === undefined ? undefined : { nodes: Number(values.nodes), viewSize: Number(viewSize) };
+const replayFlags = [
+  ...(values.replication ? ["--replication"] : []),
+  ...(large === undefined ? [] : [`--view-size ${large.viewSize} --nodes ${large.nodes}`]),
+];
+
+async function storm(options: Pick<StormOptions, "seed" | "trace">): Promise<StormSummary> {
+  if (values.replication) return replicationStorm(options);
+  // Every third large fleet has watch clients. Small fleets have them in a test of their own.
+  return generalStorm({ ...options, large, isWatched: large !== undefined && options.seed % 3 === 2 });
+}
+
 const regressions = values.replication ? [] : generalRegressions;
 
 /** `--regressions` runs these seeds twice. The last one has a machine behind NAT. */
@@ -40,9 +56,7 @@ function fail(seed: number, message: string): void {
   console.log(`seed ${seed} ${message}`);
   const regression = regressions.find((one) => one.seed === seed);
   if (regression !== undefined) console.log(`  this seed once found: ${regression.broke}`);
-  console.log(
-    `  replay: bun sim/main.ts${values.replication ? " --replication" : ""} --seed ${seed} --trace`,
-  );
+  console.log(`  replay: bun sim/main.ts ${[...replayFlags, "--seed", seed].join(" ")} --trace`);
 }
 
 process.on("unhandledRejection", (reason) => {

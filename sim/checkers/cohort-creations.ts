@@ -6,6 +6,7 @@ import type { GroupId, NodeId } from "../../src/model/ids.ts";
 import type { Charter } from "../../src/model/cohort/charter.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
+import { missingMember } from "./views.ts";
 
 /**
  * How long the fleet must have been free of faults before a cohort's creation. A newly observed leader may
@@ -27,6 +28,7 @@ interface Member {
 /** The parts of the simulated fleet that this checker reads. */
 export interface WatchedFleet {
   readonly clock: Pick<Clock, "now">;
+  readonly options?: { readonly viewSize?: number | undefined };
   readonly live: readonly {
     readonly id: NodeId;
     readonly life: { readonly isStopped: boolean };
@@ -102,14 +104,11 @@ export class CohortCreations {
   }
 
   /**
-   * Returns whether all live nodes see each other as alive or suspect. After a partition heals this takes
+   * Returns whether live nodes see their neighbours as alive or suspect. After a partition heals this takes
    * seconds, during which neither side queries the directory nodes on the other side.
    */
   #haveMet(live: WatchedFleet["live"]): boolean {
-    return live.every(({ agent }) => {
-      const nodes = agent?.fleet.nodes() ?? [];
-      const known = new Map(nodes.map(({ id, status }) => [id, status]));
-      return live.every(({ id }) => ["alive", "suspect"].includes(known.get(id) ?? "dead"));
-    });
+    const views = live.map(({ id, agent }) => ({ id, view: agent?.fleet.nodes() ?? [] }));
+    return missingMember(views, this.#fleet.options?.viewSize) === undefined;
   }
 }

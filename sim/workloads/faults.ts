@@ -114,10 +114,10 @@ export class Faults {
   /** Performs an action. Returns true if the action is a fault and the fault was injected. */
   async #carryOut(kind: Exclude<keyof Weights, "request">): Promise<boolean> {
     const world = this.#world;
-    const live = this.#pick(world.live);
+    const live = this.#pickNode(world.live);
     switch (kind) {
       case "powerOff": {
-        const node = this.#pick(world.nodes.filter(({ isPowered }) => isPowered));
+        const node = this.#pickNode(world.nodes.filter(({ isPowered }) => isPowered));
         if (node !== undefined) world.powerOff(node);
         return node !== undefined;
       }
@@ -185,8 +185,8 @@ export class Faults {
 
   #cut(): boolean {
     const { nodes, net } = this.#world;
-    const one = this.#pick(nodes);
-    const other = this.#pick(nodes);
+    const one = this.#pickNode(nodes);
+    const other = this.#pickNode(nodes);
     const kind = this.#rng.int(4);
     if (one === undefined || other === undefined || one === other) return false;
     this.#hasCuts = true;
@@ -227,7 +227,7 @@ export class Faults {
   }
 
   #fillDisk(): boolean {
-    const node = this.#pick(this.#world.live);
+    const node = this.#pickNode(this.#world.live);
     if (node === undefined) return false;
     const forMs = 1_000 + this.#rng.int(4_000);
     this.#world.trace(`disk of ${node.name} full for ${forMs}`);
@@ -238,7 +238,7 @@ export class Faults {
   }
 
   #slowDisk(): boolean {
-    const node = this.#pick(this.#world.live);
+    const node = this.#pickNode(this.#world.live);
     if (node === undefined) return false;
     node.syncMs = this.#rng.int(2) === 0 ? [20, 200] : [0.3, 1.3];
     this.#world.trace(`disk of ${node.name} takes ${node.syncMs.join(" to ")} ms`);
@@ -246,7 +246,7 @@ export class Faults {
   }
 
   #skewClock(): boolean {
-    const node = this.#pick(this.#world.nodes);
+    const node = this.#pickNode(this.#world.nodes);
     if (node === undefined) return false;
     node.skewMs = this.#rng.int(2 * hourMs) - hourMs;
     this.#world.trace(`clock of ${node.name} is off by ${node.skewMs}`);
@@ -285,7 +285,7 @@ export class Faults {
   #losePermanently(kind: "leave" | "destroy"): boolean {
     const world = this.#world;
     const staying = world.nodes.filter(({ isGone }) => !isGone);
-    const node = this.#pick(staying);
+    const node = this.#pickNode(staying);
     const now = world.clock.now();
     if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
       return false;
@@ -307,7 +307,7 @@ export class Faults {
    */
   #rollBackDisk(): boolean {
     const world = this.#world;
-    const node = this.#pick(world.live);
+    const node = this.#pickNode(world.live);
     const now = world.clock.now();
     if (node === undefined || now - this.#lastLossAt < restoreMs) return false;
     if (!this.#isCalm() || !this.#canSpare(node)) return false;
@@ -348,6 +348,12 @@ export class Faults {
       }
     // Without a leader, it is unknown which nodes a cohort needs.
     return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));
+  }
+
+  /** Picks the victim of a fault. Most nodes of a large fleet are idle, so two of three faults hit a cohort. */
+  #pickNode(nodes: readonly SimulatedNode[]): SimulatedNode | undefined {
+    if (this.#world.options.viewSize === undefined || this.#rng.int(3) === 0) return this.#pick(nodes);
+    return this.#pick(nodes.filter(({ agent }) => (agent?.cohorts().length ?? 0) > 0)) ?? this.#pick(nodes);
   }
 
   #pick<T>(items: readonly T[]): T | undefined {

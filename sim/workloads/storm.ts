@@ -13,6 +13,7 @@ import { NetworkChecker, networkDifference } from "../checkers/network.ts";
 import { QuietChecker } from "../checkers/quiet.ts";
 import { SafetyChecker } from "../checkers/safety.ts";
 import { SleepChecker } from "../checkers/sleep.ts";
+import { missingMember, staleMember } from "../checkers/views.ts";
 import { WatchChecker } from "../checkers/watch.ts";
 import { WriteLedger } from "../checkers/writes.ts";
 import { farLink, lanLink, World, type Doubles } from "../world/world.ts";
@@ -33,6 +34,8 @@ export interface StormOptions {
   readonly profile?: Partial<Profile>;
   /** Runs watch clients that switch nodes until the fleet has converged. */
   readonly isWatched?: boolean;
+  /** Runs the seed's storm on a larger fleet with partial views. */
+  readonly large?: { readonly nodes: number; readonly viewSize: number } | undefined;
 }
 
 export interface StormResult {
@@ -112,12 +115,15 @@ export async function storm(options: StormOptions): Promise<StormResult> {
     [3, 4, 11, 14, 17].includes(options.seed % 19) && (options.profile ?? options.doubles) === undefined;
   // Lower seeds have no extra fields, so that the regression seeds among them keep their storms.
   const hasExtraFields = options.seed > 20_000 && options.seed % 3 === 0 && options.profile === undefined;
-  const profile = { ...(sleeps ? withSleep(chosen) : chosen), hasExtraFields };
+  const { large } = options;
+  const size = large && { nodes: large.nodes, nodesMax: large.nodes + chosen.nodesMax - chosen.nodes };
+  const profile = { ...(sleeps ? withSleep(chosen) : chosen), hasExtraFields, ...size };
   const sleep = sleeps ? new SleepChecker(options.seed) : undefined;
   const doubles = options.doubles ?? sleep?.doubles;
   const world = new World({
     seed: options.seed,
     nodes: profile.nodes,
+    viewSize: large?.viewSize,
     link: options.profile === undefined ? linkOf(options.seed) : lanLink,
     runtimeFailures: profile.runtimeFailures,
     log: profile.log,
@@ -175,6 +181,14 @@ function spuriousDataLoss(world: World): readonly string[] {
   );
   const causes = states.flatMap(({ history }) => history.map(({ cause }) => cause ?? ""));
   return causes.filter((cause) => cause.includes("forgotten it"));
+}
+
+/** Returns a violation if a partial view is still wrong in an idle fleet. */
+function viewProblems({ live, options: { viewSize } }: World): readonly string[] {
+  if (viewSize === undefined) return [];
+  const views = live.map(({ id, agent }) => ({ id, view: agent?.discovery.sample() ?? [] }));
+  const problem = missingMember(views, viewSize) ?? staleMember(views);
+  return problem === undefined ? [] : [`wrong view: ${problem}`];
 }
 
 class Storm {
@@ -356,7 +370,7 @@ class Storm {
     problems.push(...staleFiles(world, this.#ledger, deployments));
     const after = activity(world);
     if (after !== before) problems.push(`state still changes after convergence:\n${changes(before, after)}`);
-    problems.push(...quiet.violations());
+    problems.push(...quiet.violations(), ...viewProblems(world));
     this.#sleep?.checkIdle(world);
   }
 
