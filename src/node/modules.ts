@@ -249,7 +249,10 @@ export class Modules {
     const options = this.#options;
     const meta = gossipedMeta(options, options.capacity);
     const membership = stretchedDefaults(options.failureTimeoutFactor ?? 1);
-    return new Membership({ ...ports, detours: this.transport }, { ...options, meta, seed, membership });
+    return new Membership(
+      { ...ports, detours: this.transport, locate: async (id) => this.ports.discovery.locate(id) },
+      { ...options, meta, seed, membership },
+    );
   }
 
   #createNatTransport(ports: AgentPorts): NatTransport {

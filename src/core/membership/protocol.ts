@@ -168,6 +168,8 @@ export type MembershipEvent =
    * periodically.
    */
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
+  /** A member is no longer in this node's partial view. The event says nothing about its status. */
+  | { readonly kind: "member-out-of-view"; readonly member: MemberRecord }
   /** Pings have stopped for a member that was dropped from the member list earlier. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /**

@@ -32,6 +32,7 @@ import {
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { decodeMembership, encodeMembership } from "../../../wire/membership/datagram.ts";
 import { fullStateSchema } from "../../../wire/membership/messages.ts";
+import type { Located } from "../discovery/discovery.ts";
 import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
 import { withUniqueNames } from "./unique-names.ts";
@@ -62,6 +63,8 @@ export interface MembershipPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Store;
+  /** Looks up a member outside the view. Only a partial view needs this port. */
+  readonly locate?: (id: NodeId) => Promise<Located>;
 }
 
 export interface MemberOptions {
@@ -277,6 +280,12 @@ export class Membership {
     }
     return all.filter((member) => kept.has(member));
   }
+
+  /** Offers members to the leaf set: the result of a lookup of this node's own ID. */
+  introduce(_members: readonly MemberRecord[]): void {}
+
+  /** Reports that a call to a member got no response. */
+  callFailed(_id: NodeId): void {}
 
   readonly #subscribed = new Map<string, ReadonlySet<NodeId>>();
 
