@@ -42,6 +42,7 @@ import { advertisedBy, runtimesView } from "../../model/runtimes/advertised.ts";
 import { volumeMetrics } from "../metrics/volume-metrics.ts";
 import type { Replication } from "../replication/replication.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly replication: Pick<Replication, "list"> | undefined;
@@ -50,6 +51,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     "allKnownMembers" | "members" | "record" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
   readonly reachability: Pick<Reachability, "lacksRelay" | "problem">;
+  readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;

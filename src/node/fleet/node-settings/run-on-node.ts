@@ -5,25 +5,28 @@
 import { advise } from "../../../model/problems/advice-text.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
+import { isCalled } from "../../../model/fleet/member-filter.ts";
+import { rangeOfPrefix } from "../../../model/fleet/ring.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { Membership } from "../membership/membership.ts";
+import type { Discovery } from "../discovery/discovery.ts";
 
 export interface RunOnNodePorts {
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Pick<Discovery, "isPartial" | "list">;
   readonly peers: Peers;
 }
 
 export const nodeRequestTimeoutMs = 5_000;
+const listedIdsMax = 10;
 
 /** `wanted` is the node's name or a prefix of its ID. */
 export async function runOnNode<Result>(
-  { membership, peers }: RunOnNodePorts,
+  { discovery, peers }: RunOnNodePorts,
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly response: Result }, Problem>> {
-  const found = findMember(membership, wanted);
+  const found = await findMember(discovery, wanted);
   if (!found.ok) return found;
   const member = found.value;
   try {
@@ -40,23 +43,50 @@ export async function runOnNode<Result>(
   }
 }
 
-export function findMember(
-  membership: RunOnNodePorts["membership"],
+/**
+ * Resolves a node's name or ID prefix. A query that missed a part of the fleet never results in `not-found`.
+ * Rejects as `Discovery.list` does.
+ */
+export async function findMember(
+  discovery: RunOnNodePorts["discovery"],
   wanted: string,
-): Outcome<MemberRecord, Problem> {
-  const present = membership.allKnownMembers().filter(({ status }) => status !== "left");
-  const named = nodesNamed(present, wanted);
-  const found = named.length > 0 ? named : present.filter(({ id }) => id.startsWith(wanted));
-  const [first, ...others] = found;
-  if (first !== undefined && others.length === 0) return ok(first);
-  const names = present.map(({ name }) => name).toSorted();
-  return refused(
-    first === undefined
-      ? { code: "not-found", message: `there is no node ${wanted}`, next: `known nodes: ${names.join(", ")}` }
-      : {
-          code: "invalid-request",
-          message: `${found.length} nodes are called ${wanted}`,
-          ...advise`use an id prefix from ${{ kind: "list-nodes" }}`,
-        },
-  );
+  statuses: readonly MemberRecord["status"][] = ["alive", "suspect", "dead"],
+): Promise<Outcome<MemberRecord, Problem>> {
+  const { isPartial } = discovery;
+  const byId = { statuses, range: rangeOfPrefix(wanted) };
+  // A whole ID needs no fleet-wide query.
+  const byName = /^[0-9a-f]{32}$/.test(wanted) ? byId : { statuses, name: wanted };
+  let { rows, coverage } = await discovery.list(isPartial ? byName : { statuses });
+  if (isPartial && rows.length === 0 && /^[0-9a-f]{1,31}$/.test(wanted)) {
+    const listed = await discovery.list(byId);
+    [rows, coverage] = [listed.rows, Math.min(coverage, listed.coverage)];
+  }
+  const named = isPartial ? nameOwners(rows, wanted) : nodesNamed(rows, wanted);
+  const found = named.length > 0 ? named : rows.filter(({ id }) => id.startsWith(wanted));
+  const [first] = found;
+  if (found.length > 1) {
+    const ids = found.slice(0, listedIdsMax).map(({ id }) => id);
+    return refused({
+      code: "invalid-request",
+      message: `${found.length} nodes are called ${wanted}${isPartial ? `: ${ids.join(", ")}` : ""}`,
+      ...advise`use an id prefix from ${{ kind: "list-nodes" }}`,
+    });
+  }
+  if (first !== undefined) return ok(first);
+  if (coverage < 1) {
+    const message = `the node ${wanted} was not found, but a part of the fleet did not respond`;
+    return refused({ code: "unreachable", message, next: "try again in a few seconds" });
+  }
+  const names = rows.map(({ name }) => name).toSorted();
+  const advice = isPartial
+    ? advise`${{ kind: "list-nodes" }} lists the nodes`
+    : { next: `known nodes: ${names.join(", ")}` };
+  return refused({ code: "not-found", message: `there is no node ${wanted}`, ...advice });
+}
+
+/** Returns the members with this name. A live member takes the name from a dead one, as in a full view. */
+function nameOwners(members: readonly MemberRecord[], name: string): readonly MemberRecord[] {
+  const called = members.filter((member) => isCalled(member, name));
+  const live = called.filter(({ status }) => status === "alive" || status === "suspect");
+  return live.length > 0 ? live : called;
 }

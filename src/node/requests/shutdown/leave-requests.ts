@@ -10,7 +10,7 @@ import type { Membership } from "../../fleet/membership/membership.ts";
 import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
 
 export interface LeaveRequestsPorts extends RunOnNodePorts {
-  readonly membership: Pick<Membership, "allKnownMembers" | "record">;
+  readonly membership: Pick<Membership, "record">;
   readonly clock: Clock;
   readonly down: FleetApi["down"];
 }
@@ -40,7 +40,7 @@ export class LeaveRequests {
 
   async leave(wanted: string, options: LeaveOptions): Promise<void> {
     const { membership, peers, clock } = this.#ports;
-    const found = findMember(membership, wanted);
+    const found = await findMember(this.#ports.discovery, wanted);
     if (!found.ok) throw new ProblemError(found.error);
     const { id, name } = found.value;
     if (id === peers.self) return this.#leaveHere(options);
