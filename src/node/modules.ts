@@ -29,6 +29,7 @@ import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
 import { PartialDiscovery } from "./fleet/discovery/partial-discovery.ts";
 import type { Group } from "./cohorts/group.ts";
+import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
@@ -114,6 +115,7 @@ export class Modules {
   readonly configs: Configs;
   readonly watching: Watching;
   readonly #options: AgentOptions;
+  readonly #subscriptions: CohortSubscriptions;
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
 
@@ -142,6 +144,7 @@ export class Modules {
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
+    this.#subscriptions = new CohortSubscriptions(ports.discovery);
     const groups = (this.groups = this.#createGroups({ policy, fleet }));
     this.loadedImages = openLoadedImages(this, options);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
@@ -310,7 +313,10 @@ export class Modules {
         isClosed: () => availability.current !== "open",
         labelsAndTaints: () => labelsAndTaints.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
-        changed: this.#agent.promiseTableChanged,
+        changed: () => {
+          this.#subscriptions.promisesChanged(this.promiseTable);
+          this.#agent.promiseTableChanged();
+        },
         requestLeases: leaseRequests({ ...this.ports, ...questions }),
       },
       { ...this.#options, node: this.#options.id, supervisor: supervisorDefaults },
@@ -339,6 +345,7 @@ export class Modules {
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),
         stepped: (group) => {
+          this.#subscriptions.stepped(group);
           this.following.stepped(group);
           this.configs.copyWatch.stepped(group);
           this.watching.stepped(group);

@@ -104,6 +104,7 @@ export class Group {
   readonly confirmations: Confirmations;
   readonly locks: LockClaims;
   readonly events = new EventHub();
+  isClosed = false;
   #standing: Standing;
   #charter: Charter;
   readonly #isResumed: boolean;
@@ -259,6 +260,7 @@ export class Group {
   }
 
   close(): void {
+    this.isClosed = true;
     this.#stop();
     this.events.end();
     this.#requests.fail("the cohort's member on this node has stopped");
