@@ -16,7 +16,7 @@ import {
   savedCopiesSchema,
 } from "../node/identity/pending-restore.ts";
 import { sha256Hex } from "../wire/encoding/digest.ts";
-import { keyChainSchema } from "../wire/membership/key-chain.ts";
+import { keyChainSchema, viewSizeSchema } from "../wire/membership/key-chain.ts";
 import { pinsSchema } from "../wire/schemas/domain.ts";
 import { storedSpecSchema } from "../server/requests/request-schemas.ts";
 import { closedObject } from "../manifest/validation/check.ts";
@@ -28,7 +28,10 @@ import type { SavedDocument } from "../model/storage/document.ts";
 import { savedDocumentEntries } from "../wire/views/documents.ts";
 
 /** The keys and certificates with which a fleet's machines and invites authenticate each other. */
-export type FleetKeys = Pick<IdentityFiles, "rootPem" | "issuingKeyPem" | "datagramKey" | "chain">;
+export type FleetKeys = Pick<
+  IdentityFiles,
+  "rootPem" | "issuingKeyPem" | "datagramKey" | "chain" | "viewSize"
+>;
 
 export interface Backup {
   readonly fleet: FleetKeys;
@@ -82,6 +85,7 @@ const contentSchema = closedObject({
     issuingKeyPem: pem,
     datagramKey: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
     chain: v.exactOptional(keyChainSchema),
+    viewSize: v.exactOptional(viewSizeSchema),
   }),
   members: v.array(closedObject({ name: v.string(), addresses: v.array(v.string()) })),
   deployments: v.array(
@@ -109,7 +113,7 @@ export function writeBackup(backup: Backup, passphrase: string | undefined, save
   // `chain` is the history of key rotations. It is omitted when empty, so that older releases, which do not
   // know the field, can restore the backup.
   const changes = chain === undefined || chain.changes.length === 0 ? {} : { chain };
-  const keys = { rootPem, issuingKeyPem, datagramKey, ...changes };
+  const keys = { rootPem, issuingKeyPem, datagramKey, ...changes, viewSize: fleet.viewSize };
   const content = Buffer.from(
     `${JSON.stringify({ fleet: keys, members, deployments, missing, people: users, quotas, stores, documents })}\n`,
   );

@@ -8,7 +8,13 @@ import * as v from "valibot";
 import { errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { issueNodeCertificate } from "../node/identity/certificates.ts";
-import { fingerprintOf, saveIdentity, type IdentityFiles } from "../node/identity/identity.ts";
+import { createAuthority } from "../node/identity/bootstrap-fleet.ts";
+import {
+  authorityFiles,
+  fingerprintOf,
+  saveIdentity,
+  type IdentityFiles,
+} from "../node/identity/identity.ts";
 import type { JoinDial } from "../node/identity/join.ts";
 import { createKeyPem, nodeIdOfKey, publicKeyOf } from "../node/identity/keys.ts";
 import { restoredFiles } from "../node/identity/pending-restore.ts";
@@ -21,6 +27,8 @@ const requestSchema = v.object({
    */
   dataDirectory: v.exactOptional(v.string()),
   file: v.string(),
+  /** Replaces the view size of the backup. */
+  viewSize: v.optional(v.number()),
   passphrase: v.exactOptional(v.string()),
 });
 export type RestoreRequest = Readonly<v.InferOutput<typeof requestSchema>>;
@@ -33,12 +41,16 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
   const text = await Bun.stdin.text();
   if (text === "") return 0;
   try {
-    const { dataDirectory, file, passphrase } = v.parse(requestSchema, JSON.parse(text));
+    const { dataDirectory, file, passphrase, viewSize } = v.parse(requestSchema, JSON.parse(text));
     const { fleet, members, ...saved } = readBackup(readAll(file), file, passphrase);
     const addresses = members.flatMap((member) => member.addresses);
     if (dataDirectory === undefined)
       await throwIfMembersAlive(file, fingerprintOf(fleet.rootPem), members, dial);
-    else saveIdentity(dataDirectory, await newMember(fleet), restoredFiles({ ...saved, addresses }));
+    else {
+      const keys =
+        viewSize === undefined || viewSize === fleet.viewSize ? fleet : await resized(fleet, viewSize);
+      saveIdentity(dataDirectory, await newMember(keys), restoredFiles({ ...saved, addresses }));
+    }
     return 0;
   } catch (error) {
     const problem: Problem =
@@ -46,6 +58,18 @@ export async function restoreMain(dial: JoinDial): Promise<number> {
     await Bun.write(Bun.stdout, JSON.stringify(problem));
     return 1;
   }
+}
+
+/** Changes the view size. New keys exclude all former machines, which still have the old size. */
+async function resized({ chain, rootPem, datagramKey }: FleetKeys, viewSize: number): Promise<FleetKeys> {
+  const authority = await createAuthority({ name: "muster", nowMs: Date.now() });
+  const founding = chain?.founding ?? { rootPem, datagramKey: Buffer.from(datagramKey).toString("hex") };
+  const forgotten = { id: "0".repeat(32), name: "former-machines", atMs: Date.now() };
+  const changes = [...(chain?.changes ?? []), { ...authority, forgotten }].map((one) => ({
+    ...one,
+    members: [],
+  }));
+  return { ...authorityFiles(authority), chain: { founding, changes }, viewSize };
 }
 
 function readAll(path: string): Uint8Array {

@@ -30,8 +30,8 @@ export class RestoredFleet {
    * Writes the restored node identity and the list of deployments to recreate to `dataDirectory`, and
    * resolves once both are durable. Rejects with ProblemError.
    */
-  save(dataDirectory: string): Promise<void> {
-    return this.#runChild({ ...this.#source, dataDirectory });
+  save(dataDirectory: string, viewSize?: number): Promise<void> {
+    return this.#runChild({ ...this.#source, dataDirectory, viewSize });
   }
 
   async #runChild(request: RestoreRequest): Promise<void> {

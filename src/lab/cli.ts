@@ -17,6 +17,7 @@ import {
 import { parseTransport } from "../cli/machine/agent/transport-settings.ts";
 import { show, type Program } from "../cli/root.ts";
 import { formatTable } from "../cli/terminal/table.ts";
+import { parseViewSize } from "../model/fleet/view-size.ts";
 import { reportLabErrors } from "./failure.ts";
 import type { LabLocation } from "./lab-file.ts";
 import { Lab, machinesMax, switchName, type MachineStatus } from "./lab.ts";
@@ -149,6 +150,7 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
       flags(parseMachines),
       [],
     )
+    .option("--view-size <number>", "give the fleet partial views of this size", flag(parseViewSize))
     .option("--lossy-disks", "give each machine a disk that loses unsynced writes at a power cut")
     .option("--vm-dir <dir>", "guest from muster vm prepare, which all machines share", (path) =>
       resolve(path),
@@ -194,6 +196,7 @@ function registerUp(command: ReturnType<typeof labCommands>, context: CliContext
           behindNat: options.nat.flat(),
           hasRandomPorts: options.randomPorts,
           empty: options.empty.flat(),
+          viewSize: options.viewSize,
           vmDir: options.vmDir,
           failureTimeoutFactor: options.failureTimeoutFactor,
           transport: options.transport === undefined ? undefined : [options.transport],

@@ -29,6 +29,7 @@ export interface LabUpOptions {
    * run.
    */
   readonly failureTimeoutFactor?: number | undefined;
+  readonly viewSize?: number | undefined;
   /** The transports of every agent. */
   readonly transport?: readonly string[] | undefined;
   /** Absolute paths of the binaries that override `binary`, by machine name. */
@@ -54,6 +55,7 @@ export function labFileOf(name: string, up: LabUpOptions): LabFile {
     registryMirrors: [...registryMirrors],
     ...omitUndefined({ metricsListen: up.metricsListen, vmDir: up.vmDir, hasLossyDisks: up.hasLossyDisks }),
     failureTimeoutFactor: up.failureTimeoutFactor,
+    viewSize: up.viewSize,
     transport: up.transport?.slice(),
     behindNat: [...(up.behindNat ?? [])],
     hasRandomPorts: up.hasRandomPorts ?? false,
@@ -95,6 +97,7 @@ export function agentFlags(file: LabFile): readonly string[] {
     ...(file.metricsListen === undefined ? [] : ["--metrics-listen", file.metricsListen]),
     ...(file.vmDir === undefined ? [] : ["--vm-dir", file.vmDir]),
     ...(file.transport === undefined ? [] : ["--transport", file.transport.join()]),
+    ...(file.viewSize === undefined ? [] : ["--view-size", String(file.viewSize)]),
     ...(factor === undefined ? [] : ["--failure-timeout-factor", String(factor)]),
   ];
 }
@@ -108,6 +111,7 @@ export function agentSettings(file: LabFile): object {
     metricsListen,
     vmDir,
     failureTimeoutFactor,
+    viewSize: file.viewSize,
     transport: file.transport,
   };
 }

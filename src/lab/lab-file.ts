@@ -37,6 +37,7 @@ const labSchema = v.object({
   vmDir: v.exactOptional(v.string()),
   metricsListen: v.exactOptional(v.string()),
   failureTimeoutFactor: v.optional(v.number()),
+  viewSize: v.optional(v.number()),
   transport: v.optional(v.array(v.string())),
   registryMirrors: v.exactOptional(v.array(v.string())),
 });

@@ -100,7 +100,7 @@ export async function untilAllJoined(agents: readonly AgentLocation[]): Promise<
   const waitMs = joinTimeoutMs(agents.length);
   const until = performance.now() + waitMs;
   for (const { machine, socketPath } of agents) {
-    while ((await membersAlive(socketPath)) < agents.length) {
+    while ((await listedAlive(socketPath)) < agents.length) {
       if (performance.now() > until)
         throw new LabError(
           `the agent of ${machine} does not see all lab machines as alive after ${waitMs / 1000} s`,
@@ -110,13 +110,19 @@ export async function untilAllJoined(agents: readonly AgentLocation[]): Promise<
             afterMs: waitMs,
           },
         );
-      await Bun.sleep(5);
+      await Bun.sleep(5 * agents.length);
     }
   }
   // A machine behind NAT takes no replicas before its first WireGuard handshake. Without WireGuard the taint
   // stays, which is no error.
   for (const { socketPath } of agents)
     while (performance.now() < until && (await seesNoOverlayTaint(socketPath))) await Bun.sleep(100);
+}
+
+/** Counts the listed nodes, because with partial views the status has only the last census. */
+async function listedAlive(socketPath: string): Promise<number> {
+  const nodes = await new MusterClient(socketPath).nodes().catch(() => []);
+  return nodes.filter(({ status }) => status === "alive").length;
 }
 
 async function seesNoOverlayTaint(socketPath: string): Promise<boolean> {

@@ -120,6 +120,7 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
   const store = openStore(options.dataDirectory);
   try {
     const { isFounder, ...own } = await identityFor({ dial: requestJoin, logger }, options, fleet);
+    if (own.identity.viewSize !== undefined) store.excludeEarlierReleases();
     const processMetrics = new ProcessMetrics();
     const groups = await openCgroupParent(
       { log: logger },
@@ -307,6 +308,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       fleetPrefix: fleetPrefix(fingerprintOf(identity.chain.founding.rootPem)),
       ...omitUndefined({ replicaRange }),
       seeds,
+      viewSize: identity.viewSize,
       admittedBy: parts.admittedBy,
       outboundOnly: options.outboundOnly,
       isWebSocketOnly: options.webSocket?.isOnly,
@@ -357,6 +359,7 @@ function openTransport(
       isTakenBack: async (id) => (await agentNow()?.fleet.invites.isRevoked(id)) ?? false,
       chain: () => keyring.chain,
       refusal: (isWebSocketOnly) => agentNow()?.joinRefusal(isWebSocketOnly),
+      isInUse: (version) => agentNow()?.discovery.behind(version).length === 0,
     },
     { identity, name: options.name },
   );

@@ -31,6 +31,8 @@ export interface NodeOptions extends NodePolicy, RuntimePaths {
   readonly labels: Readonly<Record<string, string>>;
   /** Whether other members reach this node only through relays. Unless true, the node detects that. */
   readonly outboundOnly?: boolean;
+  /** The view size of a new fleet. An existing fleet must have this size already. */
+  readonly viewSize?: number;
   /** Overrides the detected capacity of the machine. */
   readonly cpuMillis?: number;
   readonly memoryBytes?: number;

@@ -15,6 +15,7 @@ import { IdentityError } from "../../src/node/identity/identity-error.ts";
 import { identityProblem } from "../../src/node/identity/identity-problem.ts";
 import { createInvite, inviteTtlMsMax, parseInvite } from "../../src/node/identity/invite.ts";
 import { joinFleet, JoinService, type JoinDial } from "../../src/node/identity/join.ts";
+import { identityFor } from "../../src/node/identity/own-identity.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { freePort } from "./free-port.ts";
 import { longTimeoutMs } from "./long-timeout.ts";
@@ -56,6 +57,7 @@ async function startMember(identity: Identity, refusals: string[] = []): Promise
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
+      isInUse: (version) => version <= 4,
       refusal: () => refusals.shift(),
     },
     { identity },
@@ -112,6 +114,33 @@ test("an identity with mismatched files or loose permissions does not load", asy
   expect(await loadIdentity(join(directory, "home"))).toEqual(home);
   await chmod(path, 0o755);
   expect(await codeOf(loadIdentity(join(directory, "home")))).toBe("corrupt");
+});
+
+test("a joining machine gets the fleet's view size, and another size or an earlier release is refused", async () => {
+  const start = async (
+    name: string,
+    more: { viewSize?: number; invite?: string },
+    dial: JoinDial = requestJoin,
+  ) =>
+    (await identityFor({ dial, logger }, { dataDirectory: join(directory, name), join: [], ...more }))
+      .identity;
+  const first = await start("first", { viewSize: 10 });
+  const addresses = (await startMember(first)).addresses();
+  const { token: invite } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
+  expect(await start("late", { invite, viewSize: 12 }).catch(String)).toContain("with the view size 10");
+  for (const protocol of [undefined, 3]) {
+    const earlier: JoinDial = (address, options) => {
+      const request = JSON.stringify({ ...JSON.parse(Buffer.from(options.request).toString()), protocol });
+      return requestJoin(address, { ...options, request: Buffer.from(request) });
+    };
+    expect(await start("late", { invite }, earlier).catch(String)).toContain("upgrade this machine");
+  }
+  expect(await readdir(directory)).toEqual(["first"]);
+  expect((await start("late", { invite })).viewSize).toBe(10);
+  expect(await start("late", { viewSize: 48 }).catch(String)).toContain("cannot change");
+  expect((await start("late", {})).viewSize).toBe(10);
+  await start("small", {});
+  expect(await start("small", { viewSize: 10 }).catch(String)).toContain("without a view size");
 });
 
 test("a join that exceeds a limit of the fleet needs no new invite", async () => {

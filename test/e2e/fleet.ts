@@ -37,6 +37,8 @@ export interface FleetOptions {
   readonly randomPorts?: boolean;
   /** The machines without an agent. Their own /etc/muster/muster.yaml holds the lab's settings. */
   readonly empty?: readonly string[];
+  /** Gives the fleet partial views. */
+  readonly viewSize?: number;
   /** Additional flags for `muster lab up`. */
   readonly flags?: readonly string[];
   /** Keeps the failure detector's default timers, as every lab of a long run does. */
@@ -103,6 +105,7 @@ export class Fleet {
         ...(options.randomPorts === true ? ["--random-ports"] : []),
         ...(options.empty ?? []).map((machine) => `--empty=${machine}`),
         ...(labTransport === undefined ? [] : ["--transport", labTransport]),
+        ...(options.viewSize === undefined ? [] : [`--view-size=${options.viewSize}`]),
         ...flags,
       );
       await fleet.#findSockets();

@@ -26,7 +26,7 @@ import {
   keepWalIfLowOnSpace,
   availableBytes,
 } from "./disk-reserve.ts";
-import { SqliteTables } from "./sqlite-tables.ts";
+import { partialViewVersion, SqliteTables } from "./sqlite-tables.ts";
 import { wipeWal } from "./wal-wipe.ts";
 
 export const storeFileName = "muster.db";
@@ -101,6 +101,11 @@ export class SqliteStore implements Store {
 
   availableBytes(): number {
     return availableBytes(dirname(this.#path));
+  }
+
+  /** Makes releases without partial views refuse to open this database. */
+  excludeEarlierReleases(): void {
+    this.#database.run(`PRAGMA user_version = ${partialViewVersion}`);
   }
 
   hasFreeSpace(): boolean {

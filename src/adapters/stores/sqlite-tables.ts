@@ -4,6 +4,8 @@ import type { GroupId } from "../../model/ids.ts";
 import { StoreError, type StoreTable, type StoreWrite } from "../../ports/store.ts";
 
 const schemaVersion = 1;
+/** The version in a fleet with partial views. The tables are the same, but earlier releases refuse them. */
+export const partialViewVersion = 2;
 
 interface RecordRow {
   readonly key: string;
@@ -132,10 +134,10 @@ export class SqliteTables {
 
 function migrate(database: Database): void {
   const found = database.query<{ user_version: number }, []>("PRAGMA user_version").get()?.user_version ?? 0;
-  if (found === schemaVersion) return;
+  if (found === schemaVersion || found === partialViewVersion) return;
   if (found !== 0)
     throw new StoreError(
-      `the node's database has schema version ${found}, but this version of Muster supports only ${schemaVersion}`,
+      `the node's database has schema version ${found}, but this version of Muster supports only ${schemaVersion} and ${partialViewVersion}`,
       {
         code: "failed",
         detail: `format ${found}`,

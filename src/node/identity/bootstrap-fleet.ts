@@ -9,6 +9,7 @@ import { createKeyPem, nodeIdOfKey, publicKeyOf } from "./keys.ts";
 interface FleetOptions {
   readonly name: string;
   readonly nowMs: number;
+  readonly viewSize?: number | undefined;
 }
 
 /**
@@ -17,7 +18,7 @@ interface FleetOptions {
  */
 export async function bootstrapFleet(dataDirectory: string, options: FleetOptions): Promise<Identity> {
   try {
-    return saveIdentity(dataDirectory, await createFleet(options));
+    return saveIdentity(dataDirectory, { ...(await createFleet(options)), viewSize: options.viewSize });
   } catch (cause) {
     const reason = errorMessage(cause);
     throw new IdentityError("failed", `cannot create a fleet in ${dataDirectory}: ${reason}`, { cause });

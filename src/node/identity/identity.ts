@@ -21,6 +21,7 @@ import * as v from "valibot";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { rootsOf, type Authority, type KeyChain } from "../../model/fleet/key-chain.ts";
+import { isViewSize } from "../../model/fleet/view-size.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { keyChainSchema } from "../../wire/membership/key-chain.ts";
 import { IdentityError } from "./identity-error.ts";
@@ -53,12 +54,14 @@ export interface Identity {
    * issued `certificatePem`.
    */
   readonly proofPem?: string;
+  /** Set if the fleet has partial views. */
+  readonly viewSize?: number | undefined;
 }
 
 /** The stored parts of an identity. The other fields are derived from them. */
 export type IdentityFiles = Pick<
   Identity,
-  "keyPem" | "certificatePem" | "rootPem" | "issuingKeyPem" | "datagramKey" | "proofPem"
+  "keyPem" | "certificatePem" | "rootPem" | "issuingKeyPem" | "datagramKey" | "proofPem" | "viewSize"
 > & {
   /** Undefined if the fleet's keys have never been rotated. */
   readonly chain?: KeyChain;
@@ -72,6 +75,7 @@ export const fileNames = {
   root: "fleet-root.pem",
   issuingKey: "fleet-key.pem",
   datagramKey: "datagram-key",
+  viewSize: "view-size",
   copyOf: "copy-of",
   changes: "fleet-key-changes.json",
 };
@@ -129,6 +133,7 @@ export async function loadIdentity(dataDirectory: string): Promise<Identity | un
     rootPem: read(fileNames.root),
     issuingKeyPem: read(fileNames.issuingKey),
     datagramKey: new Uint8Array(Buffer.from(read(fileNames.datagramKey).trim(), "hex")),
+    ...(existsSync(join(directory, fileNames.viewSize)) && { viewSize: Number(read(fileNames.viewSize)) }),
   };
   return checkIdentity(
     existsSync(join(directory, fileNames.changes)) ? withChanges(files, read(fileNames.changes)) : files,
@@ -161,7 +166,7 @@ function withChanges(files: IdentityFiles, text: string): IdentityFiles {
   }
 }
 
-function authorityFiles({
+export function authorityFiles({
   rootPem,
   issuingKeyPem,
   datagramKey,
@@ -212,6 +217,7 @@ export function saveIdentity(
     write(fileNames.root, files.rootPem);
     write(fileNames.issuingKey, files.issuingKeyPem);
     write(fileNames.datagramKey, `${hexOf(files.datagramKey)}\n`);
+    if (files.viewSize !== undefined) write(fileNames.viewSize, `${files.viewSize}\n`);
     const { chain, certificatePem } = identity;
     if (chain.changes.length > 0) write(fileNames.changes, JSON.stringify({ chain, certificatePem }));
     for (const [name, text] of Object.entries(others)) write(name, text);
@@ -262,6 +268,7 @@ function checkIdentity(files: IdentityFiles): Identity {
   if (!certificate.checkIssued(root) || !certificate.verify(root.publicKey))
     fail("the node's certificate belongs to another fleet");
   if (files.datagramKey.byteLength !== 32) fail("the datagram key is not 32 bytes");
+  if (files.viewSize !== undefined && !isViewSize(files.viewSize)) fail("the stored view size is invalid");
   const founding = { rootPem: files.rootPem, datagramKey: hexOf(files.datagramKey) };
   const chain = files.chain ?? { founding, changes: [] };
   if (!rootsOf(chain).includes(files.rootPem)) fail(`${fileNames.changes} belongs to another fleet`);

@@ -5,14 +5,15 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
-import { formatOutdated } from "../../model/fleet/protocol.ts";
+import { formatOutdated, oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
+import { viewSizeConflict } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
 import { nodeIdOf } from "../../wire/encoding/digest.ts";
 import { issueNodeCertificate } from "./certificates.ts";
-import { keyChainSchema } from "../../wire/membership/key-chain.ts";
+import { keyChainSchema, viewSizeSchema } from "../../wire/membership/key-chain.ts";
 import { defined } from "../../model/assert.ts";
 import { forgottenIn, type KeyChain } from "../../model/fleet/key-chain.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -78,6 +79,9 @@ const requestSchema = v.object({
    */
   knowsKeyChanges: v.exactOptional(v.boolean()),
   isWebSocketOnly: v.exactOptional(v.boolean()),
+  /** The machine's newest protocol version. Releases without partial views omit this field. */
+  protocol: v.exactOptional(v.pipe(v.number(), v.safeInteger(), v.minValue(oldestProtocol))),
+  viewSize: v.exactOptional(viewSizeSchema),
 });
 const responseSchema = v.object({
   certificatePem: v.string(),
@@ -85,6 +89,7 @@ const responseSchema = v.object({
   issuingKeyPem: v.string(),
   datagramKey: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/)),
   chain: v.exactOptional(keyChainSchema),
+  viewSize: v.exactOptional(viewSizeSchema),
   /** Name of the responding member. */
   name: v.exactOptional(v.pipe(v.string(), v.maxLength(255))),
   members: v.array(
@@ -106,6 +111,8 @@ export interface JoinOptions {
    */
   readonly known?: Identity | undefined;
   readonly isWebSocketOnly?: boolean;
+  /** If set, the join fails unless the fleet has this view size. */
+  readonly viewSize?: number | undefined;
 }
 
 export interface Joined {
@@ -133,6 +140,8 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
       publicKey: Buffer.from(publicKeyOf(keyPem)).toString("base64url"),
       proof: Buffer.from(signText(keyPem, purpose, token)).toString("base64url"),
       knowsKeyChanges: true,
+      protocol: protocolVersions[1],
+      viewSize: options.viewSize,
       ...(isWebSocketOnly ? { isWebSocketOnly } : {}),
     }),
   );
@@ -143,7 +152,7 @@ export async function joinFleet(ports: { readonly dial: JoinDial }, options: Joi
   const { address, response } = await requestWithRetries(addresses, (target) =>
     ports.dial(target, { fingerprint, ...formerRoot, request, timeoutMs: dialTimeoutMs }),
   );
-  return completeJoin(options.dataDirectory, { keyPem, response, address, fingerprint, known });
+  return completeJoin(options, { keyPem, response, address, fingerprint, known });
 }
 
 interface Failure {
@@ -214,19 +223,21 @@ function isObjection(error: unknown): boolean {
 async function rejoin(
   dataDirectory: string,
   known: Identity,
-  { chain, certificatePem }: v.InferOutput<typeof responseSchema>,
+  { chain, certificatePem, viewSize }: v.InferOutput<typeof responseSchema>,
 ): Promise<Identity> {
   if (chain?.founding.rootPem !== known.chain.founding.rootPem)
     throw new IdentityError(
       "wrong-fleet",
       "the responding node belongs to a different fleet than this machine",
     );
+  if (viewSize !== known.viewSize)
+    throw new IdentityError("wrong-fleet", "the fleet was restored with another view size");
   saveKeyChanges(dataDirectory, { chain, certificatePem });
   return defined(await loadIdentity(dataDirectory), "the identity that was written just now");
 }
 
 async function completeJoin(
-  dataDirectory: string,
+  { dataDirectory, viewSize }: JoinOptions,
   joined: {
     readonly keyPem: string;
     readonly response: Uint8Array;
@@ -244,6 +255,9 @@ async function completeJoin(
   }
   if (fingerprintOf(response.rootPem) !== joined.fingerprint)
     throw new IdentityError("wrong-fleet", `${joined.address} sent the root certificate of another fleet`);
+  // A member on an earlier release ignores the view size in the request.
+  const conflict = viewSizeConflict(viewSize, response.viewSize);
+  if (conflict !== undefined) throw new IdentityError("refused", conflict);
   const identity =
     joined.known === undefined
       ? saveIdentity(dataDirectory, {
@@ -252,7 +266,7 @@ async function completeJoin(
           rootPem: response.rootPem,
           issuingKeyPem: response.issuingKeyPem,
           datagramKey: new Uint8Array(Buffer.from(response.datagramKey, "hex")),
-          ...omitUndefined({ chain: response.chain }),
+          ...omitUndefined({ chain: response.chain, viewSize: response.viewSize }),
         })
       : await rejoin(dataDirectory, joined.known, response);
   // The first entry of `members` is the node that responded, so add the dialled address, which is known to
@@ -299,6 +313,8 @@ export interface JoinServicePorts {
   readonly chain: () => KeyChain;
   /** Returns the reason why the fleet cannot take a machine that has a valid invite, if any. */
   readonly refusal?: (isWebSocketOnly: boolean) => string | undefined;
+  /** Returns true if all members support a protocol version, so that the fleet may be using it. */
+  readonly isInUse?: (version: number) => boolean;
 }
 
 /**
@@ -318,7 +334,7 @@ export class JoinService {
 
   /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
-    const { token, publicKey, proof, knowsKeyChanges, isWebSocketOnly = false } = parseRequest(request);
+    const { token, publicKey, proof, knowsKeyChanges, ...machine } = parseRequest(request);
     if (knowsKeyChanges !== true) throw new IdentityError("refused", formatOutdated("the joining machine"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
@@ -341,7 +357,7 @@ export class JoinService {
       );
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
-    const refusal = this.#ports.refusal?.(isWebSocketOnly);
+    const refusal = this.#refusal(machine);
     if (refusal !== undefined) throw new IdentityError("unsupported", refusal, { isObjection: true });
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const response: v.InferOutput<typeof responseSchema> = {
@@ -356,12 +372,20 @@ export class JoinService {
       issuingKeyPem,
       datagramKey: Buffer.from(datagramKey).toString("hex"),
       ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, chain) } : {}),
-      ...omitUndefined({ name: this.#name }),
+      ...omitUndefined({ name: this.#name, viewSize: this.#identity.viewSize }),
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
     if (this.#ports.chain() !== chain)
       throw invalidInviteError("refused", "the fleet's keys changed during the join");
     return new TextEncoder().encode(JSON.stringify(response));
+  }
+
+  #refusal(machine: Partial<v.InferOutput<typeof requestSchema>>): string | undefined {
+    const { protocol, isWebSocketOnly = false } = machine;
+    const { viewSize } = this.#identity;
+    if (viewSize !== undefined && (protocol === undefined || this.#ports.isInUse?.(protocol + 1) === true))
+      return "this machine runs an earlier release than the fleet, which a fleet with --view-size does not allow; upgrade this machine";
+    return viewSizeConflict(machine.viewSize, viewSize) ?? this.#ports.refusal?.(isWebSocketOnly);
   }
 
   /** Uses up a single-use invite. Rejects if another node created it or another machine has used it. */

@@ -5,6 +5,7 @@
 import { advise } from "../../model/problems/advice-text.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/fleet/key-chain.ts";
+import { viewSizeConflict } from "../../model/fleet/view-size.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -18,7 +19,7 @@ import { joinFleet, type JoinDial } from "./join.ts";
 
 /** A fleet that this node is about to create. `save` writes the identity of its first member. */
 export interface PendingFleet {
-  save(dataDirectory: string): Promise<void>;
+  save(dataDirectory: string, viewSize?: number): Promise<void>;
 }
 
 export interface OwnIdentity {
@@ -41,11 +42,14 @@ export interface OwnIdentityPorts {
  */
 export async function identityFor(
   { dial, logger }: OwnIdentityPorts,
-  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket">,
+  options: Pick<NodeOptions, "dataDirectory" | "invite" | "join" | "outboundOnly" | "webSocket" | "viewSize">,
   fleet?: PendingFleet,
 ): Promise<OwnIdentity> {
-  const { dataDirectory, invite } = options;
+  const { dataDirectory, invite, viewSize } = options;
   const known = await loadIdentity(dataDirectory);
+  const conflict = known && viewSizeConflict(viewSize, known.viewSize);
+  if (conflict !== undefined)
+    throw new ProblemError({ code: "conflict", message: conflict, next: "start without that setting" });
   if (known !== undefined && (invite === undefined || isInviteForOwnFleet(known, invite)))
     return { identity: known, seeds: [], isFounder: false };
   if (invite === undefined) {
@@ -62,15 +66,16 @@ export async function identityFor(
         message: "the first machine of a fleet cannot be outbound-only, because no machine could join it",
         next: "start the fleet on a machine that others can connect to, and join this one with an invite",
       });
-    if (fleet === undefined) await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now() });
-    else await fleet.save(dataDirectory);
+    if (fleet === undefined)
+      await bootstrapFleet(dataDirectory, { name: "muster", nowMs: Date.now(), viewSize });
+    else await fleet.save(dataDirectory, viewSize);
     const identity = defined(await loadIdentity(dataDirectory), "the identity that was just saved");
     return { identity, seeds: [], isFounder: true };
   }
   try {
     const isWebSocketOnly = options.webSocket?.isOnly === true;
     const joining = { dataDirectory, addresses: options.join, token: invite, known, isWebSocketOnly };
-    const { identity, members, admittedBy } = await joinFleet({ dial }, joining);
+    const { identity, members, admittedBy } = await joinFleet({ dial }, { ...joining, viewSize });
     logger.info("joined the fleet", { by: admittedBy.name, at: admittedBy.address });
     return { identity, seeds: members, isFounder: false, admittedBy };
   } catch (error) {

@@ -7,6 +7,9 @@ import type { KeyChain } from "../../model/fleet/key-chain.ts";
 import { idSchema, millisSchema } from "../schemas/scalars.ts";
 import { sha256Hex } from "../encoding/digest.ts";
 import { textOf } from "../../model/fleet/key-chain.ts";
+import { isViewSize } from "../../model/fleet/view-size.ts";
+
+export const viewSizeSchema = v.pipe(v.number(), v.check(isViewSize, "expected a view size"));
 
 const pemSchema = v.pipe(v.string(), v.maxLength(65_536));
 const keySchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits"));

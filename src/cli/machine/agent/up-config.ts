@@ -42,6 +42,7 @@ import {
   parseWebSocketUrl,
   webSocketPortDefault,
 } from "./transport-settings.ts";
+import { parseViewSize } from "../../../model/fleet/view-size.ts";
 import { refusableRuntimes, type RefusableRuntime } from "../../../model/fleet/node-policy.ts";
 
 /** The `muster up` flag for a setting. */
@@ -260,6 +261,10 @@ const entries = {
   failureTimeoutFactor: scalarSetting("a whole number from 1 to 10", parseFailureTimeoutFactor, {
     flag: "--failure-timeout-factor <number>",
     help: "multiply the failure detector's timeouts by 1 to 10, for overloaded machines; failover slows by the same factor (default: 1)",
+  }),
+  viewSize: scalarSetting("an even number such as 48", parseViewSize, {
+    flag: "--view-size <number>",
+    help: "create a very large fleet, whose machines each know only this many neighbours, such as 48; cannot change later (default: every machine knows all others)",
   }),
   apiPort: scalarSetting("a port number", parsePortNumber, {
     flag: "--api-port <port>",
