@@ -308,18 +308,15 @@ export class Agent implements NodeApi {
     const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
-    const isLoadOnly = this.#options.viewSize === undefined && groups.news.isLoadOnly(snapshot);
+    const { isPartial } = this.discovery;
+    // A subscribed member may enter or leave the leaf set without changing the snapshot.
+    if (isPartial) directory.leafSetChanged(this.#modules.membership.leafSet());
+    const isLoadOnly = groups.news.isLoadOnly(snapshot);
     this.watch.fleetChanged(isLoadOnly);
     if (isLoadOnly) return groups.news.loadChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
-    const live =
-      this.#options.viewSize === undefined
-        ? [...snapshot.alive, ...snapshot.suspect]
-        : this.#modules.membership
-            .unmasked()
-            .filter(({ status }) => status === "alive" || status === "suspect");
-    directory.liveChanged(live.map(({ id }) => id));
+    if (!isPartial) directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
     groups.news.changed(snapshot);
     recovery.fleetChanged(snapshot);
   }

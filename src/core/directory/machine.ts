@@ -76,7 +76,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     this.#claims = new Claims(options);
   }
 
-  /** Returns the live nodes responsible for `key`, nearest first. */
+  /** Returns the live nodes responsible for `key`, nearest first. With a partial view, returns none unless this node is among them, because nearer nodes may lie outside the leaf set. */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#replicator.directoryNodesOf(key, count);
   }
@@ -89,6 +89,12 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
   /** Returns all locally stored records. */
   records(): DirectoryRecord[] {
     return Array.from(this.#replicator.all(), ({ record }) => record);
+  }
+
+  /** Returns the local records whose directory nodes are unknown. */
+  misplaced(now: Instant): Copy[] {
+    const held = [...this.#replicator.all()].filter(({ directoryNodes }) => directoryNodes.length === 0);
+    return held.map((one) => this.#replicator.copyOf(one, now));
   }
 
   step(input: DirectoryInput, now: Instant): readonly DirectoryEffect[] {
@@ -126,7 +132,9 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
         this.#leewayMs = this.#claims.leewayMs = input.leewayMs;
         return;
       case "put":
-        return this.#put(input.requestId, input.record, now);
+        return this.#put(input.requestId, { record: input.record, gone: input.gone ?? [] }, now);
+      case "forwarded":
+        return this.#replicator.forwarded(input.record, input.isSettled, now);
       case "claim":
         return this.#claim(input.requestId, input.record, now);
       case "unclaim": {
@@ -145,14 +153,15 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     }
   }
 
-  #put(requestId: number, record: DirectoryRecord, now: Instant): void {
+  #put(requestId: number, { record, gone }: Copy, now: Instant): void {
     const fault = validateRecord(record);
     if (fault !== undefined) {
       this.#outbox.push({ kind: "put-refused", requestId, reason: fault });
       return;
     }
-    const held = this.#replicator.merge({ record, gone: [] }, now);
-    assert(held !== undefined, "a new record has no expired tombstone");
+    const held = this.#replicator.merge({ record, gone }, now);
+    // A forwarded copy may have only expired tombstones.
+    if (held === undefined) return this.#outbox.push({ kind: "put-done", requestId, acks: 0, record });
     const sequence = this.#replicator.nextSequence();
     const waitingFor = this.#otherDirectoryNodes(record.key);
     const endsAt = now + this.#options.putTimeoutMs + this.#leewayMs;

@@ -75,7 +75,14 @@ export type DirectoryInput =
   /** Extra time to wait for directory nodes, on top of the timeouts for a local network. */
   | { readonly kind: "leeway"; readonly leewayMs: number }
   /** Answered by one `put-done` with the same requestId. */
-  | { readonly kind: "put"; readonly requestId: number; readonly record: DirectoryRecord }
+  | {
+      readonly kind: "put";
+      readonly requestId: number;
+      readonly record: DirectoryRecord;
+      readonly gone?: Copy["gone"];
+    }
+  /** The result of forwarding a put. `isSettled` is true if all directory nodes have `record`. */
+  | { readonly kind: "forwarded"; readonly record: DirectoryRecord; readonly isSettled: boolean }
   /**
    * Asks the directory nodes whether this new record may be published. Answered by one `claim-done` with the
    * same requestId and the winning record, which may be another node's.
@@ -126,6 +133,8 @@ export type DirectoryEffect =
 export type DirectoryEvent =
   /** A local record was added or changed. */
   | { readonly kind: "record-changed"; readonly record: DirectoryRecord }
+  /** This node has a record whose directory nodes it does not know, so the driver must forward the record. */
+  | { readonly kind: "record-misplaced" }
   /** A record was handed over to its directory nodes, or its tombstones expired. */
   | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "expired" }
   /**
@@ -139,6 +148,8 @@ export type DirectoryEvent =
 export interface DirectoryOptions {
   /** Replication factor: the number of live nodes that store each record. */
   readonly directoryNodes: number;
+  /** True if the live nodes are only a leaf set. Distance is then measured on the ring. */
+  readonly isPartial?: boolean;
   /** Timeout after which a get returns the responses received so far. */
   readonly getTimeoutMs: number;
   /**

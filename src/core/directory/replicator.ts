@@ -4,6 +4,7 @@
  * (invariant D3 in docs/internals/protocols/directory.md). The replicator also runs periodic anti-entropy
  * with a random neighbour, because a peer may lose a record after confirming it.
  */
+import { nearestOnRing } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
@@ -13,6 +14,7 @@ import type { Copy, Digest, DirectoryMessage, DirectoryOptions } from "./protoco
 import {
   difference,
   entriesIn,
+  isNews,
   overlap,
   validateRecord,
   recordHash,
@@ -66,7 +68,16 @@ export class Replicator {
   }
 
   directoryNodesOf(key: string, count: number = this.#options.directoryNodes): readonly NodeId[] {
-    return nearestIds(key, this.#live, count);
+    if (this.#options.isPartial !== true) return nearestIds(key, this.#live, count);
+    const nearest = nearestOnRing(key, this.#live, count);
+    return nearest.includes(this.#parts.id) ? nearest : [];
+  }
+
+  /** Merges the result of a forwarded put, and drops the local copy if its directory nodes have all of it. */
+  forwarded(record: DirectoryRecord, isSettled: boolean, now: Instant): void {
+    const held = this.mergeFrom(this.#parts.id, { record, gone: [] }, now);
+    if (isSettled && held?.directoryNodes.length === 0 && !isNews(record, held.record))
+      this.#drop(held.record, "handed-over");
   }
 
   get(ref: RecordRef): StoredRecord | undefined {
@@ -233,7 +244,8 @@ export class Replicator {
       return;
     }
     this.#unsettled.delete(refText(ref));
-    if (!held.directoryNodes.includes(this.#parts.id)) this.#drop(held.record, "handed-over");
+    if (held.directoryNodes.length === 0) this.#parts.outbox.event({ kind: "record-misplaced" });
+    else if (!held.directoryNodes.includes(this.#parts.id)) this.#drop(held.record, "handed-over");
   }
 
   #retryUnconfirmed(now: Instant): void {
@@ -259,7 +271,7 @@ export class Replicator {
    */
   #compareWithNeighbour(): void {
     const { id, rng, outbox } = this.#parts;
-    const others = nearestIds(id, this.#live, this.#options.directoryNodes * 2).filter(
+    const others = this.directoryNodesOf(id, this.#options.directoryNodes * 2).filter(
       (other) => other !== id,
     );
     const peer = others[rng.int(Math.max(1, others.length))];

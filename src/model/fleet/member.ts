@@ -140,3 +140,7 @@ export function nodesNamed<Node extends { readonly name: string }>(
   const exact = nodes.filter(({ name }) => name === wanted);
   return exact.length > 0 ? exact : nodes.filter(({ name }) => isSameName(name, wanted));
 }
+
+export function isUp({ status }: Pick<MemberRecord, "status">): boolean {
+  return status === "alive" || status === "suspect";
+}

@@ -3,16 +3,16 @@
  * deployment. The queries keep an exclusive deployment from being created twice. core/bootstrap/witnesses.ts
  * evaluates the responses.
  */
-import { nearestIds } from "../../core/directory/nearest-nodes.ts";
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
 import { methods } from "../../wire/rpc/methods.ts";
+import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
 
 export interface WitnessPorts {
   readonly peers: Peers;
-  readonly membership: { allKnownMembers(): readonly MemberRecord[] };
+  readonly discovery: Discovery;
 }
 
 const responseTimeoutMs = 400;
@@ -22,14 +22,14 @@ const responseTimeoutMs = 400;
  */
 const queriedMax = 256;
 
-/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. */
+/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. Rejects if the lookup fails. */
 export async function queryWitnesses(
-  { peers, membership }: WitnessPorts,
+  { peers, discovery }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly WitnessResponse[]> {
-  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
-  const queried = nearestIds(deployment, members.map(({ id }) => id).toSorted(), queriedMax);
-  const responses = queried.map(async (node): Promise<WitnessResponse> => {
+  const queried = await discovery.nearest(deployment, queriedMax);
+  if (queried === undefined) throw unreachableDirectory();
+  const responses = queried.map(async ({ id: node }): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };

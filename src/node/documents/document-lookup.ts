@@ -1,6 +1,6 @@
 /** Lookup of a document's cohort in the directory. */
 import type { Charter } from "../../model/cohort/charter.ts";
-import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { DeploymentId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { DocumentKey } from "../../model/storage/document.ts";
@@ -8,6 +8,7 @@ import { deploymentIdOf, documentCohortName } from "../../wire/encoding/digest.t
 import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
+import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
 import { unknownDocument } from "./document-messages.ts";
@@ -36,19 +37,19 @@ export async function lookUpDocument(
   ports: DocumentsPorts,
   key: DocumentKey,
 ): Promise<Outcome<Charter | undefined, Problem>> {
-  const { membership, directory } = ports;
+  const { discovery, directory } = ports;
   const id = documentIdOf(key);
-  const { charter, respondents } = await lookUp(ports, id);
+  const { charter, ...read } = await lookUp(ports, id);
   if (charter !== undefined) return ok(charter);
-  const silent = missingDirectoryNodes(membership, id, respondents);
+  const silent = missingDirectoryNodes(discovery, id, read);
   if (silent.length === 0) return ok(undefined);
   const ref = documentIndexRefOf(key.namespace);
   const index = await directory.get(ref);
-  const isWitnessed = (recordKey: string, nodes: readonly NodeId[]): boolean =>
-    witnessesOf(membership, recordKey).some((witness) => nodes.includes(witness.id));
+  const isWitnessed = (recordKey: string, one: Witnessed): boolean =>
+    witnessesOf(discovery, recordKey, one).some((witness) => one.respondents.includes(witness.id));
   const isUnused =
     !ports.isSearching() &&
-    (isWitnessed(id, respondents) || isWitnessed(ref.key, index.respondents)) &&
+    (isWitnessed(id, read) || isWitnessed(ref.key, index)) &&
     !index.entries.some((entry) => entry.id === id && entry.isPresent);
   return isUnused ? ok(undefined) : refused(unknownDocument(key, silent));
 }

@@ -90,10 +90,10 @@ export class StoreRoute {
    * it joined the cohort. The record is therefore rebuilt from the cohort's state, if that state is newer.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
-    const { charter, respondents } = await lookUp(this.#ports, id);
+    const { charter, ...read } = await lookUp(this.#ports, id);
     const state = charter?.deleted === false ? this.#ports.groups.get(charter.group)?.state : undefined;
     const own = state?.status === "active" ? charterWithDeclaration(state) : undefined;
-    return { charter: own && charter && own.version > charter.version ? own : charter, respondents };
+    return { charter: own && charter && own.version > charter.version ? own : charter, ...read };
   }
 
   /**
@@ -105,7 +105,7 @@ export class StoreRoute {
     // Wait for pending creations: just after a recovery, this node has its member of the old cohort and may
     // still be creating its member of the new cohort.
     const own = (await this.#ports.groups.createdOf(id))?.charter;
-    const { charter: published, respondents } = await this.#lookUp(id);
+    const { charter: published, ...read } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
     const isNewer =
       own !== undefined &&
@@ -114,7 +114,7 @@ export class StoreRoute {
       compareCharters(own, published) > 0;
     const charter = isNewer ? own : published;
     if (charter !== undefined) return charter.deleted ? refused(noStore(store)) : ok(charter);
-    const silent = missingDirectoryNodes(this.#ports.membership, id, respondents);
+    const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
 

@@ -8,6 +8,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -17,6 +18,7 @@ export interface WatchQueriesPorts {
   readonly peers: Peers;
   readonly directory: Pick<Directory, "get" | "lookUp">;
   readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
+  readonly discovery: Discovery;
 }
 
 /** Returns the names of all deployments in the directory. Rejects with ProblemError. */
@@ -48,14 +50,13 @@ export class WatchQueries {
 
   /** Looks a deployment up in the directory. Never rejects. */
   async find(name: DeploymentName): Promise<DirectoryLookup> {
-    const { directory, membership } = this.#ports;
+    const { directory, discovery, membership } = this.#ports;
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
-    const { charter, respondents } = await directory
+    const { charter, ...read } = await directory
       .lookUp(id)
       .catch(() => ({ charter: undefined, respondents: [] }));
-    const isMajority =
-      membership.isSettled && missingDirectoryNodes(membership, id, respondents).length === 0;
+    const isMajority = membership.isSettled && missingDirectoryNodes(discovery, id, read).length === 0;
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
     return { charter: origin, isMajority };
   }

@@ -17,6 +17,7 @@ import { watchBeatMs, type WatchLine } from "../../model/watch/stream.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
@@ -43,6 +44,7 @@ const streamsMax = 2 ** 20;
 export interface RoutesPorts extends StewardlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly discovery: Discovery;
   readonly membership: Pick<Membership, "members" | "allKnownMembers" | "isSettled">;
   readonly following: Pick<
     Following,
@@ -150,7 +152,7 @@ export class Routes {
     const { membership } = this.#ports;
     if (![...this.#readers.values()].some(({ subscribed }) => subscribed.has(deployment))) return false;
     const alive = membership.members().flatMap(({ id, status }) => (status === "alive" ? [id] : []));
-    return missingDirectoryNodes(membership, deployment, alive).length > 0;
+    return missingDirectoryNodes(this.#ports.discovery, deployment, { respondents: alive }).length > 0;
   }
 
   #updateAllRoutes(readers: readonly Reader[]): void {

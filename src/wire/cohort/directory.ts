@@ -34,6 +34,35 @@ export function copyMethodOf<Entry>(kind: string, entries: v.GenericSchema<unkno
 
 const refTextSchema = v.pipe(v.string(), v.maxLength(64));
 const listMax = 1_024;
+const gone = v.array(
+  v.object({ name: v.pipe(v.string(), v.maxLength(63)), forMs: v.pipe(v.number(), v.finite()) }),
+);
+
+/** Returns the RPCs that run a request on a directory node of its key. Only partial views use them. */
+export function forwardMethodsOf<Kind extends string, Record>(
+  kinds: readonly Kind[],
+  record: v.GenericSchema<unknown, Record>,
+) {
+  const respondents = v.pipe(v.array(idSchema), v.maxLength(listMax));
+  return {
+    get: {
+      name: "directory.get",
+      request: v.object({ kind: v.picklist(kinds), key: idSchema }),
+      response: v.object({ record: v.optional(record), isComplete: v.boolean(), respondents }),
+    },
+    put: {
+      name: "directory.put",
+      request: v.object({ record, gone: v.pipe(gone, v.maxLength(10_000)) }),
+      response: v.object({ record, isSettled: v.boolean() }),
+    },
+    claim: {
+      name: "directory.claim",
+      request: record,
+      response: v.object({ record, isCertain: v.boolean() }),
+    },
+    unclaim: { name: "directory.unclaim", request: record, response: v.object({}) },
+  };
+}
 
 export function directoryMessageSchemaOf<Kind extends string, Record>(
   kinds: readonly Kind[],
@@ -41,9 +70,6 @@ export function directoryMessageSchemaOf<Kind extends string, Record>(
 ) {
   const ref = v.object({ kind: v.picklist(kinds), key: idSchema });
   const digest = v.object({ ...ref.entries, hash: v.pipe(v.string(), v.maxLength(64)) });
-  const gone = v.array(
-    v.object({ name: v.pipe(v.string(), v.maxLength(63)), forMs: v.pipe(v.number(), v.finite()) }),
-  );
   const copy = v.object({ record, gone });
   const copies = v.pipe(v.array(copy), v.maxLength(listMax));
   const digests = v.pipe(v.array(digest), v.maxLength(listMax));

@@ -6,6 +6,7 @@ import type { ClaimOutcome } from "../../../core/directory/claims.ts";
 import { DirectoryMachine } from "../../../core/directory/machine.ts";
 import {
   directoryDefaults,
+  type Copy,
   type DirectoryEffect,
   type DirectoryInput,
 } from "../../../core/directory/protocol.ts";
@@ -15,6 +16,9 @@ import {
   entriesIn,
   entriesMax,
   isNews,
+  creationOf,
+  mergeRecords,
+  overlap,
   recordOf,
   type DirectoryRecord,
   type RecordRef,
@@ -22,9 +26,9 @@ import {
 import { rowsOf } from "../../../core/directory/rows.ts";
 import { createRng } from "../../../core/rng.ts";
 import type { Charter } from "../../../model/cohort/charter.ts";
+import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
-import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
@@ -36,26 +40,24 @@ import {
   recordsOf,
   storeIndexRefOf,
 } from "./charter-records.ts";
+import { forward, forwarded, routeTo, type ForwarderPorts } from "./forwarder.ts";
 import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";
 import { migrateRows } from "./legacy/rows.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
-import type { Peers } from "../../peers/peers.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
 import type { Turn, Work } from "../../turn/turn.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 
 /** Throws if too few nodes have responded to the read of an index. */
-export type IndexCheck = (key: string, respondents: readonly NodeId[]) => void;
+export type IndexCheck = (key: string, read: Witnessed) => void;
 
 export const directoryChannel = "directory";
 
-export interface DirectoryPorts {
+export interface DirectoryPorts extends ForwarderPorts {
   readonly turn: Turn;
-  readonly clock: Clock;
   readonly store: Store;
   readonly logger: Logger;
-  readonly peers: Peers;
   /** Called when a deployment's record on this node is superseded by the record of another lineage. */
   readonly deposed: (loser: Charter, winner: Charter) => void;
 }
@@ -66,20 +68,25 @@ export interface DirectoryPorts {
  */
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
+const handOversAtOnce = 16;
+
+/** The nodes behind a read. They decide whether an empty result proves that there is no record. */
+export interface Witnessed {
+  readonly respondents: readonly NodeId[];
+  /** With a partial view, the nodes that would store the record if all machines were up. */
+  readonly witnesses?: readonly MemberRecord[] | undefined;
+}
 
 /** The result of reading a record from its directory nodes. */
-export interface Found<Entry> {
+export interface Found<Entry> extends Witnessed {
   /** Includes tombstones. Empty if no responding directory node has the record. */
   readonly entries: readonly Entry[];
   /** True if all directory nodes responded. */
   readonly isComplete: boolean;
-  readonly respondents: readonly NodeId[];
 }
 
-export interface LookedUp {
+export interface LookedUp extends Witnessed {
   readonly charter: Charter | undefined;
-  /** The nodes that responded. */
-  readonly respondents: readonly NodeId[];
 }
 
 /**
@@ -93,30 +100,36 @@ export interface Claimed<Entry> {
 }
 
 type Reply = Extract<DirectoryEffect, { readonly kind: "reply" }>;
+type PutDone = Extract<DirectoryEffect, { readonly kind: "put-done" }>;
 
 export class Directory {
   readonly #ports: DirectoryPorts;
   readonly #machine: DirectoryMachine;
   readonly #lane: MachineLane<DirectoryInput, DirectoryEffect>;
   readonly #gets = new Map<number, (reply: Reply) => void>();
-  readonly #puts = new Map<number, (record: DirectoryRecord | undefined) => void>();
+  readonly #puts = new Map<number, (done: PutDone | undefined) => void>();
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
   readonly #listeners = new Map<string, () => void>();
   #nextRequest = 1;
   /** The extra timeout for high-latency links that was last passed to the state machine. */
   #leewayMs = 0;
+  /** Set while a hand-over of misplaced records is scheduled or running. */
+  #cancelHandOver: (() => void) | undefined;
+  #leafSet = "";
+  #isClosed = false;
 
   constructor(ports: DirectoryPorts, options: { readonly self: NodeId; readonly seed: number }) {
     this.#ports = ports;
     this.#machine = new DirectoryMachine(
       { id: options.self, rng: createRng(options.seed) },
-      directoryDefaults,
+      { ...directoryDefaults, isPartial: ports.discovery.isPartial },
     );
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
     });
+    if (ports.discovery.isPartial) this.#serveForwarded();
   }
 
   async start(): Promise<void> {
@@ -131,11 +144,19 @@ export class Directory {
   }
 
   close(): void {
+    this.#isClosed = true;
+    this.#cancelHandOver?.();
     this.#lane.close();
   }
 
   liveChanged(live: readonly NodeId[]): void {
     this.#lane.feed({ kind: "members-changed", live });
+  }
+
+  leafSetChanged(leafSet: readonly MemberRecord[]): void {
+    const live = leafSet.filter(isUp).map(({ id }) => id);
+    if (live.join() !== this.#leafSet) this.liveChanged(live);
+    this.#leafSet = live.join();
   }
 
   receive(from: NodeId, payload: Uint8Array): void {
@@ -144,12 +165,19 @@ export class Directory {
     this.#lane.feedWith(() => ({ kind: "message", from, message: withNewRefs(message, held) }));
   }
 
-  /** Reads a record from its directory nodes. */
+  /** Reads a record from its directory nodes. Rejects if the request cannot be forwarded to any. */
   async get<K extends RecordKind>({ kind, key }: RecordRef<K>): Promise<Found<Entries[K]>> {
-    const { record, isComplete, respondents } = await this.#request(this.#gets, (requestId) =>
-      this.#lane.feed({ kind: "get", requestId, ref: { kind, key } }),
-    );
-    return { entries: entriesIn(kind, record), isComplete, respondents };
+    const ref = { kind, key };
+    if (!this.#ports.discovery.isPartial) {
+      const { record, isComplete, respondents } = await this.#getHere(ref);
+      return { entries: entriesIn(kind, record), isComplete, respondents };
+    }
+    // The local copy may have writes that are still on their way to the directory nodes.
+    const own = this.#machine.held(ref);
+    const route = await routeTo(this.#ports, key);
+    const { record, ...rest } = await forward(this.#ports, route, forwarded.get, ref);
+    const merged = own !== undefined && record?.kind === kind ? mergeRecords(record, own) : (own ?? record);
+    return { ...rest, witnesses: route.witnesses, entries: entriesIn(kind, merged) };
   }
 
   /**
@@ -175,9 +203,10 @@ export class Directory {
   ): Promise<Claimed<Entries[K]> | undefined> {
     const { clock } = this.#ports;
     const requestedAt = clock.now();
-    const { record, isCertain } = await this.#request(this.#claims, (requestId) =>
-      this.#lane.feed({ kind: "claim", requestId, record: recordOf<RecordKind>(ref, [own]) }),
-    );
+    const claim = recordOf<RecordKind>(ref, [own]);
+    const { record, isCertain } = await (this.#ports.discovery.isPartial
+      ? forward(this.#ports, await routeTo(this.#ports, ref.key), forwarded.claim, claim)
+      : this.#claimHere(claim));
     const [entry] = entriesIn(ref.kind, record);
     // A claim expires after `claimMs`. If the response is late, the directory nodes may already have granted
     // another claim.
@@ -219,8 +248,8 @@ export class Directory {
 
   /** Like `charterOf`, but also returns the nodes that responded. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
-    const { entries, respondents } = await this.get({ kind: "charter", key: deployment });
-    return { charter: entries[0], respondents };
+    const { entries, respondents, witnesses } = await this.get({ kind: "charter", key: deployment });
+    return { charter: entries[0], respondents, witnesses };
   }
 
   /** Calls `claimEntry` for a deployment record. */
@@ -233,7 +262,12 @@ export class Directory {
 
   /** Releases a claim that will not be published. */
   unclaim(charter: Charter): void {
-    this.#lane.feed({ kind: "unclaim", record: charterRecordOf(charter) });
+    const record = charterRecordOf(charter);
+    if (!this.#ports.discovery.isPartial) return this.#lane.feed({ kind: "unclaim", record });
+    // A failure is harmless, because the claim also expires.
+    routeTo(this.#ports, record.key)
+      .then((route) => forward(this.#ports, route, forwarded.unclaim, record))
+      .catch(() => {});
   }
 
   /** Publishes a deployment record in the background, if it differs from the local copy. */
@@ -306,9 +340,9 @@ export class Directory {
     check?: IndexCheck,
   ): Promise<readonly IndexEntry[]> {
     const read = async <K extends RecordKind>(ref: RecordRef<K>): Promise<readonly Entries[K][]> => {
-      const { entries, respondents } = await this.get(ref);
-      check?.(ref.key, respondents);
-      return entries;
+      const found = await this.get(ref);
+      check?.(ref.key, found);
+      return found.entries;
     };
     const namespaces = namespace === undefined ? await read(namespacesRef) : [{ name: namespace }];
     return (await Promise.all(namespaces.map(({ name }) => read(refOf(name))))).flat();
@@ -319,13 +353,78 @@ export class Directory {
     this.#listeners.set(key, listener);
   }
 
-  /** Returns the directory nodes of a key, nearest first. A larger `count` adds the next live nodes. */
+  /** Returns the directory nodes of a key, nearest first. A larger `count` adds the next live nodes. With a partial view, returns none unless this node is among them. */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#machine.directoryNodesOf(key, count);
   }
 
+  /** Stores the record on this node first, so that a write outlasts a failed forward and a restart. */
   async #put(record: DirectoryRecord): Promise<DirectoryRecord | undefined> {
-    return this.#request(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, record }));
+    const copy = { record, gone: [] };
+    const own = (await this.#putHere(copy))?.record;
+    if (own === undefined || !this.#ports.discovery.isPartial) return own;
+    return mergeRecords(own, (await this.#handOver(copy)) ?? record);
+  }
+
+  /** Forwards a copy, and resolves with the merged entries, or to undefined if no other node took them. */
+  async #handOver(copy: Copy): Promise<DirectoryRecord | undefined> {
+    const route = await routeTo(this.#ports, copy.record.key);
+    if (route.nodes.includes(this.#ports.peers.self)) return undefined;
+    const result = await forward(this.#ports, route, forwarded.put, copy).catch(() => undefined);
+    if (result !== undefined) this.#lane.feed({ kind: "forwarded", ...result });
+    return result?.record;
+  }
+
+  #scheduleHandOver(): void {
+    const { clock } = this.#ports;
+    if (this.#isClosed) return;
+    this.#cancelHandOver ??= clock.at(
+      clock.now() + directoryDefaults.retryMs,
+      () => void this.#handOverAll(),
+    );
+  }
+
+  async #handOverAll(): Promise<void> {
+    const copies = this.#machine.misplaced(this.#ports.clock.now());
+    for (let at = 0; at < copies.length && !this.#isClosed; at += handOversAtOnce)
+      await Promise.allSettled(copies.slice(at, at + handOversAtOnce).map((copy) => this.#handOver(copy)));
+    this.#cancelHandOver = undefined;
+    if (copies.length > 0) this.#scheduleHandOver();
+  }
+
+  #serveForwarded(): void {
+    const { peers } = this.#ports;
+    const checked = <Ref extends RecordRef>(ref: Ref): Ref => {
+      if (this.directoryNodesOf(ref.key).length > 0) return ref;
+      throw new Error(`this node is not a directory node of the key ${ref.key}`);
+    };
+    peers.handle(forwarded.get, (_from, ref) => this.#getHere(checked(ref)));
+    peers.handle(forwarded.put, async (_from, { record, gone }) => {
+      const done = await this.#putHere({ record: checked(record), gone });
+      if (done === undefined) throw new Error("the directory record is invalid");
+      const isSettled = done.acks >= directoryDefaults.directoryNodes;
+      return { record: mergeRecords(record, overlap(done.record, record)), isSettled };
+    });
+    peers.handle(forwarded.claim, (_from, record) => {
+      if (creationOf(record) === undefined) throw new Error(`a record of kind ${record.kind} has no claims`);
+      return this.#claimHere(checked(record));
+    });
+    peers.handle(forwarded.unclaim, (_from, record) => {
+      this.#lane.feed({ kind: "unclaim", record: checked(record) });
+      return {};
+    });
+  }
+
+  #getHere(ref: RecordRef): Promise<Reply> {
+    return this.#request(this.#gets, (requestId) => this.#lane.feed({ kind: "get", requestId, ref }));
+  }
+
+  #putHere(copy: Copy): Promise<PutDone | undefined> {
+    return this.#request(this.#puts, (requestId) => this.#lane.feed({ kind: "put", requestId, ...copy }));
+  }
+
+  #claimHere(record: DirectoryRecord): Promise<ClaimOutcome> {
+    return this.#request(this.#claims, (requestId) => this.#lane.feed({ kind: "claim", requestId, record }));
   }
 
   async #request<Reply>(
@@ -369,7 +468,7 @@ export class Directory {
   #runEffect(effect: Exclude<DirectoryEffect, { kind: "persist" | "unpersist" | "send" }>): void {
     switch (effect.kind) {
       case "put-done":
-        this.#resolve(this.#puts, effect.requestId, effect.record);
+        this.#resolve(this.#puts, effect.requestId, effect);
         return;
       case "put-refused":
         this.#ports.logger.warn("this node refused to store a directory record", { reason: effect.reason });
@@ -382,6 +481,7 @@ export class Directory {
         this.#resolve(this.#claims, effect.requestId, effect);
         return;
       case "event":
+        if (effect.event.kind === "record-misplaced") this.#scheduleHandOver();
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
         if (effect.event.kind === "charter-deposed")
           this.#ports.deposed(effect.event.loser, effect.event.winner);

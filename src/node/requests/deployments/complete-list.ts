@@ -7,18 +7,18 @@ import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
 
 /** Returns a check that throws unless a node that normally stores an index has responded. */
-export function indexCheck({ membership }: LookUpPorts): IndexCheck {
-  return (key, respondents) => {
-    const witnesses = witnessesOf(membership, key);
-    if (!witnesses.some(({ id }) => respondents.includes(id)))
+export function indexCheck({ discovery }: LookUpPorts): IndexCheck {
+  return (key, read) => {
+    const witnesses = witnessesOf(discovery, key, read);
+    if (!witnesses.some(({ id }) => read.respondents.includes(id)))
       throw incompleteList(witnesses.map(({ name }) => name).toSorted());
   };
 }
 
 /** Returns the record of an index entry. Throws if it may exist on nodes that do not respond. */
 export async function listedCharter(ports: LookUpPorts, id: DeploymentId): Promise<Charter | undefined> {
-  const { charter, respondents } = await lookUp(ports, id);
-  const silent = charter === undefined ? missingDirectoryNodes(ports.membership, id, respondents) : [];
+  const { charter, ...read } = await lookUp(ports, id);
+  const silent = charter === undefined ? missingDirectoryNodes(ports.discovery, id, read) : [];
   if (silent.length > 0) throw incompleteList(silent);
   return charter;
 }

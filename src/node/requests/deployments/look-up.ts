@@ -12,8 +12,8 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
-import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Directory, LookedUp, Witnessed } from "../../fleet/directory/directory.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Group } from "../../cohorts/group.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
@@ -21,7 +21,7 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 export interface LookUpPorts {
   readonly groups: Pick<Groups, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Pick<Discovery, "sample">;
 }
 
 /**
@@ -35,7 +35,7 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   // deletion yet.
   if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
-  const { charter, respondents } = published;
+  const { charter } = published;
   if (charter !== undefined && !charter.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. So if this node is in the cohort, prefer its
   // own copy of the record when the directory has none, or has only the tombstone of an earlier deployment
@@ -43,7 +43,7 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
-  return { charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true }, respondents };
+  return { ...published, charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true } };
 }
 
 function isLiving({ charter, state }: Group): boolean {
@@ -63,10 +63,12 @@ export async function livingCharter(
 
 /** Returns the nodes that would store the record if all machines were up. */
 export function witnessesOf(
-  membership: LookUpPorts["membership"],
+  discovery: LookUpPorts["discovery"],
   recordKey: string,
+  { witnesses }: Witnessed,
 ): readonly MemberRecord[] {
-  const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
+  if (witnesses !== undefined) return witnesses;
+  const members = discovery.sample().filter(({ status }) => status !== "left");
   const ids = members.map(({ id }) => id).toSorted();
   const nearest = nearestIds(recordKey, ids, directoryDefaults.directoryNodes);
   return members.filter(({ id }) => nearest.includes(id));
@@ -78,12 +80,12 @@ export function witnessesOf(
  * unusable while one machine is off.
  */
 export function missingDirectoryNodes(
-  membership: LookUpPorts["membership"],
+  discovery: LookUpPorts["discovery"],
   recordKey: string,
-  respondents: LookedUp["respondents"],
+  read: Witnessed,
 ): readonly string[] {
-  const witnesses = witnessesOf(membership, recordKey);
-  const silent = witnesses.filter(({ id }) => !respondents.includes(id));
+  const witnesses = witnessesOf(discovery, recordKey, read);
+  const silent = witnesses.filter(({ id }) => !read.respondents.includes(id));
   return 2 * silent.length <= witnesses.length ? [] : silent.map(({ name }) => name).toSorted();
 }
 
@@ -92,12 +94,12 @@ export function missingDirectoryNodes(
  * witnesses responded.
  */
 export function absenceProblem(
-  { membership }: LookUpPorts,
+  { discovery }: LookUpPorts,
   key: DeploymentKey,
-  { charter, respondents }: LookedUp,
+  { charter, ...read }: LookedUp,
 ): Problem {
   if (charter !== undefined) return notFound(key);
-  const names = missingDirectoryNodes(membership, deploymentIdOf(key.namespace, key.name), respondents);
+  const names = missingDirectoryNodes(discovery, deploymentIdOf(key.namespace, key.name), read);
   if (names.length === 0) return notFound(key);
   return {
     code: "no-quorum",

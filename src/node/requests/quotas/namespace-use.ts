@@ -45,9 +45,9 @@ export type Finding =
   | { readonly kind: "unknown"; readonly unreachable: readonly string[] };
 
 export async function findDemand(ports: NamespaceUsePorts, deployment: DeploymentId): Promise<Finding> {
-  const { charter, respondents } = await lookUp(ports, deployment);
+  const { charter, ...read } = await lookUp(ports, deployment);
   if (charter === undefined) {
-    const unreachable = missingDirectoryNodes(ports.membership, deployment, respondents);
+    const unreachable = missingDirectoryNodes(ports.discovery, deployment, read);
     return unreachable.length === 0 ? { kind: "absent" } : { kind: "unknown", unreachable };
   }
   if (charter.deleted) return { kind: "absent" };
@@ -92,7 +92,7 @@ export function useIn({ fleet }: Pick<NamespaceUsePorts, "fleet">, demand: Deman
 
 export async function namespaceUse(ports: NamespaceUsePorts, namespace: string): Promise<NamespaceUse> {
   const index = indexRefOf(namespace);
-  const { entries, respondents } = await ports.directory.get(index);
+  const { entries, ...read } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
   for (const { charter } of await ports.groups.allCreated())
     if (charter.namespace === namespace && isDeployment(charter)) ids.add(charter.deployment);
@@ -101,7 +101,7 @@ export async function namespaceUse(ports: NamespaceUsePorts, namespace: string):
     .flatMap((one) => (one.kind === "declared" && one.demand.replicas > 0 ? [useIn(ports, one.demand)] : []))
     .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   const unreachable = new Set([
-    ...missingDirectoryNodes(ports.membership, index.key, respondents),
+    ...missingDirectoryNodes(ports.discovery, index.key, read),
     ...findings.flatMap((one) => (one.kind === "unknown" ? one.unreachable : [])),
   ]);
   return {

@@ -1,0 +1,82 @@
+/**
+ * Directory requests with a partial view. The state machine sees only the leaf set, so a request runs on a
+ * directory node of its key, which a lookup finds.
+ */
+import type * as v from "valibot";
+import { recordKinds } from "../../../core/directory/kinds/table.ts";
+import { directoryDefaults } from "../../../core/directory/protocol.ts";
+import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
+import type { Clock } from "../../../ports/clock.ts";
+import { forwardMethodsOf } from "../../../wire/cohort/directory.ts";
+import type { Frozen, Method, Peers } from "../../peers/peers.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
+
+export interface ForwarderPorts {
+  readonly clock: Clock;
+  readonly peers: Peers;
+  readonly discovery: Discovery;
+}
+
+export const forwarded = forwardMethodsOf(recordKinds, recordSchema);
+
+/** The next directory node also gets the request after this time. All requests are idempotent. */
+const hedgeMs = 150;
+const callTimeoutMs = 1_000;
+/** Enough to find live members behind many dead ones. */
+const nearestMax = 64;
+
+export interface Route {
+  /** The live directory nodes, in the order in which to try them. */
+  readonly nodes: readonly NodeId[];
+  /** The nodes that would store the record if all machines were up. */
+  readonly witnesses: readonly MemberRecord[];
+}
+
+/** Looks up a key's directory nodes. The route is empty if the lookup fails. */
+export async function routeTo({ discovery, peers }: ForwarderPorts, key: string): Promise<Route> {
+  const { directoryNodes: count } = directoryDefaults;
+  const nearest = (await discovery.nearest(key, nearestMax)) ?? [];
+  const live = nearest.filter(isUp).slice(0, count);
+  const nodes = live.map(({ id }) => id).sort((a, b) => Number(b === peers.self) - Number(a === peers.self));
+  return { nodes, witnesses: nearest.slice(0, count) };
+}
+
+/** Resolves with the first response from a node of the route. Rejects with ProblemError if none responds. */
+export function forward<Q extends v.GenericSchema, R extends v.GenericSchema>(
+  { clock, peers }: ForwarderPorts,
+  { nodes }: Route,
+  method: Method<Q, R>,
+  request: Frozen<v.InferInput<Q>>,
+): Promise<v.InferOutput<R>> {
+  const { promise, resolve, reject } = Promise.withResolvers<v.InferOutput<R>>();
+  const untried = [...nodes];
+  let failures = 0;
+  let cancelHedge = (): void => {};
+  const tryNext = (): void => {
+    cancelHedge();
+    if (failures === nodes.length) return reject(unreachableDirectory());
+    const node = untried.shift();
+    if (node === undefined) return;
+    cancelHedge = clock.at(clock.now() + hedgeMs + peers.leewayMs, tryNext);
+    peers.call(node, method, request, callTimeoutMs + peers.leewayMs).then(resolve, () => {
+      failures += 1;
+      tryNext();
+    });
+  };
+  tryNext();
+  return promise.finally(() => {
+    untried.length = 0;
+    cancelHedge();
+  });
+}
+
+export function unreachableDirectory(): ProblemError {
+  return new ProblemError({
+    code: "unreachable",
+    message: "this node cannot reach the directory nodes that the request needs",
+    next: "run the command again in a few seconds, or use another node",
+  });
+}
