@@ -17,6 +17,7 @@ import type { Requests } from "./requests/requests.ts";
 import { followingChannel } from "./endpoints/endpoints.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
+import { routingTag } from "../wire/membership/routing.ts";
 import { Modules } from "./modules.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
@@ -109,7 +110,7 @@ export class Agent implements NodeApi {
     await modules.promiseTable.outages.start();
     modules.runtimes.refresh();
     const handlers: TransportHandlers = {
-      datagram: (from, payload) => modules.membership.receiveDatagram(from, payload),
+      datagram: (from, payload) => this.#receiveDatagram(from, payload),
       post: (from, channel, payload) => this.#receivePost(from, channel, payload),
       call: async (from, method, payload) => modules.peers.receive(from, method, payload),
       open: (from, method, header, stream) => modules.peers.receiveStream(from, method, header, stream),
@@ -120,6 +121,7 @@ export class Agent implements NodeApi {
     const cached = await readableRecords(this.#ports, "members", memberRecordSchema);
     await modules.reachability.start([...cached.values()]);
     await modules.membership.resume([...cached.values()], this.#options.seeds, this.#options.joinAt);
+    if (modules.routing !== undefined) await modules.routing.start();
     modules.network?.open();
     this.#fleetChanged();
     modules.recovery.start();
@@ -157,6 +159,7 @@ export class Agent implements NodeApi {
     modules.promiseTable.close();
     modules.replication?.close();
     modules.reachability.close();
+    modules.routing?.close();
     modules.membership.close();
     await modules.turn.close();
     await modules.transport.close();
@@ -242,6 +245,7 @@ export class Agent implements NodeApi {
     // Give the transport time to send its response to the original machine's identity check.
     await pause(this.#ports.clock, responseFlushMs);
     this.#modules.reachability.close();
+    this.#modules.routing?.close();
     membership.close();
     groups.close();
     await transport.close();
@@ -263,9 +267,15 @@ export class Agent implements NodeApi {
     this.#fleetChanged();
   }
 
+  #receiveDatagram(from: Address | undefined, payload: Uint8Array): void {
+    const { routing, membership } = this.#modules;
+    if (routing !== undefined && payload[0] === routingTag) routing.receive(payload);
+    else membership.receiveDatagram(from, payload);
+  }
+
   #receivePost(from: NodeId, channel: string, payload: Uint8Array): void {
-    const { directory, following, membership, requests, turn } = this.#modules;
-    if (channel === datagramChannel) return membership.receiveDatagram(undefined, payload);
+    const { directory, following, requests, turn } = this.#modules;
+    if (channel === datagramChannel) return this.#receiveDatagram(undefined, payload);
     if (turn.isFull) return;
     try {
       if (requests.mail.receive(from, channel, payload)) return;

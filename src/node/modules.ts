@@ -28,6 +28,7 @@ import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
 import { PartialDiscovery } from "./fleet/discovery/partial-discovery.ts";
+import { AddressCache } from "./peers/address-cache.ts";
 import type { Group } from "./cohorts/group.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
@@ -118,6 +119,7 @@ export class Modules {
   readonly #subscriptions: CohortSubscriptions;
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
+  readonly routing: PartialDiscovery["routing"] | undefined;
 
   constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
     this.#agent = agent;
@@ -133,9 +135,12 @@ export class Modules {
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     this.transport = new RelayTransport({ ...metered, through: (id) => this.reachability.detourTo(id) });
     this.membership = this.#createMembership(metered, seed());
-    const peerPorts = { transport: this.transport, clock, fleet: this.membership };
+    const addresses = options.viewSize === undefined ? undefined : this.#createAddressCache(metered);
+    const peerPorts = { transport: this.transport, clock, fleet: this.membership, addresses };
     const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
-    const ports = (this.ports = { ...metered, discovery: this.#createDiscovery(metered) });
+    const discovery = this.#createDiscovery(metered, addresses, seed);
+    this.routing = discovery instanceof PartialDiscovery ? discovery.routing : undefined;
+    const ports = (this.ports = { ...metered, discovery });
     this.reachability = this.#createReachability(transport);
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
@@ -240,12 +245,23 @@ export class Modules {
   }
 
   #isSupportedByAll(version: number): boolean {
+    if (this.routing !== undefined) return this.ports.discovery.behind(version).length === 0;
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
   }
 
-  #createDiscovery(metered: AgentPorts): Discovery {
+  #createAddressCache(ports: AgentPorts): AddressCache {
+    const locate = async (id: string): Promise<unknown> => this.ports.discovery.locate(id);
+    return new AddressCache({ ...ports, locate, callFailed: (id) => this.membership.callFailed(id) });
+  }
+
+  #createDiscovery(metered: AgentPorts, addresses: AddressCache | undefined, seed: () => number): Discovery {
+    const { id, viewSize } = this.#options;
     const ports = { ...metered, membership: this.membership, peers: this.peers };
-    return this.#options.viewSize === undefined ? new FullDiscovery(ports) : new PartialDiscovery(ports);
+    if (viewSize === undefined || addresses === undefined) return new FullDiscovery(ports);
+    return new PartialDiscovery(
+      { ...ports, transport: this.transport, addresses },
+      { id, viewSize, seed: seed() },
+    );
   }
 
   #createMembership(ports: AgentPorts, seed: number): Membership {

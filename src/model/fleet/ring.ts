@@ -44,3 +44,47 @@ export function nearestOnRing(key: string, sortedIds: readonly NodeId[], count: 
     found.push(ringDistance(key, at(above)) <= ringDistance(key, at(below)) ? at(above++) : at(below--));
   return found;
 }
+
+/** Returns the ID at a position, which may lie beyond either end of the ring. */
+export function idAt(position: bigint): NodeId {
+  return BigInt.asUintN(128, position).toString(16).padStart(idDigits, "0");
+}
+
+export function byId(a: { readonly id: NodeId }, b: { readonly id: NodeId }): number {
+  return a.id < b.id ? -1 : Number(a.id > b.id);
+}
+
+/** Returns the size of a range as a share of the ring. */
+export function shareOf({ first, last }: IdRange): number {
+  return Number(positionOf(last) - positionOf(first) + 1n) / Number(ringSize);
+}
+
+/** Returns the clockwise arc between two IDs: two ranges if the arc wraps around. */
+export function rangesOfArc(first: NodeId, last: NodeId): IdRange[] {
+  return first <= last
+    ? [{ first, last }]
+    : [
+        { ...wholeRing, last },
+        { ...wholeRing, first },
+      ];
+}
+
+/** Divides a range into parts, each with the node that is nearest to all its IDs. `sorted` is not empty. */
+export function divideAmong<T extends { readonly id: NodeId }>(
+  range: IdRange,
+  sorted: readonly T[],
+): [T, IdRange][] {
+  const at = (index: number): T => sorted.at(index % sorted.length) as T;
+  const unwrapped = (index: number): bigint =>
+    positionOf(at(index).id) + BigInt(Math.floor(index / sorted.length)) * ringSize;
+  const parts: [T, IdRange][] = [];
+  const end = positionOf(range.last);
+  let first = positionOf(range.first);
+  for (let index = sorted.findLastIndex(({ id }) => id <= range.first); first <= end; index++) {
+    const last = (unwrapped(index) + unwrapped(index + 1) - 1n) >> 1n;
+    if (last < first) continue;
+    parts.push([at(index), { first: idAt(first), last: idAt(last < end ? last : end) }]);
+    first = last + 1n;
+  }
+  return parts;
+}

@@ -10,6 +10,7 @@ import type { Clock } from "../../ports/clock.ts";
 import { TransportError, type Duplex, type PeerAddress, type Transport } from "../../ports/transport.ts";
 import { checkedAs, decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
+import type { AddressCache } from "./address-cache.ts";
 
 type Handler = (from: NodeId, payload: Uint8Array) => Promise<Uint8Array>;
 type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
@@ -17,6 +18,8 @@ type StreamHandler = (from: NodeId, header: Uint8Array, stream: Duplex) => void;
 export interface PeersPorts {
   readonly transport: Transport;
   readonly clock: Clock;
+  /** Present only with a partial view. */
+  readonly addresses?: AddressCache | undefined;
   /** The membership module's view of the fleet. */
   readonly fleet: {
     /** Returns a node's addresses. */
@@ -121,7 +124,9 @@ export class Peers {
       return checkedAs(method.response, await this.#callSelf(method.name, request.body, timeoutMs));
     const { transport, fleet } = this.#ports;
     const callOptions = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
-    const response = await transport.call(this.#locate(to), method.name, request.payload(), callOptions);
+    const response = await this.#reach(to, callOptions.timeoutMs, (peer) =>
+      transport.call(peer, method.name, request.payload(), callOptions),
+    );
     return decodeAs(method.response, response);
   }
 
@@ -137,9 +142,8 @@ export class Peers {
 
   async open(to: NodeId, name: string, header: unknown, timeoutMs: number): Promise<Duplex> {
     const { transport, fleet } = this.#ports;
-    return transport.open(this.#locate(to), name, encode(header), {
-      timeoutMs: timeoutMs + fleet.leewayMs(to),
-    });
+    const options = { timeoutMs: timeoutMs + fleet.leewayMs(to) };
+    return this.#reach(to, options.timeoutMs, (peer) => transport.open(peer, name, encode(header), options));
   }
 
   post(to: NodeId, channel: string, message: unknown): void {
@@ -149,9 +153,12 @@ export class Peers {
   /** Sends the same message to several nodes, encoding it once. */
   postEach(to: readonly NodeId[], channel: string, message: unknown): void {
     const payload = encode(message);
+    const { transport, fleet, addresses } = this.#ports;
+    const send = (peer: PeerAddress): void => transport.post(peer, channel, payload);
     for (const node of to) {
-      const peer = this.#ports.fleet.peer(node);
-      if (peer !== undefined) this.#ports.transport.post(peer, channel, payload);
+      const peer = fleet.peer(node);
+      if (addresses !== undefined) addresses.post(node, peer, payload.length, send);
+      else if (peer !== undefined) send(peer);
     }
   }
 
@@ -167,14 +174,24 @@ export class Peers {
     else handler(from, header, stream);
   }
 
-  #locate(to: NodeId): PeerAddress {
-    const peer = this.#ports.fleet.peer(to);
-    if (peer === undefined) {
-      throw new TransportError(`node ${to.slice(0, 8)} is not a known member of the fleet`, {
-        code: "unreachable",
-        peer: to,
+  /** Calls `use` with a node's addresses. A lookup outside a partial view gets `timeoutMs` of its own. */
+  #reach<T>(to: NodeId, timeoutMs: number, use: (peer: PeerAddress) => Promise<T>): Promise<T> {
+    const { fleet, addresses, clock } = this.#ports;
+    const unreachable = (why: string) =>
+      new TransportError(`node ${to.slice(0, 8)} ${why}`, { code: "unreachable", peer: to });
+    const attempt = (peer: PeerAddress | undefined): Promise<T> => {
+      if (peer === undefined) throw unreachable("is not a known member of the fleet");
+      if (addresses === undefined) return use(peer);
+      return use(peer).catch((error: unknown) => {
+        if (error instanceof TransportError && "peer" in error.info && error.info.code !== "remote")
+          addresses.callFailed(to);
+        throw error;
       });
-    }
-    return peer;
+    };
+    const known = fleet.peer(to) ?? addresses?.get(to);
+    if (known !== undefined || addresses === undefined) return attempt(known);
+    return withTimeout(clock, timeoutMs, addresses.locate(to), () =>
+      unreachable("was not found in time"),
+    ).then(attempt);
   }
 }

@@ -1,0 +1,127 @@
+/** The routing table, and the picture of the ring that the table and the leaf set give together. */
+import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
+import {
+  byId,
+  idAt,
+  positionOf,
+  rangesOfArc,
+  ringDistance,
+  ringSize,
+  shareOf,
+  wholeRing,
+  isInRange,
+  type IdRange,
+} from "../../model/fleet/ring.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { Contact, Neighbourhood } from "./protocol.ts";
+
+/** Below this view size the table is binary, or it would hold the whole of a small fleet. */
+const wideViewSize = 48;
+/** The table resolves this many bits of a key, which is enough for 10¹² nodes. */
+const bitsMax = 40n;
+
+export interface Ring {
+  readonly leafSet: readonly MemberRecord[];
+  /** The live members of the leaf set and the routing entries, sorted by ID. */
+  readonly contacts: readonly Contact[];
+  /** The IDs among which the leaf set lacks no member, as far as this node can tell. */
+  readonly span: readonly IdRange[];
+  /** Routing entries that are near enough for the leaf set, but are not in it. */
+  readonly missing: readonly Contact[];
+}
+
+export function isInSpan(key: string, { span }: Ring): boolean {
+  return span.some((range) => isInRange(key, range));
+}
+
+/** Estimates the number of live members from the density of the leaf set. */
+export function fleetSizeOf(ring: Ring): number {
+  const share = ring.span.reduce((sum, range) => sum + shareOf(range), 0);
+  return Math.max(1, (ring.contacts.filter(({ id }) => isInSpan(id, ring)).length - 1) / share);
+}
+
+export class RoutingTable {
+  /** False until this node has found its neighbours. Before that, its leaf set proves nothing. */
+  isJoined = false;
+  /** The live nodes nearest to each target, nearest first. */
+  readonly slots = new Map<string, readonly Contact[]>();
+  readonly #view: Neighbourhood;
+  readonly #viewSize: number;
+
+  constructor(view: Neighbourhood, viewSize: number) {
+    this.#view = view;
+    this.#viewSize = viewSize;
+  }
+
+  entries(): Contact[] {
+    return [...new Map([...this.slots.values()].flat().map((entry) => [entry.id, entry])).values()];
+  }
+
+  fill(target: string, nearest: readonly Contact[]): void {
+    const others = nearest.filter(({ id }) => id !== this.#view.self().id);
+    this.slots.set(target, others.slice(0, this.#viewSize < wideViewSize ? 1 : 2));
+  }
+
+  /** Returns true if a target has no entry, or several nodes probably lie between it and its entry. */
+  isStale(target: string, ring: Ring): boolean {
+    const [entry] = this.slots.get(target) ?? [];
+    return (
+      entry === undefined || Number(ringDistance(entry.id, target)) / Number(ringSize) > 3 / fleetSizeOf(ring)
+    );
+  }
+
+  /** Removes an entry, and returns the targets that it served. */
+  remove(id: NodeId): string[] {
+    const served = [...this.slots].filter(([, entries]) => entries.some((entry) => entry.id === id));
+    for (const [target, entries] of served)
+      this.slots.set(
+        target,
+        entries.filter((entry) => entry.id !== id),
+      );
+    return served.map(([target]) => target);
+  }
+
+  /** Returns the keys that need entries. Row r has 8 on each side, 16⁻ʳ of the ring apart. */
+  targets(ring: Ring): string[] {
+    const [bits, perSide] = this.#viewSize < wideViewSize ? [1n, 1n] : [4n, 8n];
+    const own = positionOf(this.#view.self().id);
+    const targets = new Set<string>();
+    for (let shift = bits, before = -1; shift <= bitsMax && targets.size > before; shift += bits) {
+      before = targets.size;
+      for (let step = -perSide; step <= perSide; step++) {
+        const target = idAt(own + step * (ringSize >> shift));
+        if (!isInSpan(target, ring)) targets.add(target);
+      }
+    }
+    return [...targets];
+  }
+
+  /** Returns the ring with up to `perSlot` entries for each target. The leaf set overrides an entry. */
+  ring(perSlot = 2): Ring {
+    const [self, leafSet] = [this.#view.self().id, this.#view.leafSet()];
+    const far = new Map<NodeId, Contact>();
+    for (const slot of this.slots.values())
+      for (const entry of slot.slice(0, perSlot)) far.set(entry.id, entry);
+    for (const { id } of leafSet) far.delete(id);
+    const contacts = [...leafSet.filter((one) => one.id === self || isUp(one)), ...far.values()].toSorted(
+      byId,
+    );
+    if (far.size === 0 && contacts.length <= this.#viewSize)
+      return { leafSet, contacts, span: [wholeRing], missing: [] };
+    const own = contacts.findIndex(({ id }) => id === self);
+    const missing: Contact[] = [];
+    const edge = (side: number): NodeId => {
+      let last = self;
+      for (let step = 1; step <= this.#viewSize / 2; step++) {
+        const next = contacts.at((own + side * step) % contacts.length) as Contact;
+        if (far.has(next.id)) {
+          missing.push(next);
+          break;
+        }
+        last = next.id;
+      }
+      return last;
+    };
+    return { leafSet, contacts, span: rangesOfArc(edge(-1), edge(1)), missing };
+  }
+}
