@@ -195,6 +195,10 @@ export class Agent implements NodeApi {
     return this.#modules.reachability.joinRefusal(alive + suspect, isWebSocketOnly);
   }
 
+  get peers(): Modules["peers"] {
+    return this.#modules.peers;
+  }
+
   get discovery(): Discovery {
     return this.#modules.ports.discovery;
   }
