@@ -46,7 +46,12 @@ export function updateBytes(update: Update): number {
 
 export class BroadcastQueue {
   readonly #entries = new Map<NodeId, Entry>();
+  readonly #accepts: (update: Update) => boolean;
   #order = 0;
+
+  constructor(accepts: (update: Update) => boolean = () => true) {
+    this.#accepts = accepts;
+  }
 
   get size(): number {
     return this.#entries.size;
@@ -54,6 +59,7 @@ export class BroadcastQueue {
 
   push(update: Update): void {
     const id = subjectOf(update);
+    if (!this.#accepts(update)) return this.drop(id);
     const isUrgent = update.kind !== "alive" || this.#entries.get(id)?.isUrgent === true;
     this.#entries.delete(id);
     if (this.#entries.size >= QUEUE_MAX) {

@@ -6,7 +6,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { updateBytes, type BroadcastQueue } from "./broadcast-queue.ts";
 import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, Update } from "./protocol.ts";
-import type { Roster } from "./roster.ts";
+import type { Notice, Roster } from "./roster.ts";
 import { retransmitLimit } from "./timing.ts";
 import type { View } from "./view.ts";
 
@@ -36,8 +36,23 @@ export class DatagramSender {
     const first = notice === undefined ? [] : [notice];
     const bytes = this.#options.datagramBytes - BODY_BYTES - (notice === undefined ? 0 : updateBytes(notice));
     const limit = retransmitLimit(this.#options.retransmitMult, view.presentCount + 1);
-    const updates = [...first, ...queue.take(bytes, limit, notice === undefined ? undefined : member)];
+    const wantsGossip = this.#options.viewSize === undefined || view.isNeighbour(member ?? "");
+    const gossip = wantsGossip ? queue.take(bytes, limit, notice === undefined ? undefined : member) : [];
+    const updates = [...first, ...gossip];
     if (body.kind === "gossip" && updates.length === 0) return;
+    outbox.push({ kind: "send", to: address, member, message: { ...body, from: roster.sender, updates } });
+  }
+
+  notify(notices: readonly Notice[]): void {
+    for (const { member, update } of notices) this.send(member.addresses[0] ?? "", member.id, { kind: "gossip" }, update);
+  }
+
+  /** Like `send`, but with this node's own record in place of gossip. */
+  sendWithSelf(address: string, member: NodeId, body: MessageBody): void {
+    const { roster, outbox } = this.#parts;
+    const { id, incarnation, status } = roster.self;
+    const own: Update = status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: roster.self };
+    const updates = [roster.noticeFor(member) ?? [], own].flat();
     outbox.push({ kind: "send", to: address, member, message: { ...body, from: roster.sender, updates } });
   }
 }

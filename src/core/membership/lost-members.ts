@@ -36,8 +36,8 @@ export class LostMembers {
     return first;
   }
 
-  drop(id: NodeId): void {
-    this.#members.delete(id);
+  drop(id: NodeId): boolean {
+    return this.#members.delete(id);
   }
 
   deadline(): Instant | undefined {

@@ -17,6 +17,7 @@ import { BroadcastQueue } from "./broadcast-queue.ts";
 import { LostMembers } from "./lost-members.ts";
 import { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
+import { PartialView } from "./partial-view.ts";
 import { Prober } from "./prober.ts";
 import { Outbox, type MembershipEffect, type MembershipInput, type Message } from "./protocol.ts";
 import { Roster } from "./roster.ts";
@@ -51,7 +52,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   readonly #options: MembershipOptions;
   readonly #rng: Rng;
   readonly #outbox = new Outbox();
-  readonly #queue = new BroadcastQueue();
+  readonly #queue: BroadcastQueue = new BroadcastQueue((update) => this.#partial?.isNews(update) ?? true);
   readonly #awareness: Awareness;
   readonly #view: View;
   readonly #roundTrips: RoundTrips;
@@ -59,6 +60,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   readonly #mailer: DatagramSender;
   readonly #prober: Prober;
   readonly #lost: LostMembers;
+  readonly #partial: PartialView | undefined;
   readonly #seeds = new Set<string>();
   #phase: Phase = "idle";
   #gossipAt: Instant = -Infinity;
@@ -96,10 +98,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       self,
     );
     this.#mailer = new DatagramSender({ ...shared, roster: this.#roster }, options);
-    this.#prober = new Prober(
-      { ...shared, roster: this.#roster, awareness: this.#awareness, mailer: this.#mailer, rng },
-      options,
-    );
+    const parts = { ...shared, roster: this.#roster, awareness: this.#awareness, mailer: this.#mailer, rng };
+    this.#prober = new Prober(parts, options);
+    this.#partial = options.viewSize === undefined ? undefined : new PartialView(parts, options);
   }
 
   /** The local node's member record, as gossiped to other members. */
@@ -119,6 +120,32 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   members(): MemberRecord[] {
     const others = Array.from(this.#view.all(), ({ record }) => record);
     return [this.self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1));
+  }
+
+  /** Returns `members` without those that only a subscription keeps. */
+  leafSet(): MemberRecord[] {
+    return this.members().filter(({ id }) => id === this.self.id || this.#view.isNeighbour(id));
+  }
+
+  /** Rises with each change of `members` or `leafSet`, apart from changes of `self`. */
+  get version(): number {
+    return this.#view.version;
+  }
+
+  /** False until a node with a partial view has found its true neighbours. */
+  get hasConverged(): boolean {
+    return this.#partial?.leafSet.hasConverged ?? true;
+  }
+
+  /** Returns whether a member with this ID would be a neighbour. */
+  covers(id: NodeId): boolean {
+    return this.#partial?.leafSet.covers(id) ?? true;
+  }
+
+  /** Returns whether a subscribed ID still awaits a completed lookup. */
+  isPending(id: NodeId): boolean {
+    if (this.member(id) !== undefined || this.#roster.isBanned(id)) return false;
+    return this.#partial?.subscriptions.isResolved(id) === false;
   }
 
   member(id: NodeId): MemberRecord | undefined {
@@ -187,6 +214,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       this.#view.presentCount > 0 ? this.#pushPullAt : Infinity,
       this.#roster.hasDead ? this.#reconnectAt : Infinity,
       this.#lost.deadline() ?? Infinity,
+      this.#partial?.deadline() ?? Infinity,
       this.#seeds.size > 0 ? this.#joinAt : Infinity,
     );
   }
@@ -205,6 +233,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         return;
       case "remember":
         for (const { id, address } of input.members) this.#roster.markLost(id, address, now);
+        // The subscribers among these members register again at once.
+        for (const member of input.members) this.#partial?.subscriptions.send(member, false, 0);
         return;
       case "shut-out":
         for (const id of input.ids) this.#roster.ban(id, now);
@@ -214,7 +244,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         this.#phase = "leaving";
         this.#leftBy = now + this.#options.leaveTimeoutMs;
         this.#seeds.clear();
-        return this.#roster.announceLeave();
+        this.#roster.announceLeave();
+        return this.#partial?.subscriptions.tick(now);
       case "update-meta":
         return this.#roster.announceMeta(input.meta);
       case "update-addresses":
@@ -225,9 +256,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       case "push-pull-response":
         return this.#handleState(input, now);
       case "stream-probe-result":
-        return this.#prober.onStreamProbeResult(input.member, input.outcome);
+        return this.#prober.onStreamProbeResult(input.member, input.outcome, now);
       default:
-        return unreachable(input);
+        return this.#partial?.handle(input, now);
     }
   }
 
@@ -275,9 +306,12 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         this.#extraPushPull(message.from.address, message.from.id, now);
       }
     }
-    const isStranger = this.#view.get(message.from.id) === undefined;
-    if (isStranger && this.#phase === "running") {
-      this.#extraPushPull(message.from.address, message.from.id, now);
+    this.#partial?.onDatagram(from, message, now);
+    const { id, address } = message.from;
+    if (!this.#view.isNeighbour(id) && this.#phase === "running") {
+      if (this.#partial?.leafSet.isRepairing !== true) this.#extraPushPull(address, id, now);
+      const isOutside = message.kind === "ack" && !this.covers(id) && this.#view.get(id) === undefined;
+      if (isOutside && this.#lost.drop(id)) this.#outbox.event({ kind: "member-given-up", id });
     }
     this.#handleBody(from, message, now);
   }
@@ -302,6 +336,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       case "ping-req":
         return this.#prober.onPingRequest(message, { id: message.from.id, address: from }, now);
       case "gossip":
+      case "subscription":
+      case "subscribers":
         return;
       default:
         return unreachable(message);
@@ -320,14 +356,15 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         reason: "the message has this node's ID as its sender",
       });
     } else {
-      const notices = this.#roster.applyState(input.state, now);
-      for (const { member, update } of notices) {
-        this.#mailer.send(member.addresses[0] ?? "", member.id, { kind: "gossip" }, update);
+      if (this.#partial === undefined) this.#mailer.notify(this.#roster.applyState(input.state, now));
+      else this.#partial.merge(input.state, now);
+      if (input.kind === "push-pull-response") {
+        this.#seeds.clear();
+        this.#partial?.leafSet.onResponse(input.state.from.id);
       }
-      if (input.kind === "push-pull-response") this.#seeds.clear();
     }
     if (input.kind === "push-pull-request") {
-      const state = this.#roster.fullState(now);
+      const state = this.#partial?.leafSet.response(input.state, now) ?? this.#roster.fullState(now);
       this.#outbox.push({ kind: "push-pull-reply", requestId: input.requestId, state });
     }
   }
@@ -336,6 +373,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     if (this.#phase === "running") {
       this.#prober.tick(now, true);
       this.#roster.expire(now);
+      this.#partial?.tick(now);
+      this.#prober.beginRequested(now);
       this.#join(now);
       this.#exchangeState(now);
       this.#reconnect(now);
@@ -408,12 +447,13 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   #extraPushPull(address: string, member: NodeId, now: Instant): void {
-    if (now < this.#extraPushPullAt) return;
+    if (now < this.#extraPushPullAt || !this.covers(member)) return;
     this.#extraPushPullAt = now + EXTRA_PUSH_PULL_MS;
     this.#pushPull(address, member, now);
   }
 
   #pushPull(to: string, member: NodeId | undefined, now: Instant): void {
-    this.#outbox.push({ kind: "push-pull", to, member, state: this.#roster.fullState(now) });
+    const state = this.#partial?.leafSet.request() ?? this.#roster.fullState(now);
+    this.#outbox.push({ kind: "push-pull", to, member, state });
   }
 }

@@ -70,6 +70,8 @@ export interface MembershipOptions {
   readonly lostIntervalMs: number;
   /** Maximum time that a leaving node gossips its leave message. */
   readonly leaveTimeoutMs: number;
+  /** The size of the leaf set of a partial view, an even number. Undefined if the node keeps all members. */
+  readonly viewSize?: number | undefined;
 }
 
 /** Defaults for a LAN. MembershipOptions describes the trade-offs. */

@@ -46,7 +46,12 @@ const EXTRA_PERIOD_SHARE = 0.02;
 /** A probe may start up to half a period early, but at most once in this many periods. */
 const LARGE_ADVANCE_PERIODS = 10;
 
+/** Maximum number of probes that run beside the regular one. Further requests wait. */
+const EXTRA_PROBES_MAX = 64;
+
 interface Probe {
+  /** The evidence stamp of a reported death, which this probe confirms by failing. */
+  reportedDeath: number | undefined;
   readonly id: NodeId;
   readonly incarnation: number;
   readonly sequence: number;
@@ -83,11 +88,17 @@ export interface ProberParts {
   readonly rng: Rng;
 }
 
+function deadlineOf(probe: Probe): Instant {
+  return probe.stage === "direct" ? probe.pingEndsAt : probe.endsAt;
+}
+
 export class Prober {
   readonly #parts: ProberParts;
   readonly #options: MembershipOptions;
   readonly #relays = new Map<number, Relay>();
   #probe: Probe | undefined;
+  /** The probes that `View.probeNow` has requested. They do not affect local health or the probe period. */
+  readonly #extra = new Map<NodeId, Probe>();
   /** The last probe that ended with an indirect ack. The direct ack may still arrive. */
   #lastIndirect: Pick<Probe, "id" | "sequence"> | undefined;
   #nextAt: Instant = 0;
@@ -119,6 +130,8 @@ export class Prober {
   restart(now: Instant): void {
     if (this.#probe !== undefined) this.#parts.view.probeSoon(this.#probe.id);
     this.#probe = undefined;
+    for (const { id, reportedDeath } of this.#extra.values()) this.#parts.view.probeNow(id, reportedDeath);
+    this.#extra.clear();
     this.#relays.clear();
     this.#parts.roundTrips.interrupt();
     this.#nextAt = now;
@@ -126,9 +139,9 @@ export class Prober {
 
   deadline(): Instant | undefined {
     let earliest = Infinity;
-    if (this.#probe !== undefined) {
-      earliest = this.#probe.stage === "direct" ? this.#probe.pingEndsAt : this.#probe.endsAt;
-    } else if (this.#parts.view.presentCount > 0) earliest = this.#nextAt;
+    if (this.#probe !== undefined) earliest = deadlineOf(this.#probe);
+    else if (this.#parts.view.presentCount > 0) earliest = this.#nextAt;
+    for (const probe of this.#extra.values()) earliest = Math.min(earliest, deadlineOf(probe));
     for (const relay of this.#relays.values()) earliest = Math.min(earliest, relay.nackAt);
     return earliest === Infinity ? undefined : earliest;
   }
@@ -136,12 +149,33 @@ export class Prober {
   /** Handles all due timers. Starts new probes only if `isProbing` is true. */
   tick(now: Instant, isProbing: boolean): void {
     this.#nackOverdue(now);
-    const probe = this.#probe;
-    if (probe !== undefined) {
-      if (probe.stage === "direct" && now >= probe.pingEndsAt) this.#probeIndirectly(probe);
-      if (now >= probe.endsAt) this.#conclude(probe, now);
-    }
+    if (this.#probe !== undefined) this.#advance(this.#probe, now);
+    for (const probe of this.#extra.values()) this.#advance(probe, now);
     if (this.#probe === undefined && isProbing && now >= this.#nextAt) this.#begin(now);
+  }
+
+  /** Starts the requested probes. Each introduces this node to a neighbour, which may not know it yet. */
+  beginRequested(now: Instant): void {
+    const { view } = this.#parts;
+    for (const [id, reportedDeath] of view.requested) {
+      if (this.#extra.size >= EXTRA_PROBES_MAX) return;
+      view.requested.delete(id);
+      const member = view.get(id);
+      if (member === undefined) continue;
+      const probe = this.#extra.get(id) ?? this.#create(member, now, !member.isRemote);
+      probe.reportedDeath ??= reportedDeath;
+      this.#extra.set(id, probe);
+    }
+  }
+
+  #advance(probe: Probe, now: Instant): void {
+    if (probe.stage === "direct" && now >= probe.pingEndsAt) this.#probeIndirectly(probe);
+    if (now >= probe.endsAt) this.#conclude(probe, now);
+  }
+
+  #withSequence(sequence: number): Probe | undefined {
+    if (this.#probe?.sequence === sequence) return this.#probe;
+    return this.#extra.values().find((probe) => probe.sequence === sequence);
   }
 
   /**
@@ -174,18 +208,20 @@ export class Prober {
   onAck(sequence: number, from: NodeId, now: Instant): void {
     this.#parts.roundTrips.onAck(from, sequence, now);
     const relay = this.#relays.get(sequence);
+    const probe = this.#withSequence(sequence);
     if (relay !== undefined) {
       this.#relays.delete(sequence);
       this.#parts.mailer.send(relay.askerAddress, relay.asker, {
         kind: "ack",
         sequence: relay.askerSequence,
       });
-    } else if (this.#probe?.sequence === sequence) this.#succeed(this.#probe, from);
+    } else if (probe !== undefined) this.#succeed(probe, from, now);
     else if (this.#lastIndirect?.sequence === sequence && this.#lastIndirect.id === from) this.#reached(from);
   }
 
   onNack(sequence: number): void {
-    if (this.#probe?.sequence === sequence) this.#probe.nacks += 1;
+    const probe = this.#withSequence(sequence);
+    if (probe !== undefined) probe.nacks += 1;
   }
 
   onPingRequest(
@@ -208,19 +244,21 @@ export class Prober {
     });
   }
 
-  onStreamProbeResult(member: NodeId, outcome: StreamProbeOutcome): void {
+  onStreamProbeResult(member: NodeId, outcome: StreamProbeOutcome, now: Instant): void {
     if (outcome === "answered") this.#reached(member);
-    if (this.#probe?.id !== member) return;
-    if (outcome === "answered") this.#succeed(this.#probe, member);
+for (const probe of [this.#probe, this.#extra.get(member)]) {
+    if (probe?.id !== member) continue;
+    if (outcome === "answered") this.#succeed(probe, member, now);
     // An accepted or refused connection proves that the machine is up, whatever happens afterwards.
-    else if (outcome !== "timeout") this.#probe.stream = outcome;
+    else if (outcome !== "timeout") probe.stream = outcome;
     // A timeout that arrives before the indirect stage belongs to an earlier probe.
-    else if (this.#probe.stream === "pending" && this.#probe.stage === "indirect")
-      this.#probe.stream = outcome;
+    else if (probe.stream === "pending" && probe.stage === "indirect")
+      probe.stream = outcome;
+}
   }
 
   #begin(now: Instant): void {
-    const { view, awareness, roundTrips } = this.#parts;
+    const { view, awareness } = this.#parts;
     const periodMs = awareness.scaled(this.#options.probeIntervalMs);
     // If another member's ping started this probe early, lengthen the period slightly, so that the same
     // member's ping arrives before the local timer in the next period too.
@@ -228,14 +266,19 @@ export class Prober {
       now + periodMs + (this.#wokenBy === undefined ? 0 : this.#options.probeIntervalMs * EXTRA_PERIOD_SHARE);
     const member = view.nextProbed(this.#wokenBy);
     this.#wokenBy = undefined;
-    if (member === undefined) return;
+    if (member !== undefined) this.#probe = this.#create(member, now, false);
+  }
+
+  #create(member: Member, now: Instant, withSelf: boolean): Probe {
+    const { awareness, roundTrips } = this.#parts;
     const { id, incarnation, addresses } = member.record;
     const { pingTimeoutMs, probeTimeoutMs } = this.#options;
     const leewayMs = roundTrips.leewayMs(id);
-    this.#probe = {
+    return {
+      reportedDeath: undefined,
       id,
       incarnation,
-      sequence: this.#ping(addresses[0] ?? "", id, now),
+      sequence: this.#ping(addresses[0] ?? "", id, now, withSelf),
       pingTimeoutMs: pingTimeoutMs + leewayMs,
       // Local health scales only the base timeout, not `leewayMs`, because local health does not affect the
       // network delay.
@@ -251,10 +294,10 @@ export class Prober {
   }
 
   /** Returns the ping's sequence number. */
-  #ping(address: string, id: NodeId, now: Instant): number {
+  #ping(address: string, id: NodeId, now: Instant, withSelf = false): number {
     const sequence = this.#nextSequence();
     this.#parts.roundTrips.onPing(id, sequence, now);
-    this.#parts.mailer.send(address, id, { kind: "ping", target: id, sequence });
+    this.#parts.mailer[withSelf ? "sendWithSelf" : "send"](address, id, { kind: "ping", target: id, sequence });
     return sequence;
   }
 
@@ -291,13 +334,12 @@ export class Prober {
       probe.endsAt = now + STREAM_WAIT_MS;
       return;
     }
-    this.#probe = undefined;
     // After a failed probe, start the next one immediately.
-    this.#nextAt = now;
-    const { awareness, roster } = this.#parts;
+    if (probe === this.#probe) this.#nextAt = now;
+    const { view, roster } = this.#parts;
     // A relay that gets no ack sends a nack, so missing nacks suggest a problem on the local node. Without
     // relays, every failed probe counts against local health (Lifeguard 4.1).
-    awareness.adjust(probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
+    this.#end(probe, probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
     const isMachineUp = probe.stream === "refused" || probe.stream === "accepted";
     // If an outbound-only node gets no nack, its own link is probably congested or down. The member then gets
     // the grace period too.
@@ -306,17 +348,28 @@ export class Prober {
       { id: probe.id, incarnation: probe.incarnation },
       isMachineUp || isInconclusive ? "refused" : "timeout",
       now,
+      probe.reportedDeath,
     );
+    const member = view.get(probe.id);
+    if (member?.isRemote === true && member.suspicion?.reason === "timeout") view.probeNow(probe.id);
   }
 
-  #succeed(probe: Probe, from: NodeId): void {
-    const { view, awareness, outbox } = this.#parts;
+  #end(probe: Probe, healthChange: number): void {
+    if (probe !== this.#probe) return void this.#extra.delete(probe.id);
+    this.#probe = undefined;
+    this.#parts.awareness.adjust(healthChange);
+  }
+
+  #succeed(probe: Probe, from: NodeId, now: Instant): void {
+    const { view, roster, outbox } = this.#parts;
     const { id } = probe;
     if (from === id) this.#reached(id);
     else this.#lastIndirect = probe;
-    this.#probe = undefined;
-    awareness.adjust(-1);
+    this.#end(probe, -1);
     const member = view.get(id);
+    // This node never gossips its verdict on a remote member, so it may withdraw the verdict by itself.
+    if (member?.isRemote === true && ["suspect", "dead"].includes(member.record.status))
+      roster.markAlive(member, member.record, now);
     if (member === undefined || from === id) return;
     const wasCutOff = isCutOff(member);
     const probes = (member.detour?.probes ?? 0) + 1;

@@ -57,14 +57,30 @@ export type MessageBody =
        */
       readonly pingTimeoutMs: number;
     }
-  | { readonly kind: "gossip" };
+  | { readonly kind: "gossip" }
+  /** The sender's side of a subscription. `digest` identifies its copy of the receiver's record. */
+  | {
+      readonly kind: "subscription";
+      readonly isReply: boolean;
+      readonly isWanted: boolean;
+      readonly digest: number;
+      readonly intervalMs: number;
+    }
+  /** Asks the receiver to report changes of the sender's status to these nodes. */
+  | { readonly kind: "subscribers"; readonly subscribers: readonly Sender[] };
 
 /** A datagram. Any datagram may carry gossip. */
 export type Message = MessageBody & { readonly from: Sender; readonly updates: readonly Update[] };
 
+/** The IDs clockwise from `first` to `last`, both included. An arc may wrap around. */
+export type Arc = readonly [first: NodeId, last: NodeId];
+
 /** Full state, exchanged over a stream. */
 export interface FullState {
   readonly from: Sender;
+  /** With a partial view, a request lists the records that its sender has, and the arc that it needs. */
+  readonly digests?: readonly number[];
+  readonly arc?: Arc;
   readonly members: readonly {
     readonly record: MemberRecord;
     /** For a suspect or dead member: the `evidence` counter of the suspicion (see `Update`). */
@@ -85,7 +101,19 @@ export interface FullState {
  */
 export type StreamProbeOutcome = "answered" | "accepted" | "refused" | "timeout";
 
+/** Inputs that a node with a full view ignores. */
+export type PartialViewInput =
+  /** Gives a simulated node its true neighbours before `start`, without any message or event. */
+  | { readonly kind: "preload"; readonly members: readonly MemberRecord[] }
+  /** Offers members to the leaf set. */
+  | { readonly kind: "introduce"; readonly members: readonly MemberRecord[] }
+  /** Replaces the IDs that this node subscribes to. */
+  | { readonly kind: "subscribe"; readonly ids: readonly NodeId[] }
+  | { readonly kind: "located"; readonly id: NodeId; readonly member: MemberRecord | undefined }
+  | { readonly kind: "call-failed"; readonly id: NodeId };
+
 export type MembershipInput =
+  | PartialViewInput
   | { readonly kind: "start" }
   | { readonly kind: "timeout" }
   | { readonly kind: "datagram"; readonly from: string; readonly message: Message }
@@ -135,12 +163,14 @@ export type MembershipEffect =
       readonly addresses: readonly string[];
       readonly timeoutMs: number;
     }
+  /** Looks up a member. The result arrives as `located`. The driver does not report a failed lookup. */
+  | { readonly kind: "locate"; readonly id: NodeId }
   | { readonly kind: "event"; readonly event: MembershipEvent };
 
 /** Events for higher layers, the log and the API. Only `self-` events are about the local node. */
 export type MembershipEvent =
-  /** A member is new, or returned after being dead or having left. */
-  | { readonly kind: "member-joined"; readonly member: MemberRecord }
+  /** A member is new, or returned after being dead or having left, or has only entered a partial view. */
+  | { readonly kind: "member-joined"; readonly member: MemberRecord; readonly isNewToView?: true }
   | { readonly kind: "member-updated"; readonly member: MemberRecord }
   | {
       readonly kind: "member-suspected";
@@ -170,6 +200,8 @@ export type MembershipEvent =
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
   /** A member is no longer in this node's partial view. The event says nothing about its status. */
   | { readonly kind: "member-out-of-view"; readonly member: MemberRecord }
+  /** The lookup of a subscribed ID has completed without a result. */
+  | { readonly kind: "member-absent"; readonly id: NodeId }
   /** Pings have stopped for a member that was dropped from the member list earlier. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /**

@@ -20,6 +20,7 @@ import type { FullState, Outbox, Sender, SuspicionReason, Update } from "./proto
 import type { RoundTrips } from "./round-trips.ts";
 import { reasonOf, Suspicion } from "./suspicion.ts";
 import { suspicionTimeoutMs, type SuspicionBounds } from "./timing.ts";
+import { asAlive, isSameContent } from "./records.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
 export interface RosterParts {
@@ -130,6 +131,11 @@ export class Roster {
       return false;
     }
     const member = this.#parts.view.get(update.id);
+    if (member?.isRemote === true && update.kind !== "left") {
+      // A report about a remote member changes nothing until this node's own probe has failed.
+      if (isPresent(member)) this.#parts.view.probeNow(update.id, update.kind === "dead" ? update.evidence : undefined);
+      return false;
+    }
     if (member === undefined || update.incarnation < member.record.incarnation) return false;
     if (!isPresent(member)) return false;
     if (update.kind === "suspect") this.#applySuspect(member, update, now);
@@ -154,7 +160,7 @@ export class Roster {
       const known = this.#parts.view.get(record.id);
       const isGone = record.status === "dead" || record.status === "left";
       if (known === undefined && isGone) {
-        this.#remember(record, evidence, now - goneForMs, now);
+        this.remember(record, evidence, now - goneForMs, now);
       } else if (record.status === "alive") {
         this.#applyAlive(record, now);
         // This node may consider the member dead while the sender considers the member alive, as after a
@@ -167,7 +173,7 @@ export class Roster {
         known === undefined ||
         (isPresent(known) && record.incarnation >= known.record.incarnation)
       ) {
-        this.#applyAlive({ ...record, status: "alive" }, now);
+        this.#applyAlive(asAlive(record), now);
         this.#parts.view.probeSoon(record.id);
         const facts = { id: record.id, incarnation: record.incarnation, accuser: state.from.id, evidence };
         notices.push({ member: record, update: { kind: record.status, ...facts } });
@@ -181,11 +187,15 @@ export class Roster {
     accused: { readonly id: NodeId; readonly incarnation: number },
     reason: SuspicionReason,
     now: Instant,
+    reportedDeath?: number,
   ): void {
     const member = this.#parts.view.get(accused.id);
     if (member === undefined || !isPresent(member)) return;
     if (member.record.incarnation !== accused.incarnation) return;
     const facts = { kind: "suspect", ...accused, accuser: this.#self.id } as const;
+    // A refusal confirms a reported death only if the reporter's grace period has run out.
+    if (reportedDeath !== undefined && (reason === "timeout" || reasonOf(reportedDeath) === reason))
+      return this.#applyDead(member, { ...facts, kind: "dead", evidence: reportedDeath }, now);
     if (member.suspicion === undefined) {
       this.#suspect(member, { ...facts, evidence: reason === "timeout" ? 0 : 1 }, now);
       return;
@@ -226,12 +236,24 @@ export class Roster {
       const member = view.get(id);
       assert(member !== undefined && !isPresent(member), "M5: only dead and left members are gone");
       if (member.changedAt + this.#options.forgetAfterMs > now) continue;
-      this.#gone.delete(id);
-      view.remove(id);
-      this.#parts.queue.drop(id);
-      this.#parts.outbox.event({ kind: "member-forgotten", member: member.record });
+      this.remove(member, "member-forgotten");
       if (member.record.status === "dead") this.markLost(id, member.record.addresses[0] ?? "", now);
     }
+  }
+
+  /** Adds a member to a partial view. Unless it is listed as alive, it is a suspect with a grace period. */
+  admit(record: MemberRecord, isRemote: boolean, now: Instant): void {
+    this.#parts.view.addRecord(asAlive(record), now, isRemote);
+    this.#parts.outbox.event({ kind: "member-joined", member: record, isNewToView: true });
+    if (record.status !== "alive") this.accuse({ id: record.id, incarnation: record.incarnation }, "refused", now);
+  }
+
+  remove({ record }: Member, kind: "member-forgotten" | "member-out-of-view"): void {
+    this.#suspects.delete(record.id);
+    this.#gone.delete(record.id);
+    this.#parts.view.remove(record.id);
+    this.#parts.queue.drop(record.id);
+    this.#parts.outbox.event({ kind, member: record });
   }
 
   /** Registers a node that is not in the member list for periodic pings, in case it is still alive. */
@@ -259,7 +281,7 @@ export class Roster {
 
   fullState(now: Instant): FullState {
     const members: FullState["members"][number][] = [{ record: this.#self, evidence: 0, goneForMs: 0 }];
-    for (const member of this.#parts.view.all()) {
+    for (const member of this.#parts.view.neighbours()) {
       const evidence = member.suspicion?.evidence ?? member.evidence;
       const goneForMs = isPresent(member) ? 0 : Math.max(0, now - member.changedAt);
       members.push({ record: member.record, evidence, goneForMs });
@@ -271,16 +293,23 @@ export class Roster {
     const { view, queue, outbox } = this.#parts;
     const known = view.get(record.id);
     if (known === undefined) {
-      view.add({ record, changedAt: now, suspicion: undefined, evidence: 0, detour: undefined });
+      // A partial view takes new members only through `admit`.
+      if (this.#options.viewSize !== undefined) return false;
+      view.addRecord(record, now);
       queue.push({ kind: "alive", record });
       this.#hasTurnover = true;
       outbox.event({ kind: "member-joined", member: record });
       return false;
     }
-    if (record.incarnation <= known.record.incarnation) return false;
+    return record.incarnation > known.record.incarnation && this.markAlive(known, record, now);
+  }
+
+  /** Replaces a member's record whatever its incarnation. Returns true if the member was dead or had left. */
+  markAlive(known: Member, record: MemberRecord, now: Instant): boolean {
+    const { view, queue, outbox } = this.#parts;
     const before = known.record;
     const { suspicion } = known;
-    view.setRecord(known, { ...record, status: "alive" });
+    view.setRecord(known, asAlive(record));
     known.suspicion = undefined;
     this.#suspects.delete(record.id);
     this.#gone.delete(record.id);
@@ -382,9 +411,9 @@ export class Roster {
   }
 
   /** Records a member that was already dead or had left before this node joined. */
-  #remember(record: MemberRecord, evidence: number, changedAt: Instant, now: Instant): void {
+  remember(record: MemberRecord, evidence: number, changedAt: Instant, now: Instant): void {
     if (changedAt + this.#options.forgetAfterMs <= now) return;
-    this.#parts.view.add({ record, changedAt, suspicion: undefined, evidence, detour: undefined });
+    this.#parts.view.addRecord(record, changedAt, false, evidence);
     this.#gone.add(record.id);
   }
 
@@ -442,20 +471,13 @@ export class Roster {
   #suspicionBounds(id: NodeId): SuspicionBounds {
     const { suspicionMult, probeTimeoutMs, suspicionMaxFactor, suspicionConfirmations } = this.#options;
     const n = this.#parts.view.presentCount + 1;
-    const minMs = suspicionTimeoutMs(suspicionMult, n, probeTimeoutMs);
+    // No other node confirms the suspicion of a remote member, so several local probes must fail.
+    const isRemote = !this.#parts.view.isNeighbour(id);
+    const minMs = suspicionTimeoutMs(suspicionMult, n, probeTimeoutMs) * (isRemote ? 2 : 1);
     // Besides the suspect and the first accuser, n - 2 members are left to confirm.
-    const confirmationsWanted = n - 2 < suspicionConfirmations ? 0 : suspicionConfirmations;
+    const confirmationsWanted = isRemote || n - 2 < suspicionConfirmations ? 0 : suspicionConfirmations;
     // Allow time for the suspicion to reach the suspect and for its refutation to return.
     const leewayMs = this.#parts.roundTrips.leewayMs(id);
     return { minMs: minMs + leewayMs, maxMs: minMs * suspicionMaxFactor + leewayMs, confirmationsWanted };
   }
-}
-
-/** True when nothing but status and incarnation differs. Meta is compared field by field, in any order. */
-function isSameContent(a: MemberRecord, b: MemberRecord): boolean {
-  const content = ({ name, addresses, meta }: MemberRecord): string => {
-    const fields = Object.entries(meta).sort(([left], [right]) => (left < right ? -1 : 1));
-    return JSON.stringify([name, addresses, fields]);
-  };
-  return content(a) === content(b);
 }

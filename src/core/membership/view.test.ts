@@ -10,6 +10,7 @@ function viewOf(...letters: readonly string[]): View {
     const record = { id: letter.repeat(32), name: letter, addresses: [`${letter}:1`], incarnation: 0, meta };
     view.add({
       record: { ...record, status: "alive" },
+      isRemote: false,
       changedAt: 0,
       suspicion: undefined,
       evidence: 0,

@@ -1,7 +1,7 @@
 /**
- * The member list: all other nodes known to this node. Only this file decides which members are kept, sampled
- * and probed. The list is complete, not a partial view, because the directory and the cohorts depend on
- * knowing every node of the fleet.
+ * The member list: all other nodes known to this node. A *neighbour* is a member that this node probes in turn
+ * and gossips with. In a full view, every member is a neighbour. In a partial view, the neighbours are the leaf
+ * set, and the members that only a subscription keeps are *remote*.
  */
 import { assert } from "../../model/assert.ts";
 import { shuffled, type Rng } from "../rng.ts";
@@ -20,9 +20,10 @@ const URGENT_MAX = 64;
  */
 const STEADY_MEMBERS = 2;
 
-/** A member as this node sees it. Only View may replace `record`. */
+/** A member as this node sees it. Only View may replace `record` and `isRemote`. */
 export interface Member {
   record: MemberRecord;
+  isRemote: boolean;
   /** The local time of the member's last status change. */
   changedAt: Instant;
   /** Present exactly while the status is suspect. */
@@ -56,11 +57,17 @@ export function isCutOff({ detour }: Member): boolean {
 }
 
 /** Returns whether the member is alive or suspect. Only such members are probed, gossiped to and counted. */
-export function isPresent(member: Member): boolean {
+export function isPresent(member: Pick<Member, "record">): boolean {
   return member.record.status === "alive" || member.record.status === "suspect";
 }
 
 export class View {
+  /** Rises with each change of the list. */
+  version = 0;
+  /** Rises when a member enters, leaves, restarts or changes its status. */
+  statusVersion = 0;
+  /** Members to probe at once, beside the regular probes, each with the evidence stamp of a reported death. */
+  readonly requested = new Map<NodeId, number | undefined>();
   readonly #rng: Rng;
   readonly #members = new Map<NodeId, Member>();
   /** The members that remain to be probed in the current round. The next one is at the end of the array. */
@@ -83,43 +90,77 @@ export class View {
     const id = member.record.id;
     assert(!this.#members.has(id), "a member is added once");
     this.#members.set(id, member);
-    if (isPresent(member)) this.#present += 1;
+    this.#count(member, 1);
+    this.statusVersion += 1;
+    if (member.isRemote) return;
     // Inserting at a random position of the current round means that a new member is probed within two rounds
     // (SWIM 4.3).
     this.#round.splice(this.#rng.int(this.#round.length + 1), 0, id);
   }
 
+  addRecord(record: MemberRecord, changedAt: Instant, isRemote = false, evidence = 0): void {
+    this.add({ record, isRemote, changedAt, suspicion: undefined, evidence, detour: undefined });
+  }
+
   remove(id: NodeId): void {
     const member = this.#members.get(id);
-    if (member !== undefined && isPresent(member)) this.#present -= 1;
+    if (member !== undefined) this.#count(member, -1);
+    this.statusVersion += 1;
     this.#members.delete(id);
     this.#urgent.delete(id);
   }
 
   /** Replaces a member's record. */
   setRecord(member: Member, record: MemberRecord): void {
-    if (isPresent(member)) this.#present -= 1;
+    const { status, meta } = member.record;
+    if (status !== record.status || meta.life !== record.meta.life) this.statusVersion += 1;
+    this.#count(member, -1);
     member.record = record;
-    if (isPresent(member)) this.#present += 1;
+    this.#count(member, 1);
+  }
+
+  setRemote(member: Member, isRemote: boolean): void {
+    this.statusVersion += 1;
+    this.#count(member, -1);
+    member.isRemote = isRemote;
+    this.#count(member, 1);
+  }
+
+  #count(member: Member, change: number): void {
+    this.version += 1;
+    if (isPresent(member) && !member.isRemote) this.#present += change;
+  }
+
+  isNeighbour(id: NodeId): boolean {
+    return this.#members.get(id)?.isRemote === false;
+  }
+
+  neighbours(): Member[] {
+    return [...this.#members.values()].filter(({ isRemote }) => !isRemote);
   }
 
   all(): IterableIterator<Member> {
     return this.#members.values();
   }
 
-  /** The number of alive and suspect members, excluding the local node. */
+  /** The number of alive and suspect neighbours. */
   get presentCount(): number {
     return this.#present;
   }
 
   /** Queues the member for a priority probe. */
   probeSoon(id: NodeId): void {
-    if (this.#urgent.size < URGENT_MAX) this.#urgent.add(id);
+    if (this.#members.get(id)?.isRemote === true) this.probeNow(id);
+    else if (this.#urgent.size < URGENT_MAX) this.#urgent.add(id);
   }
 
-  /** Returns a random sample of up to `count` distinct members that satisfy `accepts`. */
+  probeNow(id: NodeId, reportedDeath = this.requested.get(id)): void {
+    this.requested.set(id, reportedDeath);
+  }
+
+  /** Returns a random sample of up to `count` distinct neighbours that satisfy `accepts`. */
   sample(count: number, accepts: (member: Member) => boolean): Member[] {
-    const candidates = [...this.#members.values()].filter(accepts);
+    const candidates = this.neighbours().filter(accepts);
     return shuffled(candidates, this.#rng).slice(0, count);
   }
 
@@ -159,7 +200,7 @@ export class View {
         const member = this.#members.get(id);
         if (member !== undefined && isPresent(member)) return member;
       }
-      const ids = [...this.#members.keys()];
+      const ids = this.neighbours().map(({ record }) => record.id);
       this.#round = ids.length <= STEADY_MEMBERS ? ids : shuffled(ids, this.#rng);
     }
     return undefined;

@@ -33,6 +33,8 @@ export type Availability = (typeof availabilities)[number];
 export const usualBlocks = 2_048;
 /** Maximum number of host networks that a node gossips. */
 export const gossipedNetworksMax = 8;
+/** Maximum number of subscribers to which a node with a partial view pushes its record. Others poll. */
+export const subscribersMax = 4_096;
 
 /**
  * Coarse hints about a node, by which the leader filters nodes before requesting offers. Keep this type

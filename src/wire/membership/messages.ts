@@ -5,6 +5,7 @@ import {
   memberConditions,
   memberStatuses,
   gossipedNetworksMax,
+  subscribersMax,
 } from "../../model/fleet/member.ts";
 import { countSchema, idSchema, millisSchema, nameSchema } from "../schemas/scalars.ts";
 import { outagesSchema } from "../schemas/outages.ts";
@@ -112,10 +113,25 @@ export const membershipMessageSchema = v.variant("kind", [
     pingTimeoutMs: millisSchema,
   }),
   v.object({ ...envelope, kind: v.literal("gossip") }),
+  v.object({
+    ...envelope,
+    kind: v.literal("subscription"),
+    isReply: v.boolean(),
+    isWanted: v.boolean(),
+    digest: countSchema,
+    intervalMs: v.pipe(countSchema, v.maxValue(86_400_000)),
+  }),
+  v.object({
+    ...envelope,
+    kind: v.literal("subscribers"),
+    subscribers: v.pipe(v.array(senderSchema), v.maxLength(subscribersMax)),
+  }),
 ]);
 
 export const fullStateSchema = v.object({
   from: senderSchema,
+  digests: v.exactOptional(v.pipe(v.array(countSchema), v.maxLength(8_192))),
+  arc: v.exactOptional(v.tuple([idSchema, idSchema])),
   members: v.pipe(
     v.array(
       v.object({

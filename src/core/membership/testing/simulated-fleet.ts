@@ -288,10 +288,21 @@ export class SimulatedFleet {
           this.feed(node, { kind: "stream-probe-result", member: effect.member, outcome: "timeout" }),
         );
         return;
+      case "locate":
+        this.at(2, () => this.feed(node, { ...effect, kind: "located", member: this.#lookUp(node, effect.id) }));
+        return;
       case "event":
         node.events.push({ at: this.now, event: effect.event });
         return;
     }
+  }
+
+  /** Stands in for a lookup: returns the record that a reachable neighbour of `id` has. */
+  #lookUp(from: SimulatedNode, id: string): MemberRecord | undefined {
+    return this.nodes
+      .filter((node) => node.state === "running" && !this.#cuts.has(`${from.id}>${node.id}`))
+      .find(({ machine }) => machine.covers(id) && machine.member(id) !== undefined)
+      ?.machine.member(id);
   }
 
   #transmit(from: SimulatedNode, address: string, deliver: (to: SimulatedNode) => void): void {
