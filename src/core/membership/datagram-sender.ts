@@ -44,14 +44,16 @@ export class DatagramSender {
   }
 
   notify(notices: readonly Notice[]): void {
-    for (const { member, update } of notices) this.send(member.addresses[0] ?? "", member.id, { kind: "gossip" }, update);
+    for (const { member, update } of notices)
+      this.send(member.addresses[0] ?? "", member.id, { kind: "gossip" }, update);
   }
 
   /** Like `send`, but with this node's own record in place of gossip. */
   sendWithSelf(address: string, member: NodeId, body: MessageBody): void {
     const { roster, outbox } = this.#parts;
     const { id, incarnation, status } = roster.self;
-    const own: Update = status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: roster.self };
+    const own: Update =
+      status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: roster.self };
     const updates = [roster.noticeFor(member) ?? [], own].flat();
     outbox.push({ kind: "send", to: address, member, message: { ...body, from: roster.sender, updates } });
   }

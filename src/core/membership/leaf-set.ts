@@ -108,7 +108,9 @@ export class LeafSet {
   #trim(): void {
     const { view } = this.#parts;
     const members = view.neighbours();
-    const all = this.#clockwise(members.flatMap(({ record }) => (record.status === "alive" ? record.id : [])));
+    const all = this.#clockwise(
+      members.flatMap(({ record }) => (record.status === "alive" ? record.id : [])),
+    );
     const arc = this.#arcOf(all);
     for (const member of members) if (!isOnArc(member.record.id, arc)) this.#drop(member);
     // The nearest dead are witnesses for the directory. The newest stay so that old state cannot revive them.

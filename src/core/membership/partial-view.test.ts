@@ -19,7 +19,10 @@ class Ring extends SimulatedFleet {
 
   preloaded(): this {
     for (const node of this.running) {
-      this.feed(node, { kind: "preload", members: this.neighboursOf(node).map(({ machine }) => machine.self) });
+      this.feed(node, {
+        kind: "preload",
+        members: this.neighboursOf(node).map(({ machine }) => machine.self),
+      });
       this.feed(node, { kind: "start" });
     }
     return this;
@@ -27,7 +30,8 @@ class Ring extends SimulatedFleet {
 
   neighboursOf(node: SimulatedNode, ring = this.running): SimulatedNode[] {
     const own = ring.indexOf(node);
-    const steps = (index: number): number => Math.min(Math.abs(index - own), ring.length - Math.abs(index - own));
+    const steps = (index: number): number =>
+      Math.min(Math.abs(index - own), ring.length - Math.abs(index - own));
     return ring.filter((_, index) => index !== own && steps(index) <= this.#viewSize / 2);
   }
 
@@ -41,7 +45,7 @@ class Ring extends SimulatedFleet {
   }
 
   expectCorrectWithin(ms: number): void {
-    for (const end = this.now + ms; this.now < end && this.wrong().length > 0; ) this.run(250);
+    for (const end = this.now + ms; this.now < end && this.wrong().length > 0;) this.run(250);
     expect(this.wrong()).toEqual([]);
   }
 
@@ -49,11 +53,17 @@ class Ring extends SimulatedFleet {
   subscribedPair(): readonly [SimulatedNode, SimulatedNode] {
     const ring = this.running;
     const at = this.rng.int(ring.length);
-    const [subscriber, member] = [defined(ring[at], "a node"), defined(ring.at(at - (ring.length >> 1)), "a node")];
+    const [subscriber, member] = [
+      defined(ring[at], "a node"),
+      defined(ring.at(at - (ring.length >> 1)), "a node"),
+    ];
     expect(this.statusAt(subscriber, member)).toBeUndefined();
     this.feed(subscriber, { kind: "subscribe", ids: [member.id] });
     this.run(500 + this.rng.int(500));
-    expect([this.statusAt(subscriber, member), this.statusAt(member, subscriber)]).toEqual(["alive", "alive"]);
+    expect([this.statusAt(subscriber, member), this.statusAt(member, subscriber)]).toEqual([
+      "alive",
+      "alive",
+    ]);
     return [subscriber, member];
   }
 
@@ -137,19 +147,22 @@ describe.each(seeds(1, 20))("leaf sets, seed %d", (seed) => {
   });
 });
 
-test.each([10, 48])("with a leaf set of %d, a subscriber learns of a death within 2 s at the median", (size) => {
-  const times = seeds(1, 10).flatMap((seed) => {
-    const ring = new Ring(seed, size + 20, size).preloaded();
-    return Array.from({ length: 5 }, () => {
-      const [subscriber, member] = ring.subscribedPair();
-      ring.powerOff(member);
-      return ring.msUntil(subscriber, member, "dead");
+test.each([10, 48])(
+  "with a leaf set of %d, a subscriber learns of a death within 2 s at the median",
+  (size) => {
+    const times = seeds(1, 10).flatMap((seed) => {
+      const ring = new Ring(seed, size + 20, size).preloaded();
+      return Array.from({ length: 5 }, () => {
+        const [subscriber, member] = ring.subscribedPair();
+        ring.powerOff(member);
+        return ring.msUntil(subscriber, member, "dead");
+      });
     });
-  });
-  times.sort((a, b) => a - b);
-  console.log("TIMES", times[times.length >> 1], times.at(-1));
-  expect(times[times.length >> 1]).toBeLessThan(2_000);
-}, rounds(5_000, 60_000));
+    times.sort((a, b) => a - b);
+    expect(times[times.length >> 1]).toBeLessThan(2_000);
+  },
+  rounds(5_000, 60_000),
+);
 
 describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
   function subscribed(): readonly [Ring, SimulatedNode, SimulatedNode] {
@@ -159,7 +172,10 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
 
   test("both sides push their records and measure the round trip, until the subscription ends", () => {
     const [ring, subscriber, member] = subscribed();
-    for (const [from, to] of [[subscriber, member], [member, subscriber]] as const) {
+    for (const [from, to] of [
+      [subscriber, member],
+      [member, subscriber],
+    ] as const) {
       ring.setLife(from, 7);
       ring.run(2);
       expect(to.machine.member(from.id)).toBe(from.machine.self);
@@ -168,7 +184,8 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
     expect(ring.wrong()).toEqual([]);
     ring.feed(subscriber, { kind: "subscribe", ids: [] });
     ring.run(5);
-    for (const { events } of [subscriber, member]) expect(events.at(-1)?.event.kind).toBe("member-out-of-view");
+    for (const { events } of [subscriber, member])
+      expect(events.at(-1)?.event.kind).toBe("member-out-of-view");
   });
 
   test("an unknown ID is pending until its lookup completes", () => {
@@ -185,7 +202,11 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
     const { id, address } = defined(ring.neighboursOf(member)[0], "a neighbour");
     const updates = [{ kind: "dead", id: member.id, incarnation: 0, accuser: id, evidence: 0 } as const];
     subscriber.events = [];
-    ring.feed(subscriber, { kind: "datagram", from: address, message: { kind: "gossip", from: { id, address }, updates } });
+    ring.feed(subscriber, {
+      kind: "datagram",
+      from: address,
+      message: { kind: "gossip", from: { id, address }, updates },
+    });
     ring.run(2_000);
     expect(subscriber.events).toEqual([]);
   });
@@ -206,7 +227,10 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
 
   test("a member that restarts without any neighbour overrides the record of its earlier run", () => {
     const [ring, subscriber, member] = subscribed();
-    ring.partition([member], ring.nodes.filter((node) => node !== subscriber));
+    ring.partition(
+      [member],
+      ring.nodes.filter((node) => node !== subscriber),
+    );
     for (const life of [1, 2, 3]) ring.setLife(member, life);
     ring.run(5);
     ring.restart(member, []);
@@ -224,7 +248,10 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
   test("a member that is cut off with all its neighbours is dead within seconds, and returns", () => {
     const [ring, subscriber, member] = subscribed();
     const away = [member, ...ring.neighboursOf(member)];
-    ring.partition(away, ring.nodes.filter((node) => !away.includes(node)));
+    ring.partition(
+      away,
+      ring.nodes.filter((node) => !away.includes(node)),
+    );
     expect(ring.msUntil(subscriber, member, "dead")).toBeLessThan(6_000);
     ring.run(5_000);
     ring.heal();
@@ -240,7 +267,10 @@ describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
     ring.run(6_000);
     ring.heal();
     ring.run(4_000);
-    expect([subscriber.machine.isCutOff(member.id), member.machine.isCutOff(subscriber.id)]).toEqual([false, false]);
+    expect([subscriber.machine.isCutOff(member.id), member.machine.isCutOff(subscriber.id)]).toEqual([
+      false,
+      false,
+    ]);
     expect(ring.deaths()).toEqual([]);
   });
 

@@ -246,15 +246,14 @@ export class Prober {
 
   onStreamProbeResult(member: NodeId, outcome: StreamProbeOutcome, now: Instant): void {
     if (outcome === "answered") this.#reached(member);
-for (const probe of [this.#probe, this.#extra.get(member)]) {
-    if (probe?.id !== member) continue;
-    if (outcome === "answered") this.#succeed(probe, member, now);
-    // An accepted or refused connection proves that the machine is up, whatever happens afterwards.
-    else if (outcome !== "timeout") probe.stream = outcome;
-    // A timeout that arrives before the indirect stage belongs to an earlier probe.
-    else if (probe.stream === "pending" && probe.stage === "indirect")
-      probe.stream = outcome;
-}
+    for (const probe of [this.#probe, this.#extra.get(member)]) {
+      if (probe?.id !== member) continue;
+      if (outcome === "answered") this.#succeed(probe, member, now);
+      // An accepted or refused connection proves that the machine is up, whatever happens afterwards.
+      else if (outcome !== "timeout") probe.stream = outcome;
+      // A timeout that arrives before the indirect stage belongs to an earlier probe.
+      else if (probe.stream === "pending" && probe.stage === "indirect") probe.stream = outcome;
+    }
   }
 
   #begin(now: Instant): void {
@@ -297,7 +296,11 @@ for (const probe of [this.#probe, this.#extra.get(member)]) {
   #ping(address: string, id: NodeId, now: Instant, withSelf = false): number {
     const sequence = this.#nextSequence();
     this.#parts.roundTrips.onPing(id, sequence, now);
-    this.#parts.mailer[withSelf ? "sendWithSelf" : "send"](address, id, { kind: "ping", target: id, sequence });
+    this.#parts.mailer[withSelf ? "sendWithSelf" : "send"](address, id, {
+      kind: "ping",
+      target: id,
+      sequence,
+    });
     return sequence;
   }
 

@@ -133,7 +133,8 @@ export class Roster {
     const member = this.#parts.view.get(update.id);
     if (member?.isRemote === true && update.kind !== "left") {
       // A report about a remote member changes nothing until this node's own probe has failed.
-      if (isPresent(member)) this.#parts.view.probeNow(update.id, update.kind === "dead" ? update.evidence : undefined);
+      if (isPresent(member))
+        this.#parts.view.probeNow(update.id, update.kind === "dead" ? update.evidence : undefined);
       return false;
     }
     if (member === undefined || update.incarnation < member.record.incarnation) return false;
@@ -245,7 +246,8 @@ export class Roster {
   admit(record: MemberRecord, isRemote: boolean, now: Instant): void {
     this.#parts.view.addRecord(asAlive(record), now, isRemote);
     this.#parts.outbox.event({ kind: "member-joined", member: record, isNewToView: true });
-    if (record.status !== "alive") this.accuse({ id: record.id, incarnation: record.incarnation }, "refused", now);
+    if (record.status !== "alive")
+      this.accuse({ id: record.id, incarnation: record.incarnation }, "refused", now);
   }
 
   remove({ record }: Member, kind: "member-forgotten" | "member-out-of-view"): void {

@@ -77,6 +77,7 @@ export class Subscriptions {
       const subscription = this.#open(id);
       for (const update of message.updates)
         if (update.kind === "alive" && update.record.id === id) this.#admit(update.record, now);
+      if (!message.isReply && needsPing(this.#parts.view.get(id))) this.#parts.view.probeNow(id);
       const intervalMs = Math.max(message.intervalMs, this.#intervalMs());
       subscription.expiresAt = message.isWanted ? now + EXPIRY_INTERVALS * intervalMs : -Infinity;
       subscription.digest = message.digest;
@@ -105,7 +106,10 @@ export class Subscriptions {
       roster.apply({ kind: "alive", record }, now);
       view.probeNow(id);
     } else if (!view.isNeighbour(id))
-      roster.apply({ kind: record.status, id, incarnation: record.incarnation, accuser: id, evidence: 1 }, now);
+      roster.apply(
+        { kind: record.status, id, incarnation: record.incarnation, accuser: id, evidence: 0 },
+        now,
+      );
   }
 
   /** Looks up a wanted member, with exponential backoff. The member may have new addresses. */
@@ -114,7 +118,8 @@ export class Subscriptions {
     if (subscription === undefined || now < subscription.lookupAt) return;
     if (!this.#wanted.has(id) || this.#parts.view.isNeighbour(id)) return;
     const pauseMs = this.#options.probeIntervalMs * 2 ** subscription.lookups++;
-    subscription.lookupAt = now + Math.min(pauseMs, subscription.isResolved ? LOOKUP_PAUSE_MAX_MS : this.#intervalMs());
+    subscription.lookupAt =
+      now + Math.min(pauseMs, subscription.isResolved ? LOOKUP_PAUSE_MAX_MS : this.#intervalMs());
     this.#parts.outbox.push({ kind: "locate", id });
   }
 
@@ -151,9 +156,7 @@ export class Subscriptions {
     if (member === undefined || isOverdue) this.lookUp(id, now);
     if (member !== undefined) {
       subscription.isResolved = true;
-      // Only pings measure the round trip, and show that a broken link works again.
-      const needsPing = member.detour !== undefined || member.roundTrip?.provenMs === undefined;
-      if (isPresent(member) && (isOverdue || needsPing)) view.probeNow(id);
+      if (needsPing(member) || (isOverdue && isPresent(member))) view.probeNow(id);
     }
     // A push must not postpone the probe of a silent member.
     if (subscription.attempts > 0 && !isOverdue) return this.#schedule(subscription, subscription.dueAt);
@@ -195,6 +198,14 @@ export class Subscriptions {
     const periods = Math.max(RENEWAL_PERIODS, this.#all.size / RENEWALS_PER_PERIOD);
     return Math.ceil(periods * this.#options.probeIntervalMs);
   }
+}
+
+/** Only pings measure the round trip, and show that a broken link works again. */
+function needsPing(member: Member | undefined): boolean {
+  return (
+    member?.record.status === "alive" &&
+    (member.detour !== undefined || member.roundTrip?.provenMs === undefined)
+  );
 }
 
 function senderOf({ record }: Member): Sender {

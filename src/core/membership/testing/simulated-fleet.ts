@@ -289,7 +289,9 @@ export class SimulatedFleet {
         );
         return;
       case "locate":
-        this.at(2, () => this.feed(node, { ...effect, kind: "located", member: this.#lookUp(node, effect.id) }));
+        this.at(2, () =>
+          this.feed(node, { ...effect, kind: "located", member: this.#lookUp(node, effect.id) }),
+        );
         return;
       case "event":
         node.events.push({ at: this.now, event: effect.event });
