@@ -149,7 +149,7 @@ export class Modules {
     const policy = createSpreadPolicy(createRng(seed()));
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
-    this.#subscriptions = new CohortSubscriptions(ports.discovery);
+    this.#subscriptions = new CohortSubscriptions({ ...ports, fleet });
     const groups = (this.groups = this.#createGroups({ policy, fleet }));
     this.loadedImages = openLoadedImages(this, options);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
@@ -222,7 +222,12 @@ export class Modules {
       options,
     );
     const { deployments } = this.requests;
-    this.moving = new Moving({ ...parts, deployments, change: (...args) => deployments.change(...args) });
+    this.moving = new Moving({
+      ...parts,
+      fleet,
+      deployments,
+      change: (...args) => deployments.change(...args),
+    });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watching = this.#createWatching(view);
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
@@ -241,7 +246,11 @@ export class Modules {
       forgotten,
       lastSeenMs,
     };
-    return fleetSnapshot(this.membership.members(), localState);
+    const { discovery } = this.ports;
+    const partial = discovery.isPartial
+      ? { behind: (version: number) => discovery.behind(version) }
+      : undefined;
+    return { ...fleetSnapshot(this.membership.members(), localState), partial };
   }
 
   #isSupportedByAll(version: number): boolean {
@@ -357,6 +366,7 @@ export class Modules {
         send: (group, messages) => this.requests.mail.send(group, messages),
         pendingCall: (group, pendingCall) =>
           void runPendingCall({ peers, logger, settled }, group, pendingCall),
+        search: (group, effect) => void this.#subscriptions.search(group, effect),
         publishCharter: (charter) => directory.announce(charter),
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),

@@ -2,7 +2,7 @@
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
-export interface KnownFleet {
+export interface KnownFleet extends Pick<Members, "partial"> {
   readonly alive: ReadonlyMap<NodeId, Candidate>;
   readonly suspect: ReadonlyMap<NodeId, NamedNode>;
   readonly dead: ReadonlyMap<NodeId, NamedNode>;
@@ -13,6 +13,7 @@ export function fleetOf(members: Members): KnownFleet {
     alive: byId(members.alive),
     suspect: byId(members.suspect),
     dead: byId(members.dead),
+    partial: members.partial,
   };
 }
 
@@ -38,6 +39,7 @@ export function supportsProtocol({ protocol }: NamedNode, version: number): bool
  * may come back.
  */
 export function outdatedNodeNames(fleet: KnownFleet, version: number): readonly string[] {
+  if (fleet.partial !== undefined) return fleet.partial.behind(version);
   return [...fleet.alive.values(), ...fleet.suspect.values(), ...fleet.dead.values()]
     .filter((node) => node.hasLeft !== true && !supportsProtocol(node, version))
     .map(({ name }) => name)

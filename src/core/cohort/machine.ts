@@ -149,6 +149,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#takeRequest(input, now);
       case "members":
         return this.#takeMembers(fleetOf(input), now);
+      case "searched":
+        return this.#steward?.searched(this.#stepOf(now, this.#steward), input.coverage);
       case "load-answer":
         return this.#steward?.load.recordResponse(input.node, input.containers);
       case "unnamed-data-answer":
@@ -340,6 +342,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       },
       config: this.#config,
       options: this.#options,
+      search: steward.search,
       isLost: (node) => steward.isLost(fleet, node, now),
       isLeased: (promise) => steward.isLeased(state, promise, now),
       emit: (effect) => {

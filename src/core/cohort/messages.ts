@@ -81,6 +81,8 @@ export interface Members {
   readonly alive: readonly Candidate[];
   readonly suspect: readonly NamedNode[];
   readonly dead: readonly NamedNode[];
+  /** Set if the lists are only a partial view. `behind` names nodes of the whole fleet that lack a version. */
+  readonly partial?: { readonly behind: (version: number) => readonly string[] } | undefined;
 }
 
 /**
@@ -94,6 +96,8 @@ export type PreparationResponse =
   | { readonly kind: "fault"; readonly detail: string; readonly image?: string };
 
 export type CohortInput =
+  /** The nodes that a `search` found are in the view. `coverage` is the share of the nodes that responded. */
+  | { readonly kind: "searched"; readonly coverage: number }
   /** Raft reports the leader of this term. `steward` is this node, another node, or absent if unknown. */
   | {
       readonly kind: "role";
@@ -238,6 +242,9 @@ export interface VoterChange {
 }
 
 export type CohortEffect =
+  /** Adds nodes that fit, or the `home` of a shared volume, to a partial view until `end-search`. */
+  | { readonly kind: "search"; readonly request: PlacementRequest; readonly home: NodeId | undefined }
+  | { readonly kind: "end-search" }
   | {
       readonly kind: "propose";
       readonly proposal: number;

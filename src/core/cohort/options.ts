@@ -63,7 +63,11 @@ export interface CohortOptions {
    * the deletion.
    */
   readonly lingerMs: number;
+  readonly holdersMax: number;
 }
+
+/** With partial views, a deployment runs on at most this many nodes, because its members subscribe to each. */
+export const holdersMax = 1_000;
 
 export const defaultCohortOptions: CohortOptions = {
   callTimeoutMs: 400,
@@ -88,4 +92,5 @@ export const defaultCohortOptions: CohortOptions = {
   transferTimeoutMs: 500,
   proposePauseMs: 100,
   lingerMs: 60_000,
+  holdersMax,
 };

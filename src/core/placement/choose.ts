@@ -34,6 +34,8 @@ export type HeldInZones = ReadonlyMap<string | undefined, number>;
 /** Maximum number of nodes to query in one round. */
 export const queriedMax = 500;
 
+export const sampleSize = ({ count }: PlacementRequest): number => Math.min(2 * count + 3, queriedMax);
+
 /**
  * Chooses the nodes to query: a random sample of 2 * `request.count` + 3 nodes. Choosing among a few random
  * candidates is nearly as good as choosing among all (Mitzenmacher, the power of two choices), and the number
@@ -59,7 +61,7 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
       resourceRefusal(site.id, site.free, resources) === undefined;
     (fits ? likely : unlikely).push(site.id);
   }
-  const firstSize = Math.min(2 * request.count + 3, queriedMax);
+  const firstSize = sampleSize(request);
   // If few nodes appear to fit, also query the nodes that appear not to. The gossiped capacities may be
   // stale, and the user should see the nodes' own reasons for refusing.
   const pool = [...likely, ...unlikely];

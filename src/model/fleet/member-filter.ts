@@ -2,17 +2,27 @@
 import { shortId } from "../ids.ts";
 import { isSameName, type MemberRecord } from "./member.ts";
 import { isInRange, type IdRange } from "./ring.ts";
+import { advertisedBy, lacksRuntime } from "../runtimes/advertised.ts";
+import type { RuntimeKind } from "../runtimes/runtime-table.ts";
+import { misfit, withOverlay, type Place } from "../scheduling/constraints.ts";
+
+interface Needs {
+  readonly place?: Place | undefined;
+  readonly runtime?: RuntimeKind | undefined;
+}
 
 /** A member matches if it meets every given condition. */
 export interface MemberFilter {
   readonly range?: IdRange | undefined;
+  readonly fits?: Needs | undefined;
   readonly name?: string | undefined;
   readonly statuses?: readonly MemberRecord["status"][] | undefined;
 }
 
-export function matchesFilter(member: MemberRecord, { range, name, statuses }: MemberFilter): boolean {
+export function matchesFilter(member: MemberRecord, { range, name, statuses, fits }: MemberFilter): boolean {
   return (
     (range === undefined || isInRange(member.id, range)) &&
+    (fits === undefined || isEligible(member, fits)) &&
     (name === undefined || isCalled(member, name)) &&
     (statuses === undefined || statuses.includes(member.status))
   );
@@ -22,4 +32,19 @@ export function matchesFilter(member: MemberRecord, { range, name, statuses }: M
 export function isCalled({ id, name }: MemberRecord, wanted: string): boolean {
   const suffix = `-${shortId(id)}`;
   return isSameName(name.replace(suffix, ""), wanted.replace(suffix, ""));
+}
+
+/** Returns whether the member accepts such replicas while it is up, in the overlay, and has capacity. */
+export function isEligible({ id, name, status, meta }: MemberRecord, { place, runtime }: Needs): boolean {
+  const { condition, labels, taints = [] } = meta;
+  if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
+    return false;
+  const site = {
+    ...meta,
+    ...advertisedBy(meta),
+    id,
+    name,
+    ...(labels && { labelsAndTaints: { labels, taints } }),
+  };
+  return !lacksRuntime(site, runtime) && misfit(place, withOverlay(site), runtime) === undefined;
 }

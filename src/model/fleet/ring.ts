@@ -15,6 +15,13 @@ export function rangeOfPrefix(prefix: string): IdRange {
   return { first: prefix.padEnd(idDigits, "0"), last: prefix.padEnd(idDigits, "f") };
 }
 
+/** Returns the range of the IDs that share their first `bits` bits with a key. */
+export function rangeAround(key: string, bits: number): IdRange {
+  const rest = (ringSize >> BigInt(bits)) - 1n;
+  const format = (position: bigint): NodeId => position.toString(16).padStart(idDigits, "0");
+  return { first: format(positionOf(key) & ~rest), last: format(positionOf(key) | rest) };
+}
+
 export const wholeRing: IdRange = rangeOfPrefix("");
 
 export function isInRange(id: NodeId, { first, last }: IdRange): boolean {

@@ -132,6 +132,11 @@ export function preference(place: Place | undefined, site: Site, runtime?: Runti
   return preferences.reduce((sum, one) => 2 * sum + (holds(one, site, runtime) === true ? 1 : 0), 0);
 }
 
+/** Returns the score of a node that meets all preferences. */
+export function bestPreference(place: Place | undefined, runtime?: RuntimeKind): number {
+  return 2 ** ((place?.prefer?.length ?? 0) + Number(isVm(runtime))) - 1;
+}
+
 interface PlacedSpec {
   readonly place?: Place;
   readonly template: RuntimeChoice;

@@ -8,7 +8,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { noOverlayTaint } from "../../model/fleet/labels-and-taints.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
-import { misfit, withOverlay } from "../../model/scheduling/constraints.ts";
+import { isEligible } from "../../model/fleet/member-filter.ts";
 import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { callNeedsOf } from "../../model/deployment/template.ts";
@@ -17,15 +17,14 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Peers } from "../peers/peers.ts";
-import { advertisedBy, lacksRuntime } from "../../model/runtimes/advertised.ts";
+import { findNodes, notSearched, type FindNodesPorts } from "../cohorts/find-nodes.ts";
 
-export interface OfferRequestPorts {
+export interface OfferRequestPorts extends FindNodesPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly policy: PlacementPolicy;
   readonly fleet: () => Members;
-  readonly membership: { allKnownMembers(): readonly MemberRecord[] };
 }
 
 export interface OfferResults {
@@ -38,6 +37,8 @@ export interface OfferResults {
    * their last gossip.
    */
   readonly awaited: readonly string[];
+  /** The known members, including all respondents. */
+  readonly members: readonly MemberRecord[];
   /** The error of the first call that failed. */
   readonly failure: string | undefined;
 }
@@ -63,7 +64,14 @@ export async function requestOffers(
 ): Promise<OfferResults> {
   const request = placementRequestFor(deployment, spec);
   const timeoutMs = isAgain ? timeoutsMs.again : timeoutsMs.first;
-  const { first: sampled } = ports.policy.sample(ports.fleet().alive, request);
+  const { first: near } = ports.policy.sample(ports.fleet().alive, request);
+  // A partial view only fills up the sample. Otherwise one API node would load all work onto its neighbours.
+  const enough = spec.place === undefined ? spec.replicas : request.count;
+  const { rows: found, coverage } = ports.discovery.isPartial
+    ? await findNodes(ports, request, enough).catch(() => notSearched)
+    : { rows: [], coverage: 1 };
+  const far = found.filter(({ status }) => status === "alive").map(({ id }) => id);
+  const sampled = [...new Set([...far, ...near])].slice(0, Math.max(far.length, near.length));
   // Always include this node if the spec mounts a host directory, because the user usually means this
   // machine.
   const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
@@ -91,13 +99,13 @@ export async function requestOffers(
     (a, b) =>
       a.promises - b.promises || b.free.memoryBytes - a.free.memoryBytes || (a.node < b.node ? -1 : 1),
   );
-  // A published port is reserved on all machines. If one machine reports it as taken, waiting for others
-  // cannot help.
-  const isHopeless = refusals.some(({ reason }) => reason === "port-taken");
+  // With a full view, a published port is reserved on all machines. If one machine reports it as taken,
+  // waiting for others cannot help.
+  const isHopeless = !ports.discovery.isPartial && refusals.some(({ reason }) => reason === "port-taken");
   const lacksOverlay = (id: NodeId): boolean =>
     refusals.some(({ node, detail }) => node === id && detail === `tainted ${noOverlayTaint}`);
-  const awaited = ports.membership
-    .allKnownMembers()
+  const members = [...new Map([...found, ...ports.discovery.sample()].map((one) => [one.id, one])).values()];
+  const awaited = members
     .map((member) => withEffectiveStatus(member, ports.peers.self))
     .filter(
       ({ id, status }) =>
@@ -105,7 +113,11 @@ export async function requestOffers(
     )
     .filter((member) => !isHopeless && wouldFit(member, request));
   return {
-    awaited: awaited.map(({ name }) => name).toSorted(),
+    members,
+    awaited: [
+      ...awaited.map(({ name }) => name).toSorted(),
+      ...(coverage < 1 ? ["possibly a node that the search did not reach"] : []),
+    ],
     offers,
     refusals,
     failure,
@@ -117,28 +129,12 @@ export async function requestOffers(
  * Returns true if the node would be suitable once it is back. The check uses the node's full capacity,
  * because the replicas that it ran may have moved elsewhere by then.
  */
-function wouldFit(
-  { id, name, status, meta }: MemberRecord,
-  { place, resources, runtime }: PlacementRequest,
-): boolean {
-  const { condition, labels, taints = [] } = meta;
-  if (status === "left" || condition === "leaving" || condition === "cordoned" || condition === "draining")
-    return false;
-  const site = {
-    ...meta,
-    ...advertisedBy(meta),
-    id,
-    name,
-    ...(labels === undefined ? {} : { labelsAndTaints: { labels, taints } }),
-  };
+function wouldFit(member: MemberRecord, request: PlacementRequest): boolean {
+  const { id, meta } = member;
   const capacity = {
     cpuMillis: meta.capacityCpuMillis ?? meta.freeCpuMillis,
     memoryBytes: meta.capacityMemoryBytes ?? meta.freeMemoryBytes,
     ...(meta.disk && { diskBytes: meta.disk[1] }),
   };
-  return (
-    !lacksRuntime(site, runtime) &&
-    misfit(place, withOverlay(site), runtime) === undefined &&
-    resourceRefusal(id, capacity, resources) === undefined
-  );
+  return isEligible(member, request) && resourceRefusal(id, capacity, request.resources) === undefined;
 }

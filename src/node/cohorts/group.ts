@@ -54,7 +54,10 @@ import { sha256Hex } from "../../wire/encoding/digest.ts";
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
 
+export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "end-search" }>;
+
 export interface GroupPorts {
+  readonly search?: (group: Group, effect: SearchEffect) => void;
   readonly turn: Turn;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -464,6 +467,9 @@ export class Group {
       case "event":
         logConflict(this.#ports.logger, effect.event, this.#charter);
         return this.events.publish(effect.event);
+      case "search":
+      case "end-search":
+        return this.#ports.search?.(this, effect);
       case "retire":
         this.#ports.retire(this);
         return;

@@ -2,46 +2,86 @@
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Discovery } from "../fleet/discovery/discovery.ts";
-import type { Group } from "./group.ts";
+import type { Members } from "../../core/cohort/messages.ts";
+import { isEverywhere } from "../../model/scheduling/constraints.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+import { findNodes, isUseful, listEligible, notSearched, type FindNodesPorts } from "./find-nodes.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import type { Group, SearchEffect } from "./group.ts";
+
+interface SubscriptionPorts extends FindNodesPorts {
+  readonly clock: Clock;
+  readonly fleet: () => Members;
+}
+
+/** How long a search waits for the nodes that it found to enter the view. */
+const arrivalMs = { poll: 20, max: 2_000 };
 
 export class CohortSubscriptions {
-  readonly #discovery: Discovery;
+  readonly #ports: SubscriptionPorts;
+  readonly #searching = new WeakSet<Group>();
   readonly #inputs = new WeakMap<Group, readonly unknown[]>();
 
-  constructor(discovery: Discovery) {
-    this.#discovery = discovery;
+  constructor(ports: SubscriptionPorts) {
+    this.#ports = ports;
+    ports.discovery.serve(methods.call, isUseful);
   }
 
   /** Subscribes on every member, not only on the leader, so that a new leader needs no lookup. */
   stepped(group: Group): void {
-    if (!this.#discovery.isPartial) return;
+    if (!this.#ports.discovery.isPartial) return;
+    if (this.#searching.has(group) && !group.isSteward) this.#keep(group, []);
     const owner = `cohort/${group.serial}`;
-    if (group.isClosed) return this.#discovery.subscribe(owner, []);
+    if (group.isClosed) return this.#ports.discovery.subscribe(owner, []);
     const { state, peers, charter } = group;
     const inputs = [peers.ids, state?.promises, state?.homes, state?.copies];
     if (this.#inputs.get(group)?.every((input, at) => input === inputs[at]) === true) return;
     this.#inputs.set(group, inputs);
     const nodes = state === undefined ? charter.voters : nodesOf(state);
-    this.#discovery.subscribe(owner, [...peers.ids, ...nodes]);
+    this.#ports.discovery.subscribe(owner, [...peers.ids, ...nodes]);
+  }
+
+  async search(group: Group, effect: SearchEffect): Promise<void> {
+    if (effect.kind === "end-search") return this.#keep(group, []);
+    const { discovery, clock, fleet } = this.#ports;
+    const { request, home } = effect;
+    const { place, runtime } = request;
+    const find = () =>
+      isEverywhere(place) ? listEligible(discovery, { place, runtime }) : findNodes(this.#ports, request);
+    const { rows, coverage } =
+      home === undefined ? await find().catch(() => notSearched) : { rows: [{ id: home }], coverage: 1 };
+    if (!group.isSteward) return;
+    const ids = rows.map(({ id }) => id);
+    if (coverage > 0) this.#keep(group, ids);
+    const hasArrived = (): boolean =>
+      new Set(ids).isSubsetOf(new Set(discovery.sample().map(({ id }) => id)));
+    for (const end = clock.now() + arrivalMs.max; !hasArrived() && clock.now() < end;)
+      await pause(clock, arrivalMs.poll);
+    group.fleetChanged(fleet());
+    group.feed({ kind: "searched", coverage });
+  }
+
+  #keep(group: Group, ids: readonly NodeId[]): void {
+    if (ids.length === 0) this.#searching.delete(group);
+    else this.#searching.add(group);
+    this.#ports.discovery.subscribe(`search/${group.serial}`, ids);
   }
 
   promisesChanged(table: { entries(): readonly { readonly cohort: CohortRef }[] }): void {
-    if (!this.#discovery.isPartial) return;
-    this.#discovery.subscribe("promises", new Set(table.entries().flatMap(({ cohort }) => cohort.voters)));
+    if (!this.#ports.discovery.isPartial) return;
+    this.#ports.discovery.subscribe(
+      "promises",
+      new Set(table.entries().flatMap(({ cohort }) => cohort.voters)),
+    );
   }
 }
 
+/** Includes the nodes of broken promises, whose replicas must be stopped if they return. */
 function nodesOf({ promises, homes, copies }: CohortState): readonly NodeId[] {
-  return [
-    ...promises.values().map(({ node }) => node),
-    ...homes.values(),
-    ...copies
-      .values()
-      .flatMap(({ current, primary, secondary = primary, outdated }) => [
-        ...current,
-        secondary,
-        ...outdated.map(({ node }) => node),
-      ]),
-  ];
+  const slots = [...copies.values()];
+  const named = [...promises.values(), ...slots.flatMap(({ outdated }) => outdated)].map(({ node }) => node);
+  const withCopies = slots.flatMap(({ current, secondary = [], moveTo = [] }) =>
+    current.concat(secondary, moveTo),
+  );
+  return [...named, ...homes.values(), ...withCopies];
 }

@@ -4,7 +4,7 @@ import { advise } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { CsiAttachment } from "../../model/storage/csi.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import { ignoreNotFound, type LocalDriver } from "./drivers.ts";
@@ -12,15 +12,18 @@ import type { RecordKey } from "./records.ts";
 
 export interface AttachmentPorts {
   readonly peers: Peers;
-  readonly membership: Pick<Membership, "remembered">;
+  readonly discovery: Pick<Discovery, "locate">;
   readonly keyring: Pick<Keyring, "isForgotten">;
 }
 
 const queryTimeoutMs = 2_000;
 
-export function isUp({ membership }: AttachmentPorts, node: NodeId): boolean {
-  const status = membership.remembered(node)?.status;
-  return status === "alive" || status === "suspect";
+/** A machine counts as up if its lookup fails. */
+export async function isUp({ discovery }: AttachmentPorts, node: NodeId): Promise<boolean> {
+  const located = await discovery.locate(node);
+  return located.kind === "found"
+    ? ["alive", "suspect"].includes(located.member.status)
+    : located.kind === "failed";
 }
 
 export function isForgotten({ keyring }: AttachmentPorts, attachment: CsiAttachment): boolean {
@@ -36,7 +39,7 @@ export async function requireDetachable(
 ): Promise<void> {
   const { node, nodeName } = attachment;
   const deployment = `${namespace}/${owner}`;
-  if (isUp(ports, node)) {
+  if (await isUp(ports, node)) {
     const response = await ports.peers
       .call(node, methods.usesCsiVolume, { namespace, key }, queryTimeoutMs)
       .catch(() => undefined);
@@ -66,8 +69,8 @@ export async function detach(
   attachment: CsiAttachment,
 ): Promise<void> {
   if (!info.attaches) return;
-  const detached = client.detach(id, attachment.nodeId, secrets);
   // NOT_FOUND does not promise that the volume is detached, so it does not count as fencing.
-  const isFencing = !isUp(ports, attachment.node) && !isForgotten(ports, attachment);
+  const isFencing = !(await isUp(ports, attachment.node)) && !isForgotten(ports, attachment);
+  const detached = client.detach(id, attachment.nodeId, secrets);
   await (isFencing ? detached : detached.catch(ignoreNotFound));
 }

@@ -46,11 +46,13 @@ export class CsiRequests implements CsiVolumesApi {
   async forget(key: DeploymentKey, node: string, authorize: () => Promise<void>): Promise<boolean> {
     const isNamed = (one: CsiAttachment): boolean =>
       one.nodeName === node || (node.length >= 8 && one.node.startsWith(node));
-    const isLost = (one: CsiAttachment): boolean => isNamed(one) && !isUp(this.#ports, one.node);
     const found = (await this.#recordsOf(key)).filter(({ record }) => record.attachments.some(isNamed));
     if (found.length === 0) return false;
     await authorize();
-    if (!found.some(({ record }) => record.attachments.some(isLost)))
+    const lost = new Set<string>();
+    for (const one of found.flatMap(({ record }) => record.attachments.filter(isNamed)))
+      if (!(await isUp(this.#ports, one.node))) lost.add(one.node);
+    if (lost.size === 0)
       throw new ProblemError({
         code: "conflict",
         message: `node ${node} is up, and detaches its CSI volumes itself`,
@@ -63,7 +65,7 @@ export class CsiRequests implements CsiVolumesApi {
           record && {
             ...record,
             attachments: record.attachments.map((one): CsiAttachment =>
-              isLost(one) ? { ...one, isForgotten: true } : one,
+              lost.has(one.node) ? { ...one, isForgotten: true } : one,
             ),
           },
       );

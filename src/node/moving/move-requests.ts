@@ -27,12 +27,13 @@ import { TransportError } from "../../ports/transport.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
-import { queryMembers } from "../peers/query-members.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
+import { findMember } from "../fleet/node-settings/run-on-node.ts";
+import { rangeOfPrefix } from "../../model/fleet/ring.ts";
 import type { Departures } from "./departures.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 import { planMove, type Plan } from "./planning.ts";
-import { offerTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
+import { candidatesFor, offerTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
 
@@ -42,7 +43,7 @@ export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly viewOf: (departure: Departure) => MoveView;
   readonly copier: Pick<VolumeCopier, "sizeOf">;
   readonly entropy: Entropy;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Discovery;
 }
 
 /** The timeout is long because the source measures the volumes and queries candidate nodes. */
@@ -60,6 +61,7 @@ export class MoveRequests implements MovesApi {
     const { peers, ledger, viewOf } = ports;
     peers.handle(methods.beginMove, (_from, request) => outcomeOf(this.#begin(request)));
     peers.handle(methods.cancelMove, (_from, { id, by }) => outcomeOf(this.#cancel(id, by)));
+    ports.discovery.serve(methods.moves, ({ moves }) => moves.length > 0);
     peers.handle(methods.moves, async () => ({
       moves: [
         ...(await ledger.seen(({ departures }) => [...departures.values()].map(viewOf))),
@@ -85,19 +87,21 @@ export class MoveRequests implements MovesApi {
     { from, id }: Parameters<MovesApi["cancel"]>[0],
     { by }: MoveRequester,
   ): Promise<Outcome<MoveView, Problem>> {
-    if (this.#ports.view.member(from) === undefined) return refused(noMove(id));
+    if ((await this.#ports.discovery.locate(from)).kind === "absent") return refused(noMove(id));
     return this.#callSource(from, (node) =>
       this.#ports.peers.call(node, methods.cancelMove, { id, ...byField(by) }, offerTimeoutMs),
     );
   }
 
   async list(from?: NodeId): Promise<MovesView> {
-    const { peers, membership } = this.#ports;
-    const members = membership.allKnownMembers().filter(({ id }) => id === (from ?? id));
-    const { responses, unreachable } = await queryMembers(members, ({ id }) =>
-      peers.call(id, methods.moves, {}, offerTimeoutMs),
+    const selection = { range: rangeOfPrefix(from ?? ""), timeoutMs: offerTimeoutMs };
+    const { rows, unreachable, coverage, isTruncated } = await this.#ports.discovery.query(
+      methods.moves,
+      {},
+      selection,
     );
-    return { moves: responses.flatMap(({ moves }) => moves), unreachable };
+    const rest = coverage < 1 || isTruncated ? ["a part of the fleet"] : [];
+    return { moves: rows.flatMap(({ response }) => response.moves), unreachable: [...unreachable, ...rest] };
   }
 
   async #callSource(
@@ -150,7 +154,7 @@ export class MoveRequests implements MovesApi {
 
   async #begin({ by, ...request }: MoveRequest & MoveRequester): Promise<MoveView> {
     const { peers, ledger, departures, entropy, copier } = this.#ports;
-    const wanted = request.to === undefined ? undefined : this.#findTarget(request.to);
+    const wanted = request.to === undefined ? undefined : await this.#findTarget(request.to);
     const { namespace, name } = request;
     const found = name === undefined ? undefined : await this.#ports.deployments.inspect({ namespace, name });
     if (found?.ok === true && usesCopies(found.value))
@@ -184,8 +188,13 @@ export class MoveRequests implements MovesApi {
     });
   }
 
-  #findTarget(wanted: string): MemberRecord {
-    const members = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
+  async #findTarget(wanted: string): Promise<MemberRecord> {
+    const { discovery } = this.#ports;
+    const located = discovery.isPartial ? await findMember(discovery, wanted) : undefined;
+    if (located?.ok === false) throw new ProblemError(located.error);
+    const members = (located === undefined ? discovery.sample() : [located.value]).filter(
+      ({ status }) => status !== "left",
+    );
     const matches = nodesNamed(members, wanted);
     const found =
       matches.length > 0 ? matches : members.filter(({ id }) => wanted.length >= 4 && id.startsWith(wanted));
@@ -234,9 +243,8 @@ export class MoveRequests implements MovesApi {
       wanted,
     }: { readonly plan: Plan; readonly bytes: number | undefined; readonly wanted: MemberRecord | undefined },
   ): Promise<Move> {
-    const { peers, membership } = this.#ports;
-    const open = membership
-      .allKnownMembers()
+    const { peers } = this.#ports;
+    const open = (wanted === undefined ? await candidatesFor(this.#ports, plan) : [])
       .filter(
         ({ id, status, meta }) => id !== peers.self && status === "alive" && meta.condition === undefined,
       )

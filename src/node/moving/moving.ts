@@ -17,11 +17,12 @@ import { Departures, type DeparturesPorts } from "./departures.ts";
 import { Fence, type FencePorts } from "./fence.ts";
 import { LedgerLane, type LedgerLanePorts } from "./ledger-lane.ts";
 import { MoveRequests, type MoveRequestsPorts } from "./move-requests.ts";
+import type { Members } from "../../core/cohort/messages.ts";
 
 export type MovingPorts = Omit<
   ArrivalsPorts & DeparturesPorts & FencePorts & LedgerLanePorts & MoveRequestsPorts,
   "ledger" | "copies" | "departures" | "viewOf" | "standing" | "perform" | "stepped"
-> & { readonly keyring: Pick<Keyring, "isForgotten"> };
+> & { readonly keyring: Pick<Keyring, "isForgotten">; readonly fleet: () => Members };
 
 const cleanupIntervalMs = 3_600_000;
 
@@ -35,6 +36,7 @@ export class Moving {
   readonly #arrivals: Arrivals;
   readonly #isOpen = Promise.withResolvers<void>();
   #cancelCleanup: (() => void) | undefined;
+  #otherEnds: readonly string[] = [];
 
   constructor(ports: MovingPorts) {
     this.#ports = ports;
@@ -118,7 +120,10 @@ export class Moving {
   #stepped(): void {
     this.fence.renew();
     const { undertakings } = this.#departures;
-    const { departures } = this.#ledger.machine;
+    const { departures, arrivals } = this.#ledger.machine;
+    const targets = departures.values().flatMap(({ step, move }) => (step === "over" ? [] : [move.to]));
+    this.#otherEnds = [...targets, ...arrivals.values().map(({ move }) => move.from)];
+    this.#ports.discovery.subscribe("moves", this.#otherEnds);
     for (const [id, undertaking] of undertakings)
       if (departures.has(id)) undertaking.hasBegun = true;
       else if (undertaking.hasBegun === true) undertakings.delete(id);
@@ -126,7 +131,14 @@ export class Moving {
 
   #standing(node: string): ReturnType<NodeStatusOf> {
     if (this.#ports.keyring.isForgotten(node)) return "forgotten";
-    const status = this.#ports.view.member(node)?.status;
+    const { discovery, fleet, view } = this.#ports;
+    if (discovery.isPartial) {
+      // The first step of a move comes before the subscription, and a pending subscription is a suspect.
+      const { alive, suspect } = fleet();
+      const isUp = !this.#otherEnds.includes(node) || [...alive, ...suspect].some(({ id }) => id === node);
+      return isUp ? "up" : "away";
+    }
+    const status = view.member(node)?.status;
     return status === "alive" || status === "suspect" ? "up" : "away";
   }
 

@@ -16,6 +16,8 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Plan } from "./planning.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { findNodes, type FindNodesPorts } from "../cohorts/find-nodes.ts";
 
 export interface TargetPorts {
   readonly peers: Peers;
@@ -24,6 +26,13 @@ export interface TargetPorts {
 
 export const offerTimeoutMs = 3_000;
 const pullPollIntervalMs = 500;
+
+/** Returns the members to choose from. With a partial view, they fit at least the move's first deployment. */
+export async function candidatesFor(ports: FindNodesPorts, plan: Plan): Promise<readonly MemberRecord[]> {
+  const [view] = plan.views;
+  if (!ports.discovery.isPartial || view === undefined) return ports.discovery.sample();
+  return (await findNodes(ports, { ...needsAmong(view, plan), deployment: view.id, count: 2 })).rows;
+}
 
 /**
  * Returns the node's offers, one per deployment in the move, or a user-facing reason why the node cannot run

@@ -19,7 +19,7 @@ import { reconcile } from "./reconcile.ts";
 import { observationsOf, type Observations } from "../versions/observations.ts";
 import { ReplacementController } from "../versions/replacement-controller.ts";
 import { successorSlot } from "../versions/replacements.ts";
-import { isAvailable, type PromiseRecord } from "../state.ts";
+import { isAvailable, isOccupying, type PromiseRecord } from "../state.ts";
 import { Trial } from "../versions/trial.ts";
 import { earlier, type Controller, type StewardStep } from "./steward-step.ts";
 import { watchVersion } from "../versions/version-watch.ts";
@@ -67,6 +67,9 @@ export class ReplicaController implements Controller {
     this.#waitFor(this.#evictions);
     const slots = slotsEverywhere(step, toGo, reinstatement.candidates);
     if (slots !== undefined) {
+      // A partial view may lack eligible nodes until the search ends. The loss of a node does not wait for that.
+      const hasLoss = step.state.promises.values().some((one) => isOccupying(one) && step.isLost(one.node));
+      if (step.search.isPending && !hasLoss) return;
       if (!step.isInFlight("fitted")) step.propose({ kind: "fitted", slots });
       return;
     }

@@ -7,6 +7,7 @@ import type { KnownFleet } from "../fleet.ts";
 import type { CohortEffect } from "../messages.ts";
 import type { CohortOptions } from "../options.ts";
 import type { CohortState } from "../state.ts";
+import type { PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 
 export interface GroupConfig {
   readonly voters: readonly NodeId[];
@@ -22,6 +23,12 @@ export interface StewardStep {
   /** The Raft configuration, or undefined until Raft has reported it. */
   readonly config: GroupConfig | undefined;
   readonly options: CohortOptions;
+  /** See `FleetSearch`. */
+  readonly search: {
+    readonly isPending: boolean;
+    readonly coverage: number;
+    widen(step: StewardStep, request: PlacementRequest, refusals?: readonly Refusal[]): boolean;
+  };
   /** Returns whether the node is dead, or has been unknown to the membership protocol for too long. */
   readonly isLost: (node: NodeId) => boolean;
   /**

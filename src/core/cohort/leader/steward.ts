@@ -8,7 +8,7 @@ import type { Calendar } from "../../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { absentSeq, type InstanceReport } from "../../../model/cohort/promise.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
-import { placeText } from "../../../model/scheduling/constraints.ts";
+import { isEverywhere, placeText } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
 import { Balance } from "../scheduling/balance.ts";
 import { Scheduler } from "../scheduling/scheduler.ts";
@@ -42,6 +42,7 @@ import { formatSleep } from "../../../model/deployment/sleep.ts";
 import { CopiesController } from "../storage/copies-controller.ts";
 import { ChainStarter } from "./chain-starter.ts";
 import { chainBase, chainHead } from "../log/history-chain.ts";
+import { FleetSearch } from "../scheduling/fleet-search.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -49,6 +50,7 @@ export class Steward {
   readonly self: NodeId;
   readonly term: number;
   readonly load = new Autoscaler();
+  readonly search = new FleetSearch();
   readonly jobs: JobController;
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
@@ -96,6 +98,7 @@ export class Steward {
     this.#controllers = [
       ...(ports.canHash ? [new ChainStarter(who.self)] : []),
       this.#unknown,
+      this.search,
       this.#reports,
       { advance: (step) => this.#inquireReturned(step) },
       new HeldUpdateController(this.#dependencies),
@@ -251,6 +254,11 @@ export class Steward {
     for (const node of this.#returns.check(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 
+  searched(step: StewardStep, coverage: number): void {
+    this.search.finished(step, coverage);
+    this.#scheduler.retryNow(step.now);
+  }
+
   configChanged(config: GroupConfig): void {
     this.#group.configChanged(config);
   }
@@ -277,6 +285,10 @@ export class Steward {
       (command.kind === "report" || command.kind === "released") &&
       step.state.promises.size < before.promises.size;
     if (isFreed || step.state.specVersion !== before.specVersion) this.#scheduler.retryNow(step.now);
+    const isProgress =
+      command.kind === "answer" && command.promised.length > 0 && !isEverywhere(before.spec.place);
+    if (isProgress || command.actor === "user" || step.state.specVersion !== before.specVersion)
+      this.search.resetBackoff();
     if ("requestId" in command) {
       this.#scheduler.reconsider(step.now);
       this.#preparation.reconsider(step.now);

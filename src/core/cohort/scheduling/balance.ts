@@ -24,6 +24,7 @@ import { isRunning, isServing, type CohortState, type PromiseRecord } from "../s
 import type { StewardStep } from "../leader/steward-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { shortageOf } from "../../../model/scheduling/resources.ts";
+import { withinHolderLimit } from "./fleet-search.ts";
 
 export interface Move {
   readonly promise: PromiseId;
@@ -76,7 +77,9 @@ export class Balance {
       if (state.promises.get(promise)?.stage === "promised") this.#avoided.add(to);
       this.#move = undefined;
     }
-    const open = [...fleet.alive.values()].filter(({ id }) => !this.#avoided.has(id));
+    const open = withinHolderLimit(step, [...fleet.alive.values()], ({ id }) => id).filter(
+      ({ id }) => !this.#avoided.has(id),
+    );
     for (const id of this.#pinned) if (!state.promises.has(id)) this.#pinned.delete(id);
     const move =
       isSteady(state) && !isPacked(state.spec.place) ? bestMove(step, open, this.#pinned) : undefined;

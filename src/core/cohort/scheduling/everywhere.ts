@@ -17,7 +17,7 @@ import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.
 import type { RuntimeChoice } from "../../../model/runtimes/runtime-table.ts";
 
 /** Without `template`, as in a quota, nodes count whatever their runtimes. */
-type Spread = Pick<DeploymentSpec, "place" | "replicas"> & { readonly template?: RuntimeChoice };
+export type Spread = Pick<DeploymentSpec, "place" | "replicas"> & { readonly template?: RuntimeChoice };
 
 /** Returns the nodes that are known to be eligible. */
 function nodesFor({ place, template = {} }: Spread, alive: Iterable<Candidate>): readonly Candidate[] {

@@ -14,7 +14,7 @@ import { pinsField } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { isEverywhere, specMisfit, specPreference, isPacked } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
+import { callNeedsOf, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
@@ -27,6 +27,7 @@ import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.
 import { storageNeedOf } from "../../../model/storage/replication.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
 import { compareReliability } from "../../../model/fleet/outages.ts";
+import { withinHolderLimit } from "./fleet-search.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -102,15 +103,20 @@ export class Preparation {
       const refusedBy = new Map([...request.refusedBy, [request.node, response.refusal]]);
       const next = homeOf(step, refusedBy, response.refusal) ?? nextOf(step, outdated, refusedBy);
       request = { ...request, fault: undefined };
+      const needs = { deployment: state.deployment, count: 1, ...callNeedsOf(state.spec) };
+      const isSearching =
+        next === undefined &&
+        !state.homes.has(replica) &&
+        step.search.widen(step, needs, [...refusedBy.values()]);
       request =
         next === undefined
           ? {
               ...request,
               node,
               refusedBy: new Map(),
-              lastRound: refusedBy,
+              ...(isSearching ? {} : { lastRound: refusedBy }),
               isDoubted: false,
-              requestAt: now + options.backoffMaxMs,
+              requestAt: now + (isSearching ? options.resendMs : options.backoffMaxMs),
             }
           : { ...request, node: next, refusedBy, requestAt: now };
     }
@@ -165,6 +171,7 @@ function reasonsOf(step: StewardStep, request: PrepareRequest): Reasons {
   if (refusal !== undefined && refusal.reason !== "policy")
     return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
   const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);
+  if (fleet.partial !== undefined && request.lastRound === undefined) return noReasons;
   return noPlace(step, { key: `update:${details.length}`, lines: [storedWaitingUpdateText(details)] });
 }
 
@@ -184,11 +191,12 @@ function homeOf(
 }
 
 function nextOf(
-  { fleet, state }: StewardStep,
+  step: StewardStep,
   outdated: PromiseRecord,
   refusedBy: ReadonlyMap<NodeId, Refusal>,
 ): NodeId | undefined {
   if (refusedBy.size >= nodesMax) return undefined;
+  const { fleet, state } = step;
   const { id, node: own, replica } = outdated;
   const { place } = state.spec;
   const others = [...state.promises.values()].filter((promise) => promise.id !== id && isServing(promise));
@@ -200,7 +208,7 @@ function nextOf(
   // The other current copy is asked only after the primary has refused.
   const copies = refusedBy.has(own) ? (state.copies.get(replica)?.current ?? []) : [];
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
-  return [...fleet.alive.values()]
+  return withinHolderLimit(step, [...fleet.alive.values()], (one) => one.id)
     .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
     .filter((one) => (isBound ? one.id === own || copies.includes(one.id) : one.isClosed !== true))
     .filter((one) => specMisfit(state.spec, one) === undefined)

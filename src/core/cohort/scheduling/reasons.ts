@@ -74,8 +74,8 @@ export function refusedData(
  * might match the constraints.
  */
 export function noPlace(
-  { state, fleet }: StewardStep,
-  { key, lines, helps }: Omit<Reasons, "obstacles">,
+  { state, fleet, search }: StewardStep,
+  { key, lines: local, helps }: Omit<Reasons, "obstacles">,
   commonRefusals: readonly CommonRefusal[] = [],
 ): Reasons {
   const refusals = commonRefusals.map(({ nodes, ...refusal }) => ({
@@ -90,15 +90,20 @@ export function noPlace(
   const fits = [...fleet.alive.values()].some(
     (site) => specMisfit(state.spec, withOverlay(site)) === undefined,
   );
+  const isIncomplete = search.coverage < 1;
+  const rest = isIncomplete
+    ? "not all responded to the last search"
+    : "searched without success, again within about 5 minutes";
+  const lines = fleet.partial === undefined ? local : [...local, `other nodes: ${rest}`];
   return {
-    key,
+    key: isIncomplete ? `${key},incomplete` : key,
     lines,
     ...helpsField(helps),
     obstacles: [
       {
         kind: "no-place",
         reasons: lines,
-        isLasting: !isAnyAway && !fits,
+        isLasting: !isAnyAway && !fits && !isIncomplete,
         ...(refusals.length === 0 ? {} : { refusals }),
       },
     ],

@@ -27,13 +27,20 @@ import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { isNearOthers, specMisfit, isPacked } from "../../../model/scheduling/constraints.ts";
+import {
+  bestPreference,
+  isNearOthers,
+  isPacked,
+  specMisfit,
+  specPreference,
+} from "../../../model/scheduling/constraints.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
 import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
+import { withinHolderLimit } from "./fleet-search.ts";
 
 interface Spare {
   readonly callId: number;
@@ -179,7 +186,7 @@ export class Scheduler {
     // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
     this.#deadline = step.isInFlight("award")
       ? undefined
-      : earlier(home.againAt, this.#round?.closesAt ?? this.#retry?.at);
+      : earlier(home.againAt, this.#round?.closesAt ?? (step.search.isPending ? undefined : this.#retry?.at));
   }
 
   /**
@@ -232,9 +239,11 @@ export class Scheduler {
   }
 
   #open(step: StewardStep, missing: readonly number[]): void {
-    if (this.#retry !== undefined && step.now < this.#retry.at) return;
+    if (this.#retry !== undefined && (step.now < this.#retry.at || step.search.isPending)) return;
     const request = withSlots(requestFor(step.state, missing.length), missing);
-    const { first, rest } = withPackedNodes(step.state, this.#policy.sample(this.#candidates(step), request));
+    const candidates = this.#candidates(step);
+    if (isViewTooSmall(step, candidates, missing) && step.search.widen(step, request)) return;
+    const { first, rest } = withPackedNodes(step.state, this.#policy.sample(candidates, request));
     this.#round = new OfferRound(
       {
         id: this.#nextCallId,
@@ -269,7 +278,10 @@ export class Scheduler {
       reason: `best of ${round.offers.length} offers, ${round.queriedCount} nodes asked`,
     });
     const left = missing.slice(countOf(taken));
-    if (left.length === 0 || this.#displace(step, left, round)) this.#retry = undefined;
+    // Neither preempt nor report a failure while a node outside a partial view may have capacity.
+    if (left.length > 0 && step.search.widen(step, round.request, round.refusals()))
+      this.#retry = { at: step.now, attempt: this.#retry?.attempt ?? -1 };
+    else if (left.length === 0 || this.#displace(step, left, round)) this.#retry = undefined;
     else this.#recordFailure(step, round);
   }
 
@@ -278,8 +290,10 @@ export class Scheduler {
    * round.
    */
   #displace(step: StewardStep, missing: readonly number[], round: OfferRound): boolean {
-    const refusals = round.refusals();
-    if (this.#retry === undefined && refusals.some(({ reason }) => reason === "unreachable")) return false;
+    if (step.search.coverage === 0) return false;
+    const refusals = withinHolderLimit(step, round.refusals(), ({ node }) => node);
+    if ((this.#retry?.attempt ?? -1) < 0 && refusals.some(({ reason }) => reason === "unreachable"))
+      return false;
     // Nodes in backoff were not queried, and may have capacity by now.
     const isUnqueried = ([node, { until, refusal }]: readonly [NodeId, Backoff]): boolean =>
       until > step.now && refusal.free !== undefined && step.fleet.alive.has(node);
@@ -331,7 +345,11 @@ export class Scheduler {
             ? closedRefusalOf(id)
             : { node: id, reason: "policy", detail: "is leaving the fleet" },
         );
-    const explained = this.#policy.explain(refusals, round.offers, round.request);
+    const offers = withinHolderLimit(step, round.offers, ({ node }) => node);
+    const detail = `a deployment runs on at most ${step.options.holdersMax} nodes in a fleet with partial views`;
+    for (const offer of round.offers)
+      if (!offers.includes(offer)) refusals.push({ node: offer.node, reason: "policy", detail });
+    const explained = this.#policy.explain(refusals, offers, round.request);
     const helps = refusals
       .filter(({ isClosed }) => isClosed)
       .map(({ node }): Advice => ({ kind: "uncordon", nodeName: nodeName(step.fleet, node) }));
@@ -368,7 +386,7 @@ export class Scheduler {
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
     // Add the logged awards that had not reached the node's promise table when it made its offer.
-    const offers = from.offers.map((offer) => {
+    const offers = withinHolderLimit(step, from.offers, ({ node }) => node).map((offer) => {
       const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
       return {
         ...offer,
@@ -454,6 +472,25 @@ function isStillServed({ state, fleet }: StewardStep, successor: number): boolea
   );
   const site = old === undefined ? undefined : fleet.alive.get(old.node);
   return site !== undefined && site.isLeaving !== true && specMisfit(state.spec, site) === undefined;
+}
+
+/**
+ * Returns whether a partial view lacks a preferred node of its own for each slot. A failover takes the nodes
+ * in the view anyway, so that it needs no query.
+ */
+function isViewTooSmall(
+  { state, fleet }: StewardStep,
+  nodes: readonly Candidate[],
+  missing: readonly number[],
+): boolean {
+  const { spec, promises } = state;
+  if (fleet.partial === undefined || promises.values().some(({ replica }) => missing.includes(replica)))
+    return false;
+  const { runtime, volumes } = callNeedsOf(spec);
+  const held = heldByNode(state);
+  const free = nodes.filter((node) => !held.has(node.id) && specMisfit(spec, node) === undefined);
+  const ideal = free.filter((node) => specPreference(spec, node) === bestPreference(spec.place, runtime));
+  return ideal.length < missing.length && volumes === undefined;
 }
 
 function requestFor(state: CohortState, count: number): PlacementRequest {

@@ -65,7 +65,7 @@ export class SecondarySearch {
       preferring(apart, (offer) => offer.hasCopy === true),
       round.request,
     );
-    if (node === undefined) this.#recordFailure(step, round);
+    if (node === undefined && !step.search.widen(step, round.request)) this.#recordFailure(step, round);
     return node;
   }
 

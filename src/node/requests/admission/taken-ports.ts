@@ -1,5 +1,6 @@
 /**
  * The check that a change claims no published port that another deployment or a host process already uses.
+ * With a partial view, a port is open only on the nodes with a replica, so their offers check it instead.
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -12,7 +13,6 @@ import type { PromiseTableSummary } from "../../../core/placement/promise-table.
 import type { Fabric } from "../../../ports/fabric.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Network } from "../../network/network.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -21,7 +21,6 @@ import { findDemand, type NamespaceUsePorts } from "../quotas/namespace-use.ts";
 
 export interface TakenPortsPorts extends NamespaceUsePorts {
   readonly network: Pick<Network, "block" | "publishedPorts" | "machineAddresses"> | undefined;
-  readonly membership: NamespaceUsePorts["membership"] & Pick<Membership, "allKnownMembers">;
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly promiseTable: { summary(): PromiseTableSummary };
   readonly peers: Peers;
@@ -46,7 +45,7 @@ export class TakenPorts {
   rivalsFor(key: DeploymentKey, ports: readonly PortSpec[]): readonly RivalClaim[] {
     const { network } = this.#ports;
     const places = claimedPlaces(ports);
-    if (places.length === 0 || network?.block === undefined) return [];
+    if (places.length === 0 || network?.block === undefined || this.#ports.discovery.isPartial) return [];
     return network
       .publishedPorts()
       .filter(
@@ -94,14 +93,14 @@ export class TakenPorts {
    * not included.
    */
   async onMachines(key: DeploymentKey, ports: readonly PortSpec[]): Promise<readonly PortHolder[]> {
-    const { membership, network, peers } = this.#ports;
-    if (ports.length === 0 || network?.block === undefined) return [];
+    const { discovery, network, peers } = this.#ports;
+    if (ports.length === 0 || network?.block === undefined || discovery.isPartial) return [];
     const takenAt = async (node: NodeId): Promise<readonly PortHolder[]> =>
       node === peers.self
         ? this.#takenHere(ports)
         : (await peers.call(node, methods.portHolders, { ports }, queryTimeoutMs)).taken;
-    const members = membership
-      .allKnownMembers()
+    const members = discovery
+      .sample()
       .filter(({ meta }) => !isBehind(meta.protocolVersions[1], portHoldersSince));
     const { responses } = await queryMembers(members, async ({ id, name }) =>
       (await takenAt(id))

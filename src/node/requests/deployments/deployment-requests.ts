@@ -15,7 +15,7 @@ import type {
 import type { WriteResponse, WriteOptions } from "../../../api/writes.ts";
 import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
-import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
+import { withNodeCount } from "../../cohorts/find-nodes.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
   declarationProblem,
@@ -130,7 +130,7 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
-    const spec = spreadOver(declared, this.#ports.fleet().alive);
+    const spec = await withNodeCount(this.#ports, declared);
     const unfit = this.#acceptanceProblem(spec);
     if (unfit !== undefined) return refused(unfit);
     const sourced = await withSource(this.#ports, this, spec, options);
@@ -257,7 +257,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async dryRun(declared: DeploymentSpec, caller: Confinement = {}): ReturnType<DeploymentsApi["dryRun"]> {
     const sealed = await this.sealed(declared, caller);
     if (!sealed.ok) return sealed;
-    const spec = spreadOver(declared, this.#ports.fleet().alive);
+    const spec = await withNodeCount(this.#ports, declared);
     const problem =
       this.#acceptanceProblem(spec) ??
       (await this.#admission.check(spec, caller)) ??

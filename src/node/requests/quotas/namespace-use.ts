@@ -24,10 +24,12 @@ import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../deployments/
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
   readonly groups: LookUpPorts["groups"] & Pick<Groups, "allCreated">;
   readonly directory: Pick<Directory, "lookUp" | "get">;
+  readonly discovery: Discovery;
   readonly fleet: () => Members;
   readonly view: FleetView;
   readonly viewOf: (charter: Charter) => Promise<ListedDeployment>;
@@ -84,10 +86,12 @@ function withHeld(demand: Demand, held: HeldUpdateView | undefined): Demand {
 
 /**
  * Returns a deployment's quota use. A deployment that runs on every node counts one replica per currently
- * eligible machine.
+ * eligible machine. With a partial view, the count must come from the leader or from `withNodeCount`.
  */
-export function useIn({ fleet }: Pick<NamespaceUsePorts, "fleet">, demand: Demand): DeploymentUse {
-  return useOf(demand.place === undefined ? demand : spreadOver(demand, fleet().alive));
+export function useIn({ fleet, discovery }: NamespaceUsePorts, demand: Demand): DeploymentUse {
+  return useOf(
+    demand.place === undefined || discovery.isPartial ? demand : spreadOver(demand, fleet().alive),
+  );
 }
 
 export async function namespaceUse(ports: NamespaceUsePorts, namespace: string): Promise<NamespaceUse> {

@@ -10,6 +10,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { overQuotaProblem, unknownUseProblem } from "../../../format/quota.ts";
 import {
   demandOf,
+  useOf,
   type Demand,
   type DeploymentUse,
   type Intent,
@@ -25,6 +26,7 @@ import type { Quotas } from "../../fleet/quotas.ts";
 import { lookUp } from "../deployments/look-up.ts";
 import { KeyedMutex } from "../../turn/keyed-mutex.ts";
 import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
+import { withNodeCount } from "../../cohorts/find-nodes.ts";
 
 export interface QuotaGatePorts extends NamespaceUsePorts {
   readonly directory: NamespaceUsePorts["directory"] & Pick<Directory, "confirm">;
@@ -59,7 +61,10 @@ export class QuotaGate {
     const demand = demandAfter(key, finding, change);
     if (!demand.ok) return demand;
     if (demand.value === undefined) return write();
-    const wanted = useIn(ports, demand.value);
+    const wanted = useIn(
+      ports,
+      change.kind === "scale" ? await withNodeCount(ports, demand.value) : demand.value,
+    );
     const before = finding.kind === "declared" ? useIn(ports, finding.demand) : undefined;
     const writeUnless = async (problem: Problem | undefined): Promise<Written> => {
       const outcome = problem === undefined ? await write() : refused(problem);
@@ -78,7 +83,9 @@ export class QuotaGate {
     const quota = await this.#ports.quotas.of(namespace);
     if (quota === undefined) return ok(anyOrder);
     const { deployments, unreachable } = await this.use(namespace);
-    const wanted = declared.map((demand) => useIn(this.#ports, demand));
+    const wanted = await Promise.all(
+      declared.map(async (demand) => useOf(await withNodeCount(this.#ports, demand))),
+    );
     const order = orderOf(quota, deployments, { wanted, deleted });
     const isGrowing = (one: DeploymentUse): boolean =>
       grows(

@@ -8,9 +8,11 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { membersBehind } from "../../fleet/membership/fleet-state.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface LeaveRequestsPorts extends RunOnNodePorts {
   readonly membership: Pick<Membership, "record">;
+  readonly discovery: Discovery;
   readonly clock: Clock;
   readonly down: FleetApi["down"];
 }
@@ -24,6 +26,7 @@ export class LeaveRequests {
   readonly #ports: LeaveRequestsPorts;
   /** The departure in progress, which a repeated request joins. */
   #leaving: Promise<void> | undefined;
+  #requestCount = 0;
 
   constructor(ports: LeaveRequestsPorts) {
     this.#ports = ports;
@@ -39,8 +42,8 @@ export class LeaveRequests {
   }
 
   async leave(wanted: string, options: LeaveOptions): Promise<void> {
-    const { membership, peers, clock } = this.#ports;
-    const found = await findMember(this.#ports.discovery, wanted);
+    const { discovery, membership, peers, clock } = this.#ports;
+    const found = await findMember(discovery, wanted);
     if (!found.ok) throw new ProblemError(found.error);
     const { id, name } = found.value;
     if (id === peers.self) return this.#leaveHere(options);
@@ -62,9 +65,15 @@ export class LeaveRequests {
         problem === undefined ? unconfirmed("it is still listed") : (failure = { problem, at: 0 }),
       (error: unknown) => unconfirmed(errorMessage(error)),
     );
-    while (membership.record(id)?.status !== "left") {
-      if (failure !== undefined && clock.now() >= failure.at) throw new ProblemError(failure.problem);
-      await pause(clock, pollIntervalMs);
+    const owner = `leave/${this.#requestCount++}`;
+    discovery.subscribe(owner, [id]);
+    try {
+      while (membership.record(id)?.status !== "left") {
+        if (failure !== undefined && clock.now() >= failure.at) throw new ProblemError(failure.problem);
+        await pause(clock, pollIntervalMs);
+      }
+    } finally {
+      discovery.subscribe(owner, []);
     }
   }
 

@@ -15,9 +15,11 @@ import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
 import { handOverCopies, type CopyHandoverPorts } from "./hand-over-copies.ts";
 import type { ImageCopies } from "../../images/loaded/image-copies.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
   readonly membership: Membership;
+  readonly discovery: Discovery;
   readonly condition: OwnCondition;
   readonly promiseTable: PromiseTableDriver;
   readonly following: Following;
@@ -62,7 +64,7 @@ async function leaveFleet(ports: LeavingPorts, who: Departure): Promise<void> {
  */
 async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Departure): Promise<void> {
   const { membership, condition, peers } = ports;
-  const others = membership.members().filter(({ id, status }) => status === "alive" && id !== peers.self);
+  const others = ports.discovery.sample().filter(({ id, status }) => status === "alive" && id !== peers.self);
   const isOther = others.length > 0;
   if (!isForced && others.length > 1 && others.every(({ meta }) => meta.relays !== undefined))
     throw new ProblemError({
