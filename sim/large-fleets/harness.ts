@@ -1,6 +1,6 @@
 /** The shared setup of the tests that run whole agents with partial views. */
 import { expect } from "bun:test";
-import { defined } from "../../src/model/assert.ts";
+import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { agentOf, bootWorld, world } from "../storage/harness.ts";
 import { templateOf } from "../workloads/profile.ts";
@@ -76,4 +76,28 @@ export async function apply(via: SimulatedNode, spec: DeploymentSpec, count = sp
   const hasLeader = () => world.live.some((node) => groupOn(node, spec.name, spec.namespace)?.isSteward);
   await world.until(() => hasLeader() && holdersOf(spec.name, spec.namespace).length === count, 15_000);
   expect(holdersOf(spec.name, spec.namespace).length).toBe(count);
+}
+
+/** Waits until the deployment's replicas run on exactly these nodes. */
+export async function runsOn(name: string, nodes: readonly SimulatedNode[], limitMs = 15_000): Promise<void> {
+  const names = (all: readonly SimulatedNode[]): string =>
+    all
+      .map((node) => node.name)
+      .toSorted()
+      .join();
+  await world.until(() => names(holdersOf(name)) === names(nodes), limitMs);
+  expect(names(holdersOf(name))).toBe(names(nodes));
+}
+
+export async function label(nodes: readonly SimulatedNode[], name: string): Promise<void> {
+  const change = { labels: { [name]: "yes" }, taints: {} };
+  for (const node of nodes)
+    expect((await settled(agentOf(node).fleet.labelsAndTaints.change(node.id, change))).ok).toBe(true);
+  await world.run(500);
+}
+
+export async function inspect(via: SimulatedNode, name: string) {
+  const view = await settled(agentOf(via).deployments.inspect(keyOf(name)));
+  assert(view.ok, JSON.stringify(view));
+  return view.value;
 }

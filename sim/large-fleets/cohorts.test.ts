@@ -1,0 +1,136 @@
+/** Cohorts whose nodes are outside each other's leaf sets. */
+import { afterEach, expect, test } from "bun:test";
+import { assert, defined } from "../../src/model/assert.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { nearestOnRing } from "../../src/model/fleet/ring.ts";
+import { indexRefOf } from "../../src/node/fleet/directory/charter-records.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
+import { isLong } from "../../test/rounds.ts";
+import { replicatedSpec } from "../storage/one-volume.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import {
+  agentOf,
+  apply,
+  areFarApart,
+  bootFleet,
+  closeWorld,
+  groupOn,
+  holdersOf,
+  inspect,
+  keyOf,
+  knows,
+  label,
+  leaderOf,
+  membersOf,
+  nextRequest,
+  runsOn,
+  settled,
+  specOf,
+  strangerOf,
+  strangersOf,
+  world,
+} from "./harness.ts";
+
+afterEach(closeWorld);
+
+/** Returns the keys and values on a node's disk that contain one of the texts. */
+function rowsWith({ disk }: SimulatedNode, ...texts: readonly string[]): readonly string[] {
+  return [...disk.records, ...disk.logs]
+    .flatMap(([table, rows]) =>
+      [...rows].map(([key, value]) => `${table} ${key} ${Buffer.from(value).toString("latin1")}`),
+    )
+    .filter((row) => texts.some((text) => row.includes(text)));
+}
+
+test("20 replicas on 15 of 60 nodes are known only to those 15, and run again within 2 s of a death", async () => {
+  await bootFleet({ nodes: 60 });
+  const name = "checkout";
+  const id = deploymentIdOf("default", name);
+  await label(world.nodes.slice(-15), "pool");
+  await apply(world.node(1), specOf(name, { replicas: 20, place: { on: ["pool"] } }));
+  await world.run(2_000);
+  expect(new Set(holdersOf(name)).size).toBe(15);
+  expect(membersOf(name).every((node) => holdersOf(name).includes(node))).toBe(true);
+
+  const ring = world.nodes.map((node) => node.id).toSorted();
+  const involved = new Set([...holdersOf(name).map((node) => node.id), ...nearestOnRing(id, ring, 5)]);
+  const index = indexRefOf("default").key;
+  const storing = (isIndex: boolean) =>
+    new Set(
+      world.nodes
+        .filter((node) => rowsWith(node, id, name).some((row) => row.includes(index) === isIndex))
+        .map((node) => node.id),
+    );
+  expect(storing(false)).toEqual(involved);
+  expect(storing(true)).toEqual(new Set(nearestOnRing(index, ring, 5)));
+
+  const times: number[] = [];
+  while (times.length < (isLong ? 7 : 3)) {
+    const victim = defined(
+      holdersOf(name).find((node) => areFarApart(node, leaderOf(name))),
+      "a distant holder",
+    );
+    const from = world.clock.now();
+    world.powerOff(victim);
+    expect(await world.until(() => holdersOf(name).length === 20, 10_000)).toBe(true);
+    times.push(world.clock.now() - from);
+    await world.run(700);
+  }
+  console.log(times); // TMP
+  expect(times.toSorted((a, b) => a - b)[times.length >> 1]).toBeLessThan(2_000);
+}, 120_000);
+
+test("a volume moves to a stranger, and a stopped deployment finds its data there", async () => {
+  await bootFleet({ nodes: 30 });
+  const template = singleContainer({
+    image: "web",
+    mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false }],
+  });
+  await apply(world.node(1), specOf("db", { template }));
+  const source = defined(holdersOf("db")[0], "a holder");
+  await apply(source, specOf("db", { template, replicas: 0 }));
+  const target = strangerOf(source, leaderOf("db"));
+  const { moves } = agentOf(strangerOf(source));
+  const begun = await settled(moves.begin({ ...keyOf("db"), to: target.name }, {}));
+  assert(begun.ok, JSON.stringify(begun));
+  await world.run(4_000);
+  expect((await settled(moves.list())).moves).toMatchObject([{ stage: "done", toName: target.name }]);
+  await apply(source, specOf("db", { template }));
+  await runsOn("db", [target]);
+}, 60_000);
+
+test("a replicated volume gets its second copy on a stranger, which takes over when a third node orders down", async () => {
+  await bootFleet({ nodes: 30 });
+  const primary = world.node(2);
+  await label([primary], "ssd");
+  const spec = { ...replicatedSpec(), ...keyOf("db"), place: { on: ["ssd"] } };
+  await apply(primary, spec);
+  const secondary = strangerOf(primary, leaderOf("db"));
+  await label([secondary], "ssd");
+  const current = () => groupOn(leaderOf("db"), "db")?.state?.copies.get(0)?.current;
+  expect(await world.until(() => current()?.length === 2, 20_000)).toBe(true);
+  expect(membersOf("db").every((member) => knows(member, secondary))).toBe(true);
+  const third = defined(
+    strangersOf(primary).find((node) => node !== secondary),
+    "a stranger",
+  );
+  await settled(agentOf(third).fleet.leave(primary.name, { force: false }), 60_000);
+  await runsOn("db", [secondary]);
+}, 60_000);
+
+test("a stranger reads the names of a cohort's nodes, and learns that the quorum is lost", async () => {
+  await bootFleet();
+  await apply(world.node(1), specOf("bank", { guarantee: "exclusive" }));
+  const voters = membersOf("bank");
+  const stranger = strangerOf(...voters.slice(1));
+  expect((await inspect(stranger, "bank")).replicas.map(({ nodeName }) => nodeName)).toEqual(
+    holdersOf("bank").map(({ name }) => name),
+  );
+  for (const voter of voters.slice(1)) world.powerOff(voter);
+  await world.run(4_000);
+  const scaled = JSON.stringify(
+    await settled(agentOf(stranger).deployments.scale(keyOf("bank"), 0, nextRequest())),
+  );
+  expect(scaled).toContain("1 of its 3 voters is up");
+  for (const { name } of voters.slice(1)) expect(scaled).toContain(`${name} is dead`);
+}, 60_000);
