@@ -94,7 +94,7 @@ test("a volume moves to a stranger, and a stopped deployment finds its data ther
   const begun = await settled(moves.begin({ ...keyOf("db"), to: target.name }, {}));
   assert(begun.ok, JSON.stringify(begun));
   await world.run(4_000);
-  expect((await settled(moves.list())).moves).toMatchObject([{ stage: "done", toName: target.name }]);
+  expect((await settled(moves.list())).moves).toMatchObject([{ stage: "moved", toName: target.name }]);
   await apply(source, specOf("db", { template }));
   await runsOn("db", [target]);
 }, 60_000);
@@ -114,7 +114,7 @@ test("a replicated volume gets its second copy on a stranger, which takes over w
     strangersOf(primary).find((node) => node !== secondary),
     "a stranger",
   );
-  await settled(agentOf(third).fleet.leave(primary.name, { force: false }), 60_000);
+  await settled(agentOf(third).fleet.leave(primary.name, { force: false, forget: false }), 60_000);
   await runsOn("db", [secondary]);
 }, 60_000);
 

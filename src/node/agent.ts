@@ -222,6 +222,7 @@ export class Agent implements NodeApi {
     const { promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
     const all = {
       ...this.#ports,
+      discovery: this.discovery,
       promiseTable,
       condition,
       following,

@@ -49,12 +49,11 @@ export async function findNodes(
   const { place = {}, runtime } = request;
   const key = entropy.bytes(16).toHex();
   const wanted = sampleSize(request);
-  const fleetSize = Math.max(discovery.census().counts.alive, discovery.sample().length);
   const rank = (response: OfferResponse): number =>
     response.kind === "refusal"
       ? -1
       : 2 * (response.offer.preferred ?? 0) + Number(response.offer.held === 0);
-  for (let bits = Math.floor(Math.log2(fleetSize / (2 * wanted))); ; bits -= 4) {
+  for (let bits = Math.floor(Math.log2(discovery.estimatedSize() / (2 * wanted))); ; bits -= 4) {
     const selection = { range: rangeAround(key, Math.max(0, bits)), timeoutMs: offerTimeoutMs };
     const query = (rules: Place) =>
       discovery.query(

@@ -3,8 +3,15 @@ import * as v from "valibot";
 import { censusNamesMax } from "../../model/fleet/census.ts";
 import type { MemberFilter } from "../../model/fleet/member-filter.ts";
 import { decodeAs, encode } from "../encoding/codec.ts";
-import { bytesSchema, countSchema as count, idSchema as id, textSchema } from "../schemas/scalars.ts";
+import {
+  bytesSchema,
+  countSchema as count,
+  idSchema as id,
+  textSchema,
+  placeSchema,
+} from "../schemas/scalars.ts";
 import { memberRecordSchema } from "./messages.ts";
+import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
 
 /** The first byte of a routing message. No membership datagram begins with it. */
 export const routingTag = 0x01;
@@ -65,6 +72,9 @@ export const taskSchema = v.object({
   filter: v.object({
     range: v.optional(range),
     name: v.optional(textSchema),
+    fits: v.optional(
+      v.object({ place: v.optional(placeSchema), runtime: v.optional(v.picklist(runtimeKinds)) }),
+    ),
     statuses: v.optional(upTo(4, status)),
   } satisfies Record<keyof MemberFilter, v.GenericSchema>),
   call: v.optional(v.object({ method: textSchema, request: v.unknown(), timeoutMs: between(0, 3_600_000) })),

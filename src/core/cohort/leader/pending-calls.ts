@@ -7,7 +7,7 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
-import { nodeName } from "../fleet.ts";
+import { isUnknown, nodeName } from "../fleet.ts";
 import { termsOfTry } from "../jobs/tries.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import { earlier, type StewardStep } from "./steward-step.ts";
@@ -32,6 +32,7 @@ interface Inquiry {
    * omits.
    */
   readonly expected: ReadonlySet<PromiseId>;
+  readonly since: Instant;
 }
 
 export class PendingCalls {
@@ -169,13 +170,16 @@ export class PendingCalls {
       const expected = new Set<PromiseId>();
       for (const promise of state.promises.values())
         if (promise.node === node && promise.stage !== "awarded") expected.add(promise.id);
-      this.#inquiries.set(node, { id: this.#nextInquiry, dueAt: now, expected });
+      this.#inquiries.set(node, { id: this.#nextInquiry, dueAt: now, since: now, expected });
       this.#nextInquiry += 1;
     }
     this.#toInquire.clear();
     for (const [to, inquiry] of this.#inquiries) {
       if (step.isLost(to)) this.#inquiries.delete(to);
-      if (!step.fleet.alive.has(to)) continue;
+      // A node with replicas of another lineage may never enter a partial view.
+      const isStranger = step.fleet.partial !== undefined && isUnknown(step.fleet, to);
+      if (isStranger && now > inquiry.since + options.unknownGraceMs) this.#inquiries.delete(to);
+      if (!step.fleet.alive.has(to) && !(isStranger && this.#inquiries.has(to))) continue;
       let { dueAt } = inquiry;
       if (dueAt <= now) {
         dueAt = now + options.inquiryResendMs;

@@ -4,7 +4,13 @@
  */
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { isEverywhere } from "../../../model/scheduling/constraints.ts";
+import {
+  bestPreference,
+  isEverywhere,
+  specMisfit,
+  specPreference,
+  type Site,
+} from "../../../model/scheduling/constraints.ts";
 import type { PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
@@ -87,4 +93,26 @@ export function withinHolderLimit<T>(
   );
   let left = options.holdersMax - holders.size;
   return items.filter((item) => holders.has(nodeOf(item)) || left-- > 0);
+}
+
+/** Returns true with a partial view, except in a failover, which takes the first offers from the view. */
+export function mayTakeTime({ state, fleet }: StewardStep, missing: readonly number[]): boolean {
+  return (
+    fleet.partial !== undefined && !state.promises.values().some(({ replica }) => missing.includes(replica))
+  );
+}
+
+/** Returns whether a search should precede the offers, to give each slot a preferred node of its own. */
+export function isViewTooSmall(
+  step: StewardStep,
+  nodes: readonly Site[],
+  missing: readonly number[],
+): boolean {
+  if (!mayTakeTime(step, missing)) return false;
+  const { spec, promises } = step.state;
+  const { runtime, volumes } = callNeedsOf(spec);
+  const held = new Set(promises.values().map(({ node }) => node));
+  const free = nodes.filter((node) => !held.has(node.id) && specMisfit(spec, node) === undefined);
+  const ideal = free.filter((node) => specPreference(spec, node) === bestPreference(spec.place, runtime));
+  return ideal.length < missing.length && volumes === undefined;
 }

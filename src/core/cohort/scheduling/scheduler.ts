@@ -27,20 +27,14 @@ import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import {
-  bestPreference,
-  isNearOthers,
-  isPacked,
-  specMisfit,
-  specPreference,
-} from "../../../model/scheduling/constraints.ts";
+import { isNearOthers, isPacked, specMisfit } from "../../../model/scheduling/constraints.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type StewardStep } from "../leader/steward-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
 import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
-import { withinHolderLimit } from "./fleet-search.ts";
+import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 
 interface Spare {
   readonly callId: number;
@@ -265,6 +259,8 @@ export class Scheduler {
   #follow(step: StewardStep, missing: readonly number[]): void {
     const round = this.#round;
     if (round === undefined) return;
+    // The nodes from a search have no connection yet, and would lose against the faster neighbours.
+    if (mayTakeTime(step, missing) && !round.isComplete && step.now < round.closesAt) return;
     const verdict = round.verdict(step.now);
     if (verdict === "widen") this.#requestOffers(step, round, round.widen(step.now + this.#timeoutMs()));
     if (verdict !== "close") return;
@@ -367,6 +363,7 @@ export class Scheduler {
     this.#spare = undefined;
     if (spare === undefined || step.now > spare.until || spare.templateHash !== step.state.templateHash)
       return false;
+    if (isViewTooSmall(step, this.#candidates(step), missing)) return false;
     const offers = spare.offers.filter(
       (offer) => step.fleet.alive.has(offer.node) && !this.#isBackedOff(offer.node, step),
     );
@@ -472,25 +469,6 @@ function isStillServed({ state, fleet }: StewardStep, successor: number): boolea
   );
   const site = old === undefined ? undefined : fleet.alive.get(old.node);
   return site !== undefined && site.isLeaving !== true && specMisfit(state.spec, site) === undefined;
-}
-
-/**
- * Returns whether a partial view lacks a preferred node of its own for each slot. A failover takes the nodes
- * in the view anyway, so that it needs no query.
- */
-function isViewTooSmall(
-  { state, fleet }: StewardStep,
-  nodes: readonly Candidate[],
-  missing: readonly number[],
-): boolean {
-  const { spec, promises } = state;
-  if (fleet.partial === undefined || promises.values().some(({ replica }) => missing.includes(replica)))
-    return false;
-  const { runtime, volumes } = callNeedsOf(spec);
-  const held = heldByNode(state);
-  const free = nodes.filter((node) => !held.has(node.id) && specMisfit(spec, node) === undefined);
-  const ideal = free.filter((node) => specPreference(spec, node) === bestPreference(spec.place, runtime));
-  return ideal.length < missing.length && volumes === undefined;
 }
 
 function requestFor(state: CohortState, count: number): PlacementRequest {

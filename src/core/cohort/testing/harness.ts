@@ -11,8 +11,8 @@ import { createSpreadPolicy } from "../../placement/policy.ts";
 import { createRng } from "../../rng.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import { CohortMachine } from "../machine.ts";
-import type { CohortEffect, CohortInput } from "../messages.ts";
-import { defaultCohortOptions as options } from "../options.ts";
+import type { CohortEffect, CohortInput, Members } from "../messages.ts";
+import { defaultCohortOptions } from "../options.ts";
 
 type Kind = CohortEffect["kind"];
 type Effect<K extends Kind> = Extract<CohortEffect, { readonly kind: K }>;
@@ -31,6 +31,7 @@ export class Harness {
   readonly machine: CohortMachine;
   now: Instant = 0;
   holdsLog = false;
+  partial: Members["partial"];
   effects: CohortEffect[] = [];
   #index = 1;
   #term = 0;
@@ -39,7 +40,13 @@ export class Harness {
   readonly #suspect = new Set<NodeId>();
   #nodes: NodeId[];
 
-  constructor(nodes: NodeId[], spec: DeploymentSpec, voters: NodeId[] = ["a"], epoch = 1) {
+  constructor(
+    nodes: NodeId[],
+    spec: DeploymentSpec,
+    voters: NodeId[] = ["a"],
+    epoch = 1,
+    options = defaultCohortOptions,
+  ) {
     this.#nodes = nodes;
     this.machine = new CohortMachine(
       { self: "a", policy: createSpreadPolicy(createRng(1)), wallOffsetMs: 1_000_000 },
@@ -138,6 +145,7 @@ export class Harness {
     const named = (id: NodeId) => ({ id, name: `node-${id}` });
     return this.feed({
       kind: "members",
+      partial: this.partial,
       alive: this.#nodes
         .filter((id) => !this.#dead.has(id) && !this.#suspect.has(id))
         .map((id) => ({

@@ -189,6 +189,8 @@ export class World {
         return;
       case "event":
       case "lock-answered":
+      case "search":
+      case "end-search":
       case "leases-granted":
       case "publish-charter":
         return;

@@ -81,6 +81,8 @@ export interface Discovery {
     selection?: Selection & { readonly timeoutMs?: number },
   ): Promise<Responses<v.InferOutput<R>>>;
 
+  /** Returns a rough number of members, which needs no census. */
+  estimatedSize(): number;
   /** Returns the newest census. With a partial view, the census may be two minutes old. */
   census(): Census;
   /** Returns names of members that do not support a protocol version. Empty only if all members do. */

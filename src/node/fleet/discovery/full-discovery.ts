@@ -83,6 +83,10 @@ export class FullDiscovery implements Discovery {
     };
   }
 
+  estimatedSize(): number {
+    return this.sample().length;
+  }
+
   census(): Census {
     return censusOf(this.#all());
   }

@@ -79,7 +79,7 @@ export class PartialDiscovery implements Discovery {
   /** Scans the range in growing windows until the page is full, so that a page does not involve all nodes. */
   async list({ range = wholeRing, limit = rowsMax, ...filter }: Selection = {}): Promise<Rows<MemberRecord>> {
     const order = { task: taskOf({ filter }), limit: Math.min(limit, rowsMax), timeoutMs: 0 };
-    const spacing = ringSize / BigInt(Math.ceil(fleetSizeOf(this.routing.machine.table.ring())));
+    const spacing = ringSize / BigInt(this.estimatedSize());
     const end = positionOf(range.last) + 1n;
     let [result, next] = [emptyResult, positionOf(range.first)];
     for (
@@ -131,6 +131,10 @@ export class PartialDiscovery implements Discovery {
     const own = { ...censusOf(leafSet), coverage: Number(isWhole) };
     const { counts, dead, coverage } = isWhole ? own : (census.last ?? own);
     return { counts, dead, coverage };
+  }
+
+  estimatedSize(): number {
+    return Math.ceil(fleetSizeOf(this.routing.machine.table.ring()));
   }
 
   behind(version: number): readonly string[] {
