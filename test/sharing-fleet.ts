@@ -3,6 +3,7 @@ import { LineLogger } from "../src/adapters/system/line-logger.ts";
 import { MemoryNetwork, perfectLink } from "../src/adapters/transports/memory-network.ts";
 import { nearestIds } from "../src/core/directory/nearest-nodes.ts";
 import { createRng } from "../src/core/rng.ts";
+import type { MemberRecord } from "../src/model/fleet/member.ts";
 import type { NodeId } from "../src/model/ids.ts";
 import {
   BlobSharing,
@@ -23,6 +24,8 @@ export class SharingFleet {
   /** The methods of all calls and streams between nodes. */
   readonly messages: string[] = [];
   protocol = 4;
+  /** Makes each node know only itself and the next node. */
+  isPartial = false;
   minRoundTripMs: (from: NodeId, to: NodeId) => number | undefined = () => 1;
   /** Runs before a node handles a call, and may delay it. */
   beforeCall: (from: NodeId, to: NodeId, method: string) => Promise<void> = async () => {};
@@ -44,14 +47,21 @@ export class SharingFleet {
     const transport = this.network.transport(peer(self));
     const peers = new Peers({ transport, clock, fleet: { peer, leewayMs: () => 0 } }, { self });
     peers.handle(methods.clock, () => ({ wallMs: clock.wallMs() }));
+    const view = [self, nodeId(Number.parseInt(self, 16) + 1)];
     const ports: BlobSharingPorts = {
       images,
       peers,
       clock,
       logger: new LineLogger({ clock, write: () => {} }, { level: "error", format: "json", fields: {} }),
       membership: {
-        record: (id) => ({ name: `n${Number.parseInt(id, 16)}`, status: "alive" }),
+        record: (id) => (this.isPartial && !view.includes(id) ? undefined : recordOf(id)),
         minRoundTripMs: (id) => this.minRoundTripMs(self, id),
+      },
+      discovery: {
+        isPartial: this.isPartial,
+        sample: () => view.map(recordOf),
+        nearest: async (key, count) =>
+          nearestIds(key, [...this.#nodes.keys()].toSorted(), count).map(recordOf),
       },
       directory: {
         directoryNodesOf: (key, count = 3) => nearestIds(key, [...this.#nodes.keys()].toSorted(), count),
@@ -85,6 +95,11 @@ export class SharingFleet {
   close(): void {
     for (const id of this.#nodes.keys()) this.powerOff(id);
   }
+}
+
+function recordOf(id: NodeId): MemberRecord {
+  const meta = { freeCpuMillis: 0, freeMemoryBytes: 0, protocolVersions: [3, 4] } as const;
+  return { ...peer(id), name: `n${Number.parseInt(id, 16)}`, status: "alive", incarnation: 1, meta };
 }
 
 function peer(id: NodeId): PeerAddress {

@@ -138,6 +138,18 @@ class Site {
   }
 }
 
+test("with partial views, a later download finds holders outside the views without querying the fleet", async () => {
+  const site = new Site(20);
+  site.fleet.isPartial = true;
+  await site.start();
+  await site.pull([5, 10]).finish();
+  await site.run(120_000);
+  site.fleet.messages.length = 0;
+  await site.pull([15]).finish();
+  expect(site.layersSent).toBe(1);
+  expect(site.fleet.messages.filter((method) => method === "layer.status")).toHaveLength(3);
+});
+
 test("ten machines download a layer once, nearly as fast as one, and then become idle", async () => {
   const site = await new Site(10).start();
   await site.pull().finish();

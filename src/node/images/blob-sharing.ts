@@ -1,5 +1,6 @@
 /** The connection between this node's image store and those of the other nodes. */
 import type { Layer } from "../../core/tracker/machine.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import { layerSharingSince } from "../../model/fleet/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
@@ -9,9 +10,10 @@ import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
 import { BlobStreams } from "./blob-streams.ts";
-import { LayerDownload } from "./layer-download.ts";
+import { LayerDownload, trackersMax } from "./layer-download.ts";
 import { NamedHolders, type Members } from "./named-holders.ts";
 import { TrackerDriver, type TrackerPorts } from "./tracker-driver.ts";
 
@@ -20,6 +22,7 @@ export interface BlobSharingPorts {
   readonly peers: Peers;
   readonly membership: Members;
   readonly directory: Pick<Directory, "directoryNodesOf">;
+  readonly discovery: Pick<Discovery, "isPartial" | "nearest" | "sample">;
   readonly isSupportedByAll: (protocol: number) => boolean;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -34,6 +37,9 @@ export interface BlobSharingOptions {
 const sharedBytesMin = 16 * 1024 * 1024;
 const callTimeoutMs = 2_000;
 
+const aliveIn = (members: readonly MemberRecord[]): readonly NodeId[] =>
+  members.flatMap(({ id, status }) => (status === "alive" ? [id] : []));
+
 export class BlobSharing implements BlobPeers {
   readonly #ports: BlobSharingPorts & TrackerPorts;
   readonly #isEnabled: boolean;
@@ -45,13 +51,16 @@ export class BlobSharing implements BlobPeers {
   #registryBytes = 0;
 
   constructor(ports: BlobSharingPorts, options: BlobSharingOptions) {
+    // With a partial view, a tracker queries its own view, and a download looks up its trackers.
     const nearest = ({ digest }: Layer, count: number): readonly NodeId[] =>
-      ports.directory.directoryNodesOf(digest.slice("sha256:".length), count);
+      ports.discovery.isPartial
+        ? aliveIn(ports.discovery.sample()).slice(0, count)
+        : ports.directory.directoryNodesOf(digest.slice("sha256:".length), count);
     this.#ports = { ...ports, nearest };
     this.#isEnabled = options.layerSharing !== "off";
     this.#timeoutMs = callTimeoutMs * (options.failureTimeoutFactor ?? 1);
     this.#streams = new BlobStreams(ports);
-    this.#tracker = new TrackerDriver(this.#ports, this.#timeoutMs);
+    this.#tracker = new TrackerDriver(this.#ports, this.#timeoutMs, ports.discovery.isPartial);
     const blobs = ports.images.share?.(this);
     if (blobs !== undefined) this.#streams.serve(blobs);
     ports.peers.handle(methods.layerStatus, async (_from, { digest }) => {
@@ -66,7 +75,7 @@ export class BlobSharing implements BlobPeers {
   }
 
   async download(blob: PartialBlob, signal: AbortSignal): Promise<void> {
-    const { nearest, isSupportedByAll } = this.#ports;
+    const { nearest, isSupportedByAll, discovery } = this.#ports;
     const onRegistryBytes = (bytes: number): void => void (this.#registryBytes += bytes);
     const isShared =
       this.#isEnabled &&
@@ -75,6 +84,11 @@ export class BlobSharing implements BlobPeers {
       isSupportedByAll(layerSharingSince);
     if (!isShared) return blob.finishFromRegistry(onRegistryBytes);
     const ports = { ...this.#ports, streams: this.#streams, onRegistryBytes };
+    if (discovery.isPartial) {
+      const found =
+        (await discovery.nearest(blob.digest.slice("sha256:".length).slice(0, 32), trackersMax)) ?? [];
+      ports.nearest = () => aliveIn(found);
+    }
     const download = new LayerDownload(
       ports,
       blob,
@@ -90,13 +104,13 @@ export class BlobSharing implements BlobPeers {
   }
 
   holders(image: string, nodes: readonly NodeId[]): BlobHolders {
-    const { peers, membership } = this.#ports;
+    const { peers, membership, discovery } = this.#ports;
     // Rendezvous hashing gives each receiver its own order, which spreads the load over the holders.
     const rank = (node: NodeId): string => sha256Hex(peers.self + node);
     const others = nodes
       .filter((node) => node !== peers.self)
       .toSorted((a, b) => (rank(a) < rank(b) ? -1 : 1));
-    return new NamedHolders({ streams: this.#streams, membership }, image, others);
+    return new NamedHolders({ streams: this.#streams, membership, discovery }, image, others);
   }
 
   metric(): MetricFamily {

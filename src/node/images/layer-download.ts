@@ -6,18 +6,16 @@ import { pause } from "../../ports/clock.ts";
 import type { PartialBlob } from "../../ports/image-store.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { HolderError, type BlobStreams } from "./blob-streams.ts";
-import { isUp, type Members } from "./named-holders.ts";
+import { HolderError } from "./blob-streams.ts";
+import { isUp, type NamedHoldersPorts } from "./named-holders.ts";
 import type { TrackerPorts } from "./tracker-driver.ts";
 
-interface LayerDownloadPorts extends TrackerPorts {
-  readonly streams: BlobStreams;
-  readonly membership: Members;
+interface LayerDownloadPorts extends TrackerPorts, NamedHoldersPorts {
   readonly logger: Logger;
   readonly onRegistryBytes: (bytes: number) => void;
 }
 
-const trackersMax = 8;
+export const trackersMax = 8;
 /** A holder is excluded after this many consecutive failures. Each failure doubles its timeout. */
 const failuresMax = 3;
 /** A more distant holder is probably at another site, whose uplink is slower than the registry. */
@@ -138,8 +136,7 @@ export class LayerDownload {
   async #isUsable(node: NodeId): Promise<boolean> {
     const isNew = !this.#measured.has(node);
     this.#measured.add(node);
-    if (!isUp(this.#ports.membership, node) || (isNew && (await this.#isDistant(node))))
-      this.#excluded.add(node);
+    if (!isUp(this.#ports, node) || (isNew && (await this.#isDistant(node)))) this.#excluded.add(node);
     return !this.#excluded.has(node);
   }
 

@@ -9,7 +9,8 @@ export interface Members {
   minRoundTripMs(id: NodeId): number | undefined;
 }
 
-interface NamedHoldersPorts {
+export interface NamedHoldersPorts {
+  readonly discovery: { readonly isPartial: boolean };
   readonly streams: BlobStreams;
   readonly membership: Members;
 }
@@ -33,7 +34,7 @@ export class NamedHolders implements BlobHolders {
   async has(digest: string, signal: AbortSignal): Promise<boolean> {
     const failures = new Map<NodeId, string>();
     const queries = this.#nodes
-      .filter((node) => isUp(this.#ports.membership, node))
+      .filter((node) => isUp(this.#ports, node))
       .map(async (node) => {
         const firstByte = this.#ports.streams.read(
           node,
@@ -65,7 +66,7 @@ export class NamedHolders implements BlobHolders {
     const withoutCopy = new Set<NodeId>();
     for (const silenceMs of silencesMs) {
       for (const node of this.#nodes) {
-        if (withoutCopy.has(node) || !isUp(this.#ports.membership, node)) continue;
+        if (withoutCopy.has(node) || !isUp(this.#ports, node)) continue;
         try {
           return await receive(this.#ports.streams.read(node, range, silenceMs, signal));
         } catch (error) {
@@ -94,7 +95,8 @@ export class NamedHolders implements BlobHolders {
   }
 }
 
-export function isUp(membership: Members, node: NodeId): boolean {
+/** A member outside a partial view counts as up until a call fails. */
+export function isUp({ membership, discovery }: NamedHoldersPorts, node: NodeId): boolean {
   const status = membership.record(node)?.status;
-  return status === "alive" || status === "suspect";
+  return status === "alive" || status === "suspect" || (status === undefined && discovery.isPartial);
 }

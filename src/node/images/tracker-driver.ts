@@ -19,6 +19,8 @@ interface Response {
 }
 
 const queriedMax = 256;
+const rememberedLayersMax = 1_024;
+const rememberedHoldersMax = 16;
 const parallelQueries = 32;
 
 export class TrackerDriver {
@@ -26,11 +28,13 @@ export class TrackerDriver {
   readonly #timeoutMs: number;
   readonly #tracker = new Tracker();
   readonly #pending = new Map<number, (response: Response) => void>();
+  /** The last nodes that completed each layer. A query of a partial view alone would miss them. */
+  readonly #holders = new Map<string, readonly NodeId[]>();
   #lastId = 0;
   #cancelTimer = (): void => {};
   #isClosed = false;
 
-  constructor(ports: TrackerPorts, timeoutMs: number) {
+  constructor(ports: TrackerPorts, timeoutMs: number, isPartial: boolean) {
     this.#ports = ports;
     this.#timeoutMs = timeoutMs;
     ports.peers.handle(methods.layerSource, (node, { layer, ...request }) => {
@@ -41,6 +45,7 @@ export class TrackerDriver {
       return promise;
     });
     ports.peers.handle(methods.layerAnnounce, (node, { layer, copy }) => {
+      if (isPartial && copy.bytes === layer.size) this.#remember(layer, node);
       this.#step({ kind: "announce", layer, node, copy });
       return {};
     });
@@ -49,6 +54,12 @@ export class TrackerDriver {
   close(): void {
     this.#isClosed = true;
     this.#cancelTimer();
+  }
+
+  #remember({ digest }: Layer, node: NodeId): void {
+    this.#holders.set(digest, [node, ...(this.#holders.get(digest) ?? [])].slice(0, rememberedHoldersMax));
+    const [oldest = digest] = this.#holders.keys();
+    if (this.#holders.size > rememberedLayersMax) this.#holders.delete(oldest);
   }
 
   #step(input: TrackerInput): void {
@@ -68,7 +79,10 @@ export class TrackerDriver {
 
   async #queryMembers(layer: Layer): Promise<void> {
     const { peers, nearest } = this.#ports;
-    const queue = nearest(layer, queriedMax).values();
+    const queue = new Set([
+      ...(this.#holders.get(layer.digest) ?? []),
+      ...nearest(layer, queriedMax),
+    ]).values();
     const work = async (): Promise<void> => {
       for (const node of queue) {
         const copy = await peers

@@ -71,7 +71,11 @@ export class ImageCopies {
 
   /** Starts the periodic check, which sends nothing while all holders are healthy. */
   watch(): void {
-    const { clock } = this.#ports;
+    const { clock, discovery } = this.#ports;
+    discovery.subscribe(
+      "loaded images",
+      this.held().flatMap(({ holders }) => holders),
+    );
     if (this.#cancel !== undefined || this.#closing.signal.aborted) return;
     this.#cancel = clock.at(clock.now() + checkIntervalMs, () => {
       void this.#check().finally(() => {
@@ -172,8 +176,10 @@ export class ImageCopies {
 
   /** The first live holder repairs an image. Without a live holder, every node that has the image does. */
   async #repair(entry: LoadEntry, alive: Members["alive"]): Promise<void> {
-    const { images, peers, resolver } = this.#ports;
+    const { images, peers, resolver, discovery } = this.#ports;
     if (entry.holders.includes(peers.self)) await resolver.ensure(entry, this.#closing.signal);
+    // With a partial view, only the holders know whether the other holders are alive.
+    else if (discovery.isPartial) return;
     const first = entry.holders.find((holder) => alive.some(({ id }) => id === holder)) ?? peers.self;
     if (first !== peers.self) return;
     const eligible = this.#eligible(entry, alive);

@@ -8,10 +8,12 @@ import { ProblemError } from "../../../model/problems/problem.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { ForeignImage, ImageStore } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
 
 export interface LoadForwardingPorts {
   readonly images: ImageStore;
+  readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly fleet: () => Members;
@@ -63,12 +65,19 @@ export class LoadForwarding {
 
   /** Resolves once a member has loaded the image. Rejects with ProblemError. */
   async forward(image: ForeignImage, signal: AbortSignal): Promise<Loaded> {
-    const { fleet, peers, nodesBehind } = this.#ports;
+    const { fleet, peers, nodesBehind, discovery } = this.#ports;
     const refuse = (next: string): never => {
       throw new ProblemError({ code: "image-failed", message: image.reason, next });
     };
     const architectures = new Set(image.offered.map((platform) => platform.split("/")[1]));
-    const nodes = fleet().alive.filter(
+    const alive = discovery.isPartial
+      ? (await discovery.list({ statuses: ["alive"] })).rows.map(({ id, name, meta }) => ({
+          ...meta,
+          id,
+          name,
+        }))
+      : fleet().alive;
+    const nodes = alive.filter(
       ({ id, architecture }) => id !== peers.self && architectures.has(architecture),
     );
     if (nodes.length === 0)

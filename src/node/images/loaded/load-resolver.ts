@@ -7,6 +7,7 @@ import { isTag, shortDigest, type Pin } from "../../../model/images/pin.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import { ImageError, type ImageStore } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import type { LoadRecord } from "./load-record.ts";
@@ -14,6 +15,7 @@ import type { LoadRecord } from "./load-record.ts";
 export interface LoadResolverPorts {
   readonly record: LoadRecord;
   readonly images: ImageStore;
+  readonly discovery: Discovery;
   readonly peers: Peers;
   readonly fleet: () => Members;
 }
@@ -34,6 +36,7 @@ export class LoadResolver {
   constructor(ports: LoadResolverPorts, architecture: string) {
     this.#ports = ports;
     this.#architecture = architecture;
+    ports.discovery.serve(methods.findLoadedImage, ({ exposedPorts }) => exposedPorts !== undefined);
     ports.peers.handle(methods.findLoadedImage, async (_from, image) => {
       const reference = digestReference(image);
       if ((await ports.images.find(reference)) === undefined) return {};
@@ -130,7 +133,9 @@ export class LoadResolver {
   }
 
   #liveHolders({ holders }: LoadEntry): readonly NodeId[] {
-    const { fleet, peers } = this.#ports;
+    const { fleet, peers, discovery } = this.#ports;
+    if (discovery.isPartial)
+      return holders.filter((id) => id !== peers.self && discovery.known(id)?.status !== "dead");
     return fleet().alive.flatMap(({ id }) => (id !== peers.self && holders.includes(id) ? [id] : []));
   }
 
@@ -143,6 +148,14 @@ export class LoadResolver {
     for (let at = 0; at < nodes.length; at += findBatch) {
       const sources = await this.#query(entry, nodes.slice(at, at + findBatch));
       if (sources.length > 0) return sources;
+    }
+    if (this.#ports.discovery.isPartial) {
+      const { reference, digest } = entry;
+      const { rows } = await this.#ports.discovery
+        .query(methods.findLoadedImage, { reference, digest }, { limit: findBatch })
+        .catch(() => ({ rows: [] }));
+      if (rows.length > 0)
+        return rows.map(({ member, response }) => ({ node: member.id, exposedPorts: [], ...response }));
     }
     throw new ImageError(
       `no reachable machine has the loaded image ${entry.reference} (${shortDigest(entry.digest)}); load it again with ${commandName("load-image")}`,

@@ -59,6 +59,7 @@ export class LoadedImages {
       refusal: (reference) => this.copies.refusal({ reference }),
       publish: (image, signal) => this.publish(image, false, signal),
     });
+    ports.discovery.serve(methods.deleteLoadedImage, ({ bytes }) => bytes > 0);
     ports.peers.handle(methods.deleteLoadedImage, async (_from, { reference }) => ({
       bytes: await this.#deleteCopies(reference),
     }));
@@ -107,13 +108,17 @@ export class LoadedImages {
   async list(): Promise<readonly LoadedImage[]> {
     await this.record.catchUp();
     const { index } = this.record;
-    const isAlive = (id: NodeId): boolean => this.#ports.membership.member(id)?.status === "alive";
+    const ids = new Set(index.current().flatMap(({ holders }) => holders));
+    const located = await Promise.all([...ids].map((id) => this.#ports.discovery.locate(id)));
+    const alive = located.flatMap((one) =>
+      one.kind === "found" && one.member.status === "alive" ? [one.member] : [],
+    );
     return index.current().map(({ reference, digest, architecture, sizeBytes, loadedAtMs, holders }) => ({
       ...{ reference, digest, architecture, sizeBytes, loadedAtMs },
       ...(this.record.isOverridden(reference)
         ? {}
         : { pinDigest: index.currentOf(reference)[0]?.digest ?? digest }),
-      nodes: this.#namesOf(holders.filter(isAlive)),
+      nodes: alive.flatMap(({ id, name }) => (holders.includes(id) ? [name] : [])).toSorted(),
     }));
   }
 
@@ -125,7 +130,7 @@ export class LoadedImages {
 
   /** Removes a loaded tag and its copies from the fleet. Returns undefined if the tag is not loaded. */
   async remove(reference: string): Promise<PruneReport | undefined> {
-    const { fleet, images, peers } = this.#ports;
+    const { discovery, images } = this.#ports;
     await this.record.read();
     if (this.record.isOverridden(reference)) {
       const report = (await images.find(reference)) && (await images.remove(reference));
@@ -145,12 +150,12 @@ export class LoadedImages {
       local !== undefined && (await images.pinOf(reference, local.digest))?.origin === "registry";
     const pulledBytes = isPulled ? (await images.remove(reference)).bytes : 0;
     await this.record.remove(reference);
-    const nodes = fleet().alive.flatMap(({ id, protocol = 0 }) =>
-      protocol >= loadedImagesSince ? [id] : [],
-    );
-    const calls = peers.callEach(nodes, methods.deleteLoadedImage, { reference }, deleteTimeoutMs);
-    const freed = await Promise.all(calls.map((call) => call.catch(() => ({ bytes: 0 }))));
-    return { images: [reference], bytes: freed.reduce((sum, { bytes }) => sum + bytes, pulledBytes) };
+    const selection = { statuses: ["alive"], timeoutMs: deleteTimeoutMs } as const;
+    const { rows } = await discovery.query(methods.deleteLoadedImage, { reference }, selection);
+    return {
+      images: [reference],
+      bytes: rows.reduce((sum, { response }) => sum + response.bytes, pulledBytes),
+    };
   }
 
   /** Adds the images that this node holds for the fleet, and those that it runs for pins of other architectures. */

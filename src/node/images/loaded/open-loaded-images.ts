@@ -8,7 +8,7 @@ import { LoadedImages, type LoadedImagesPorts } from "./loaded-images.ts";
 
 /** `metaGossip` and `requests` are constructed later, so they are looked up on each use. */
 interface OtherModules extends Pick<LoadedImagesPorts, "peers" | "directory" | "membership"> {
-  readonly ports: AgentPorts;
+  readonly ports: AgentPorts & Pick<LoadedImagesPorts, "discovery">;
   readonly groups: { all(): readonly { readonly state: CohortState | undefined }[] };
   readonly metaGossip: { changed(): void };
   readonly requests: {
