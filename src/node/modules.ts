@@ -284,11 +284,13 @@ export class Modules {
   }
 
   #createNatTransport(ports: AgentPorts): NatTransport {
+    const outOfView = this.#options.viewSize === undefined ? undefined : "alive";
     return new NatTransport(
       {
         ...ports,
         relaysOf: (node) => this.reachability.reachable.relaysOf(node),
-        isResponding: (id) => this.membership.record(id)?.status === "alive" && !this.membership.isCutOff(id),
+        isResponding: (id) =>
+          (this.membership.record(id)?.status ?? outOfView) === "alive" && !this.membership.isCutOff(id),
         gateways: () => this.reachability.gateways,
         isAnyBehind: () => this.reachability.isAnyBehind,
         received: (from) => this.reachability.received(from),
@@ -456,7 +458,10 @@ export class Modules {
   #createBlobSharing(ports: AgentPorts): BlobSharing {
     const { peers, directory, membership } = this;
     const isSupportedByAll = (version: number): boolean => this.#isSupportedByAll(version);
-    return new BlobSharing({ ...ports, peers, directory, membership, isSupportedByAll }, this.#options);
+    return new BlobSharing(
+      { ...ports, discovery: this.ports.discovery, peers, directory, membership, isSupportedByAll },
+      this.#options,
+    );
   }
 
   #createTwins(): CloneDetector {

@@ -26,12 +26,17 @@ export interface OwnRecordPorts {
 export class OwnRecord {
   readonly #ports: OwnRecordPorts;
   readonly #id: NodeId;
+  readonly #isPartial: boolean;
   /** This node's metadata, without `relays`. */
   #meta: MemberMeta;
   #relays: readonly NodeId[] | undefined;
   #cancelWatch = (): void => {};
 
-  constructor(ports: OwnRecordPorts, options: { readonly id: NodeId; readonly meta: MemberMeta }) {
+  constructor(
+    ports: OwnRecordPorts,
+    options: { readonly id: NodeId; readonly meta: MemberMeta; readonly viewSize?: number | undefined },
+  ) {
+    this.#isPartial = options.viewSize !== undefined;
     this.#ports = ports;
     this.#id = options.id;
     this.#meta = options.meta;
@@ -59,7 +64,9 @@ export class OwnRecord {
   /** Gossips this node as outbound-only, or as reachable if `relays` is undefined. Then calls `done`. */
   setRelays(relays: readonly PeerAddress[] | undefined, done: () => void): void {
     this.#relays = relays?.map(({ id }) => id);
-    const relayed = (relays ?? []).map(({ addresses: [at = ""] }) => relayedAddress(at, this.#id));
+    const relayed = (relays ?? []).map(({ id, addresses: [at = ""] }) =>
+      relayedAddress(at, this.#id, this.#isPartial ? id : undefined),
+    );
     const addresses = relayed.length > 0 ? relayed : this.#ports.transport.addresses();
     this.#ports.feed({ kind: "update-addresses", addresses, meta: this.#gossipedMeta() });
     this.#ports.turn.enqueue(done);

@@ -15,6 +15,7 @@ import type { AgentOptions } from "../../options.ts";
 import type { NatTransport } from "../../peers/nat-transport.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import type { Discovery } from "../discovery/discovery.ts";
 import type { Membership } from "../membership/membership.ts";
 import { dialBackTimeoutMs, requestDialBack } from "./dial-back.ts";
 import { ReachableMembers } from "./reachable-members.ts";
@@ -32,6 +33,7 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly transport: NatTransport;
   readonly peers: Pick<Peers, "handle">;
   readonly membership: Pick<Membership, "record" | "listen" | "own" | "through">;
+  readonly discovery: Pick<Discovery, "subscribe">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   /** Returns the names of the members whose release has no relays. */
   readonly behind: () => readonly string[];
@@ -166,7 +168,10 @@ export class Reachability {
     else if (event.kind === "member-left") this.reachable.remove(event.member.id);
     else if (event.kind === "member-given-up") this.reachable.remove(event.id);
     else if (event.kind === "member-forgotten") this.#ports.transport.forget(event.member.id);
-    else if (event.kind === "self-refuted" && !this.#wasReached()) this.#checkIn(checkDelayMs);
+    else if (event.kind === "member-out-of-view") {
+      this.reachable.leftView(event.member.id);
+      this.#ports.transport.forget(event.member.id);
+    } else if (event.kind === "self-refuted" && !this.#wasReached()) this.#checkIn(checkDelayMs);
   }
 
   #wasReached(): boolean {
@@ -246,6 +251,7 @@ export class Reachability {
 
   #announce(relays: readonly PeerAddress[] | undefined): void {
     this.#ports.membership.own.setRelays(relays, this.#ports.changed);
+    this.#ports.discovery.subscribe("relays", relays?.map(({ id }) => id) ?? []);
     this.#record.saveInBackground(() => relays?.map(({ id }) => id));
   }
 }

@@ -3,10 +3,12 @@
  * and dead members, because an outbound-only node needs a relay before it can receive any gossip.
  */
 import type { MemberRecord } from "../../../model/fleet/member.ts";
-import { isRelayed, relayAddressIn } from "../../../model/fleet/relayed-address.ts";
+import { isRelayed, namedRelays, relayAddressIn } from "../../../model/fleet/relayed-address.ts";
 import { isWebSocketAddress } from "../../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { PeerAddress } from "../../../ports/transport.ts";
+
+const candidatesMin = 16;
 
 export class ReachableMembers {
   readonly #record: (id: NodeId) => MemberRecord | undefined;
@@ -30,6 +32,11 @@ export class ReachableMembers {
     this.#others.delete(id);
   }
 
+  /** Keeps a few members that have left a partial view, because all neighbours may be outbound-only. */
+  leftView(id: NodeId): void {
+    if (this.#others.size > candidatesMin) this.remove(id);
+  }
+
   get(id: NodeId): PeerAddress | undefined {
     return this.#others.get(id);
   }
@@ -51,6 +58,9 @@ export class ReachableMembers {
 
   /** Returns the relays behind a node's relayed addresses. This node may be one of them. */
   relaysOf({ id, addresses }: PeerAddress): readonly PeerAddress[] {
+    const named = namedRelays({ id, addresses });
+    if (named.length > 0)
+      return named.map((relay) => (this.#record(relay.id) && this.get(relay.id)) ?? relay);
     const self = { id: this.#self, addresses: this.#record(this.#self)?.addresses ?? [] };
     const record = this.#record(id);
     if (record?.meta.relays !== undefined && record.addresses.includes(addresses[0] ?? ""))
