@@ -158,6 +158,7 @@ export interface SimulatedNode {
   readonly disks: MemoryDiskHost;
   /** The fleet's keys, as stored on this node's disk. */
   keys: KeyChain;
+  keysChangedAt?: number;
   readonly machine: MemoryMachine;
   /** The machine's clock, which may drift. */
   readonly clock: Clock;
@@ -321,12 +322,17 @@ export class World {
         save: async (chain) => {
           await life.within(Promise.resolve());
           node.keys = chain;
+          node.keysChangedAt = this.clock.now();
         },
       },
       node.keys,
     );
     const network = this.net.transport({ id: node.id, addresses: [node.address], machine: node.host });
-    const transport = guardedTransport(network, keyring);
+    const transport = guardedTransport(
+      network,
+      keyring,
+      this.options.viewSize === undefined ? undefined : { self: node, nodes: this.nodes, clock: this.clock },
+    );
     const doubles = this.options.doubles;
     const images = new MemoryImageStore({
       registry: this.registry,

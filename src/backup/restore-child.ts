@@ -68,6 +68,7 @@ async function resized({ chain, rootPem, datagramKey }: FleetKeys, viewSize: num
   const changes = [...(chain?.changes ?? []), { ...authority, forgotten }].map((one) => ({
     ...one,
     members: [],
+    known: [],
   }));
   return { ...authorityFiles(authority), chain: { founding, changes }, viewSize };
 }

@@ -347,7 +347,7 @@ function openTransport(
   agentNow: () => Agent | undefined,
 ): { readonly transport: TlsTransport; readonly keyring: Keyring; readonly invites: InviteStore } {
   const invites = new InviteStore(store);
-  const { keyring, proof } = openKeyring(identity, options.dataDirectory);
+  const { keyring, keys } = openKeyring(identity, options.dataDirectory);
   const joins = new JoinService(
     {
       wallMs: () => clock.wallMs(),
@@ -367,7 +367,7 @@ function openTransport(
     { logger, join: async (request) => joins.admit(request) },
     {
       identity,
-      keys: { chain: keyring.chain, proofPem: proof() },
+      keys: keys(),
       listen: options.webSocket?.isOnly === true ? [] : [options.listen],
       webSocket: options.webSocket,
       advertise: options.advertise === undefined ? [] : [options.advertise],
@@ -375,7 +375,7 @@ function openTransport(
     },
   );
   // This keyring listener must be the first, because the others use the transport to announce the key change.
-  keyring.listen((chain) => transport.changeKeys({ chain, proofPem: proof() }));
+  keyring.listen(() => transport.changeKeys(keys()));
   return { transport, keyring, invites };
 }
 

@@ -1,5 +1,6 @@
 /** Tests of fleet key rotation while the machines communicate over real TLS. */
 import { afterEach, beforeEach, expect, test } from "bun:test";
+import { X509Certificate } from "node:crypto";
 import { mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -48,7 +49,7 @@ afterEach(async () => {
 });
 
 async function start(name: string, identity: Identity): Promise<Machine> {
-  const { keyring, proof } = openKeyring(identity, join(directory, name));
+  const { keyring, keys } = openKeyring(identity, join(directory, name));
   const heard: string[] = [];
   const service = new JoinService(
     {
@@ -64,12 +65,12 @@ async function start(name: string, identity: Identity): Promise<Machine> {
     { logger, join: (request) => service.admit(request), streams: async () => new WebSocketStreams({}) },
     {
       identity,
-      keys: { chain: keyring.chain, proofPem: proof() },
+      keys: keys(),
       ...(isWebSocket ? { listen: [], webSocket: { listen: "127.0.0.1:0" } } : { listen: ["127.0.0.1:0"] }),
       advertise: [],
     },
   );
-  keyring.listen((chain) => transport.changeKeys({ chain, proofPem: proof() }));
+  keyring.listen(() => transport.changeKeys(keys()));
   await transport.start({
     datagram: (_, payload) => void heard.push(new TextDecoder().decode(payload)),
     post: (_, __, payload) => void heard.push(new TextDecoder().decode(payload)),
@@ -101,16 +102,26 @@ async function certified({ identity: { rootPem, issuingKeyPem, datagramKey } }: 
   return saveIdentity(at, { keyPem, certificatePem, rootPem, issuingKeyPem, datagramKey });
 }
 
-async function fleet(): Promise<readonly [Machine, Machine, Machine]> {
+async function fleet(viewSize?: number): Promise<readonly [Machine, Machine, Machine]> {
   const first = await start(
     "n1",
-    saveIdentity(join(directory, "n1"), await createFleet({ name: "home", nowMs: Date.now() })),
+    saveIdentity(join(directory, "n1"), {
+      ...(await createFleet({ name: "home", nowMs: Date.now() })),
+      viewSize,
+    }),
   );
   const join1 = async (name: string): Promise<Machine> => {
     const { rootPem, issuingKeyPem, datagramKey, keyPem, certificatePem } = await certified(first);
     return start(
       name,
-      saveIdentity(join(directory, name), { rootPem, issuingKeyPem, datagramKey, keyPem, certificatePem }),
+      saveIdentity(join(directory, name), {
+        rootPem,
+        issuingKeyPem,
+        datagramKey,
+        keyPem,
+        certificatePem,
+        viewSize,
+      }),
     );
   };
   return [first, await join1("n2"), await join1("n3")];
@@ -129,6 +140,31 @@ const without = (first: Machine, { name, identity }: Machine, members: readonly 
     { id: identity.id, name, atMs: Date.now() },
     members.map((one) => one.identity.id),
   );
+
+test("with partial views, a node proves that it has the new keys, and only a known node may lack them", async () => {
+  const [n1, n2, n3] = await fleet(10);
+  const newId = await start("new-id", await certified(n3));
+  const chain = await without(n1, n3, []);
+  const knowing = (...machines: readonly Machine[]) => ({
+    ...chain,
+    changes: chain.changes.map((change) => ({ ...change, known: machines.map(({ peer }) => peer.id) })),
+  });
+  await n1.keyring.adopt(knowing(n2));
+  expect([await call(n1, n2), await call(n2, n1)]).toEqual(["hello", "hello"]);
+  await n2.keyring.adopt(knowing());
+  expect(await call(n2, n1)).toBe("hello");
+  const restarted = await start("n1", defined(await loadIdentity(join(directory, "n1")), "an identity"));
+  expect(restarted.keyring.chain).toEqual(knowing(n2));
+  expect(await call(restarted, n2)).toBe("hello");
+  expect(await call(n3, n2)).toContain("has forgotten n3");
+  for (const member of [n1, n2]) expect(await call(newId, member)).toContain("must join again");
+
+  const proof = new X509Certificate(restarted.identity.certificatePem).subjectAltName?.split("DNS:").at(-1);
+  const { identity } = newId;
+  const copied = { publicKey: publicKeyOf(identity.keyPem), extraNames: [defined(proof, "a proof")] };
+  const certificatePem = await issueNodeCertificate({ ...identity, ...copied, nowMs: Date.now() });
+  expect(await call(await start("copy", { ...identity, certificatePem }), n2)).toContain("must join again");
+});
 
 test.each(["TLS", "WebSocket"])(
   "%s: calls between members succeed during key rotation, and the forgotten node is rejected immediately",

@@ -26,6 +26,8 @@ export interface KeyChange extends Authority {
   readonly forgotten: ForgottenNode;
   /** The only nodes whose certificates from the retired authority remain valid. */
   readonly members: readonly NodeId[];
+  /** Replaces `members` with partial views: the nodes that this node knew. Each node has its own list. */
+  readonly known?: readonly NodeId[];
 }
 
 export interface KeyChain {
@@ -62,6 +64,11 @@ export function textOf({ founding, changes }: KeyChain): string {
   ]);
 }
 
+/** Returns the chain for another node, without this node's own allowlists. */
+export function sharedChain({ founding, changes }: KeyChain): KeyChain {
+  return { founding, changes: changes.map(({ known: _known, ...change }) => change) };
+}
+
 function cutTo({ founding, changes }: KeyChain, length: number): KeyChain {
   return { founding, changes: changes.slice(0, length) };
 }
@@ -85,7 +92,7 @@ export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string
     return `the fleet has forgotten ${forgotten.name}, by ${commandName("forget-node")}`;
   // Find the key change that retired the certifying root. The newest root (index 0) is not retired.
   const ending = rootAt === 0 ? undefined : chain.changes.at(-rootAt);
-  return ending === undefined || ending.members.includes(id)
+  return ending === undefined || (ending.known ?? ending.members).includes(id)
     ? undefined
     : "the fleet's keys changed while this node was not a known member: it must join again with an invite";
 }
@@ -97,5 +104,7 @@ export function exclusionOf(chain: KeyChain, id: NodeId, rootAt: number): string
 export function isKnownTo(chain: KeyChain, id: NodeId): boolean {
   const { changes } = chain;
   if (changes.length === 0) return true;
-  return forgottenIn(chain, id) === undefined && changes.some(({ members }) => members.includes(id));
+  return (
+    forgottenIn(chain, id) === undefined && changes.some(({ members, known = members }) => known.includes(id))
+  );
 }

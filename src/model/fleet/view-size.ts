@@ -25,3 +25,6 @@ export function viewSizeConflict(
   const created = ofFleet === undefined ? "without a view size" : `with the view size ${ofFleet}`;
   return `this machine has --view-size ${wanted}, but the fleet was created ${created}, which cannot change`;
 }
+
+export const webSocketOnlyRefusal =
+  "a fleet with --view-size cannot have a machine with only the WebSocket transport; use --transport tls,websocket";

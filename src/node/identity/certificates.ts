@@ -74,6 +74,7 @@ export async function createRootCertificate(options: {
 /** Returns a node certificate as PEM. It is valid for TLS client and server authentication only. */
 export async function issueNodeCertificate(options: {
   readonly id: NodeId;
+  readonly extraNames?: readonly string[];
   readonly publicKey: Uint8Array;
   readonly rootPem: string;
   readonly issuingKeyPem: string;
@@ -97,7 +98,9 @@ export async function issueNodeCertificate(options: {
         x509.ExtendedKeyUsage.serverAuth,
         x509.ExtendedKeyUsage.clientAuth,
       ]),
-      new x509.SubjectAlternativeNameExtension([{ type: "dns", value: nodeName }]),
+      new x509.SubjectAlternativeNameExtension(
+        [nodeName, ...(options.extraNames ?? [])].map((value) => ({ type: "dns", value })),
+      ),
       await x509.SubjectKeyIdentifierExtension.create(await importPublic(options.publicKey)),
       await x509.AuthorityKeyIdentifierExtension.create(root.publicKey),
     ],

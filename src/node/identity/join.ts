@@ -6,7 +6,7 @@ import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorMessage } from "../../model/error-message.ts";
 import { formatOutdated, oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
-import { viewSizeConflict } from "../../model/fleet/view-size.ts";
+import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
 import type { Admitter } from "../../model/views.ts";
@@ -15,7 +15,7 @@ import { nodeIdOf } from "../../wire/encoding/digest.ts";
 import { issueNodeCertificate } from "./certificates.ts";
 import { keyChainSchema, viewSizeSchema } from "../../wire/membership/key-chain.ts";
 import { defined } from "../../model/assert.ts";
-import { forgottenIn, type KeyChain } from "../../model/fleet/key-chain.ts";
+import { forgottenIn, sharedChain, type KeyChain } from "../../model/fleet/key-chain.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
   fingerprintOf,
@@ -371,7 +371,7 @@ export class JoinService {
       rootPem,
       issuingKeyPem,
       datagramKey: Buffer.from(datagramKey).toString("hex"),
-      ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, chain) } : {}),
+      ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, sharedChain(chain)) } : {}),
       ...omitUndefined({ name: this.#name, viewSize: this.#identity.viewSize }),
       members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
@@ -385,6 +385,7 @@ export class JoinService {
     const { viewSize } = this.#identity;
     if (viewSize !== undefined && (protocol === undefined || this.#ports.isInUse?.(protocol + 1) === true))
       return "this machine runs an earlier release than the fleet, which a fleet with --view-size does not allow; upgrade this machine";
+    if (viewSize !== undefined && isWebSocketOnly) return webSocketOnlyRefusal;
     return viewSizeConflict(machine.viewSize, viewSize) ?? this.#ports.refusal?.(isWebSocketOnly);
   }
 

@@ -5,7 +5,7 @@
 import { advise } from "../../model/problems/advice-text.ts";
 import { defined } from "../../model/assert.ts";
 import { rootsOf } from "../../model/fleet/key-chain.ts";
-import { viewSizeConflict } from "../../model/fleet/view-size.ts";
+import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Admitter } from "../../model/views.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -50,6 +50,8 @@ export async function identityFor(
   const conflict = known && viewSizeConflict(viewSize, known.viewSize);
   if (conflict !== undefined)
     throw new ProblemError({ code: "conflict", message: conflict, next: "start without that setting" });
+  if (options.webSocket?.isOnly === true && (known ?? options).viewSize !== undefined)
+    throw new ProblemError({ code: "unsupported", message: webSocketOnlyRefusal });
   if (known !== undefined && (invite === undefined || isInviteForOwnFleet(known, invite)))
     return { identity: known, seeds: [], isFounder: false };
   if (invite === undefined) {

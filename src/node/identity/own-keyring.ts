@@ -1,31 +1,47 @@
 /** The production keyring, which generates real keys and stores them with the node's identity. */
 import type { KeyChain } from "../../model/fleet/key-chain.ts";
+import { keyProofOf } from "../../wire/membership/key-chain.ts";
 import { issueNodeCertificate } from "./certificates.ts";
 import { createAuthority } from "./bootstrap-fleet.ts";
 import { saveKeyChanges, type Identity } from "./identity.ts";
 import { Keyring } from "./keyring.ts";
 import { publicKeyOf } from "./keys.ts";
 
+/** A machine that has missed this many key changes may need an invite to return. */
+const keyProofsMax = 64;
+
 export interface OwnKeyring {
   readonly keyring: Keyring;
-  /** Returns this node's certificate issued by the newest root, like `Identity.proofPem`. */
-  readonly proof: () => string | undefined;
+  /** Returns the current chain, and the certificates that go with it. */
+  readonly keys: () => Pick<Identity, "chain" | "certificatePem" | "proofPem">;
 }
 
 export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyring {
-  let { proofPem } = identity;
+  let keys: ReturnType<OwnKeyring["keys"]> = identity;
   const keyring = new Keyring(
     {
       createAuthority: () => createAuthority({ name: identity.fleetName, nowMs: Date.now() }),
       save: async (chain) => {
-        const proof = await proofOf(identity, chain);
-        saveKeyChanges(dataDirectory, { chain, certificatePem: identity.certificatePem, proofPem: proof });
-        proofPem = proof;
+        const certificatePem = await certificateOf(identity, chain);
+        const next = { chain, certificatePem, proofPem: await proofOf(identity, chain) };
+        saveKeyChanges(dataDirectory, next);
+        keys = next;
       },
     },
     identity.chain,
   );
-  return { keyring, proof: () => proofPem };
+  return { keyring, keys: () => keys };
+}
+
+/**
+ * Returns the certificate for other members. With partial views, the certificate proves that this node has the
+ * new keys. Its issuer stays the same, so that members without the new keys can still verify it.
+ */
+async function certificateOf(identity: Identity, { changes }: KeyChain): Promise<string> {
+  if (identity.viewSize === undefined) return identity.certificatePem;
+  const extraNames = changes.slice(-keyProofsMax).map((change) => keyProofOf(change, identity.id));
+  const publicKey = publicKeyOf(identity.keyPem);
+  return issueNodeCertificate({ ...identity, publicKey, extraNames, nowMs: Date.now() });
 }
 
 /**

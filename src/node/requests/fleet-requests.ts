@@ -67,6 +67,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly down: FleetApi["down"];
   readonly keyring: Keyring;
+  readonly store: ForgottenNodesPorts["store"];
   readonly availability: OwnAvailability;
   readonly labelsAndTaints: OwnLabels;
   readonly runtimes: Pick<OwnRuntimes, "current">;

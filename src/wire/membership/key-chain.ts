@@ -2,8 +2,9 @@
  * Schema of the fleet's key chain, as nodes exchange and store it. The chain has the fleet's original keys,
  * and the new keys of each rotation.
  */
+import { createHmac } from "node:crypto";
 import * as v from "valibot";
-import type { KeyChain } from "../../model/fleet/key-chain.ts";
+import type { Authority, KeyChain } from "../../model/fleet/key-chain.ts";
 import { idSchema, millisSchema } from "../schemas/scalars.ts";
 import { sha256Hex } from "../encoding/digest.ts";
 import { textOf } from "../../model/fleet/key-chain.ts";
@@ -24,6 +25,7 @@ export const keyChainSchema = v.object({
         datagramKey: keySchema,
         forgotten: v.object({ id: idSchema, name: v.pipe(v.string(), v.maxLength(253)), atMs: millisSchema }),
         members: v.pipe(v.array(idSchema), v.maxLength(16_384)),
+        known: v.exactOptional(v.pipe(v.array(idSchema), v.maxLength(16_384))),
       }),
     ),
     v.maxLength(4_096),
@@ -38,6 +40,11 @@ export const keyChainSchema = v.object({
 export function keyChainIdOf(chain: KeyChain): string | undefined {
   const { length } = chain.changes;
   return length === 0 ? undefined : `${length}.${sha256Hex(textOf(chain)).slice(0, 8)}`;
+}
+
+/** Returns the DNS name with which a certificate from an earlier root proves that node `id` has these keys. */
+export function keyProofOf({ issuingKeyPem }: Authority, id: string): string {
+  return `${createHmac("sha256", issuingKeyPem).update(`muster key proof ${id}`).digest("hex").slice(0, 32)}.muster`;
 }
 
 /** Returns the number of key rotations in a chain, given its identifier from `keyChainIdOf`. */

@@ -287,6 +287,8 @@ const labelsAndTaintsResponseSchema = v.variant("ok", [
 const agreeOnKeysRequestSchema = v.object({
   mark: v.exactOptional(v.pipe(v.string(), v.maxLength(64))),
   isOver: v.exactOptional(v.boolean()),
+  /** The coordinating node, if the request travels in a query. */
+  by: v.exactOptional(idSchema),
 });
 const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
 
@@ -380,6 +382,12 @@ export const methods = {
     name: "fleet.agree-on-keys",
     request: agreeOnKeysRequestSchema,
     response: agreeOnKeysResponseSchema,
+  },
+  /** `isDifferent` is set if the receiver has other keys than `mark`, or knows of more machines than `size`. */
+  keysState: {
+    name: "fleet.keys-state",
+    request: v.object({ mark: agreeOnKeysRequestSchema.entries.mark, size: v.exactOptional(countSchema) }),
+    response: v.object({ isDifferent: v.boolean(), size: countSchema }),
   },
   keys: { name: "fleet.keys", request: keysRequestSchema, response: keysResponseSchema },
   takeBackInvite: { name: "node.take-back-invite", request: expiringInviteSchema, response: emptySchema },

@@ -7,6 +7,7 @@ import { createPublicKey, X509Certificate, type KeyObject } from "node:crypto";
 import type { NodeId } from "../../../model/ids.ts";
 import { exclusionOf, rootsOf, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import { nodeIdOf } from "../../../wire/encoding/digest.ts";
+import { keyProofOf } from "../../../wire/membership/key-chain.ts";
 import type { TlsSettings } from "./tls-socket.ts";
 
 /** The name in all node certificates. A node is identified by its key, not by this name. */
@@ -66,7 +67,13 @@ export class FleetRoots {
     for (const [at, root] of this.#roots.entries()) {
       const verdict = root.memberOf(certificate, nowMs);
       if ("fault" in verdict && verdict.fault === otherFleet) continue;
-      const fault = "fault" in verdict ? verdict.fault : exclusionOf(this.#chain, verdict.id, at);
+      if ("fault" in verdict) return verdict;
+      // A proof of later keys counts as a certificate from their root.
+      const proved = this.#chain.changes
+        .toReversed()
+        .slice(0, at)
+        .findIndex((change) => certificate.subjectAltName?.includes(keyProofOf(change, verdict.id)));
+      const fault = exclusionOf(this.#chain, verdict.id, proved === -1 ? at : proved);
       return fault === undefined ? verdict : { fault };
     }
     return { fault: otherFleet };

@@ -58,6 +58,8 @@ export interface TlsTransportOptions extends Listeners {
 
 export interface TransportKeys {
   readonly chain: KeyChain;
+  /** Replaces the identity's certificate after a key rotation. */
+  readonly certificatePem?: string;
   /**
    * This node's certificate from the newest root, for joining machines that know only that root. Undefined if
    * the identity's certificate is already from that root.
@@ -159,7 +161,7 @@ export class TlsTransport implements Transport {
   changeKeys(keys: TransportKeys): void {
     this.#keys = keys;
     this.#roots = new FleetRoots(keys.chain);
-    this.#tls = tlsOptions(this.#options.identity, rootsOf(keys.chain));
+    this.#tls = tlsOptions({ ...this.#options.identity, ...keys }, rootsOf(keys.chain));
     this.#seals.change(datagramKeyOf(keys.chain), performance.now());
     this.#acceptor?.change(this.#credentials(), (id) => isKnownTo(keys.chain, id));
     this.#datagramConnections.close();

@@ -6,27 +6,20 @@
  */
 import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
-import type { NodeId } from "../../../model/ids.ts";
-import { isKnownTo, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import { idPattern, type NodeId } from "../../../model/ids.ts";
+import { isKnownTo, sharedChain, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { pause, type Clock } from "../../../ports/clock.ts";
-import type { Logger } from "../../../ports/logger.ts";
+import { pause } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { rotationCountOf } from "../../../wire/membership/key-chain.ts";
-import type { Keyring } from "../../identity/keyring.ts";
-import type { Peers } from "../../peers/peers.ts";
+import { keyChainIdOf, rotationCountOf } from "../../../wire/membership/key-chain.ts";
+import { findMember } from "../node-settings/run-on-node.ts";
 import { nodeToForget } from "./node-to-forget.ts";
-import type { Membership } from "../membership/membership.ts";
+import { PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 
-export interface ForgottenNodesPorts {
-  readonly membership: Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
-  readonly peers: Peers;
-  readonly clock: Clock;
-  readonly logger: Logger;
-  readonly keyring: Keyring;
+export interface ForgottenNodesPorts extends PartialRotationPorts {
   /**
    * Abandons the node's volume data, so that no deployment waits for that data. Resolves with the names of
    * the deployments that could not be notified.
@@ -53,6 +46,7 @@ const retryMs = 1_000;
 
 export class ForgottenNodes {
   readonly #ports: ForgottenNodesPorts;
+  readonly #partial: PartialRotation | undefined;
   #agreed: { readonly by: NodeId; readonly untilMs: number } | undefined;
   #isCatchingUp = false;
   #isClosed = false;
@@ -60,15 +54,16 @@ export class ForgottenNodes {
   constructor(ports: ForgottenNodesPorts) {
     this.#ports = ports;
     const { peers, keyring, membership } = ports;
-    peers.handle(methods.agreeOnKeys, (from, { mark, isOver }) => ({
-      isAgreed: isOver === true ? this.#release(from) : this.#agree(from, mark),
+    this.#partial = ports.discovery.isPartial ? new PartialRotation(ports) : undefined;
+    peers.handle(methods.agreeOnKeys, (from, { mark, isOver, by = from }) => ({
+      isAgreed: isOver === true ? this.#release(by) : this.#agree(by, mark),
     }));
     peers.handle(methods.keys, async (from, { chain }) => {
       if (chain !== undefined) await this.#adoptKeys(chain, from);
       // Send the keys only to nodes that the last rotation lists as members. The caller may have been
       // forgotten after it sent the request (invariant T13 in docs/internals/protocols/trust.md).
       if (!isKnownTo(keyring.chain, from)) throw new Error("the calling machine must join the fleet again");
-      return { chain: keyring.chain };
+      return { chain: sharedChain(keyring.chain) };
     });
     membership.listen((event) => {
       if (event.kind === "member-joined" || event.kind === "member-updated") this.#compare(event.member);
@@ -77,6 +72,7 @@ export class ForgottenNodes {
 
   close(): void {
     this.#isClosed = true;
+    this.#partial?.close();
   }
 
   /**
@@ -86,7 +82,15 @@ export class ForgottenNodes {
   async forget(wanted: string, options: ForgetOptions): Promise<Outcome<ForgottenView, Problem>> {
     const { membership, keyring, peers, clock, giveUp } = this.#ports;
     const known = { members: membership.allKnownMembers(), acquaintances: membership.knownNodes() };
-    const found = nodeToForget(wanted, { ...known, forgotten: keyring.forgotten, self: peers.self });
+    let target = wanted;
+    if (this.#partial !== undefined) {
+      const member = await findMember(this.#ports.discovery, wanted, ["alive", "suspect", "dead", "left"]);
+      const isForgotten = keyring.forgotten.some(({ id, name }) => name === wanted || id.startsWith(wanted));
+      if (member.ok) target = member.value.id;
+      else if (member.error.code !== "not-found" || !(isForgotten || idPattern.test(wanted))) return member;
+      known.acquaintances = known.members = member.ok ? [member.value] : [];
+    }
+    const found = nodeToForget(target, { ...known, forgotten: keyring.forgotten, self: peers.self });
     if (!found.ok) return found;
     const { id, name } = found.value;
     const forgotten = { id, name, atMs: clock.wallMs() };
@@ -102,8 +106,11 @@ export class ForgottenNodes {
       .allKnownMembers()
       .filter(({ id, status }) => status !== "left" && id !== forgotten.id && !keyring.isForgotten(id));
     const alive = staying.filter(({ status }) => status === "alive");
-    if (!force && alive.length * 2 <= staying.length) return refused(minorityProblem(alive, staying));
-    const wanted = Math.floor((force ? alive.length : staying.length) / 2) + 1;
+    const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
+    const partial = this.#partial;
+    const count = partial ? await partial.count() : { up: alive.length, staying: staying.length, away };
+    if (!force && count.up * 2 <= count.staying) return refused(minorityProblem(count));
+    const wanted = Math.floor((force ? count.up : count.staying) / 2) + 1;
     const queried = alive.map(({ id }) => id);
     if (!(await this.#untilAgreed(queried, wanted))) return refused(concurrentRotationProblem);
     if (keyring.isForgotten(forgotten.id)) {
@@ -113,11 +120,10 @@ export class ForgottenNodes {
     }
     const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
     const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
-    const chain = await keyring.without(forgotten, [...ids].toSorted());
+    const chain = sharedChain(await keyring.without(forgotten, partial ? [] : [...ids].toSorted()));
     const untold = await this.#distributeKeys(chain, alive);
     if (untold === undefined) return refused(keysNotAcceptedProblem);
-    const dead = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
-    return ok([...untold, ...dead].toSorted());
+    return ok(partial ? await partial.unconfirmed(count.up) : [...untold, ...away].toSorted());
   }
 
   /**
@@ -142,6 +148,7 @@ export class ForgottenNodes {
    * instead.
    */
   async #requestAgreement(queried: readonly NodeId[], isOver: boolean): Promise<number> {
+    if (this.#partial !== undefined) return this.#partial.requestAgreement(isOver);
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
     const request = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
@@ -160,7 +167,7 @@ export class ForgottenNodes {
     chain: KeyChain,
     alive: readonly MemberRecord[],
   ): Promise<readonly string[] | undefined> {
-    const { peers, keyring, logger } = this.#ports;
+    const { peers, logger } = this.#ports;
     const untold: string[] = [];
     const others = alive.filter(({ id }) => id !== peers.self);
     const taking = others.map(async ({ id, name }) => {
@@ -182,7 +189,8 @@ export class ForgottenNodes {
       () => taking.length === 0,
     );
     const all = Promise.allSettled(taking);
-    const isTaken = (await first) && (await keyring.adopt(chain));
+    const isTaken =
+      (await first) && ((await this.#adopt(chain)) || this.#ports.keyring.mark === keyChainIdOf(chain));
     this.#agreed = undefined;
     if (!isTaken) return undefined;
     await all;
@@ -191,6 +199,7 @@ export class ForgottenNodes {
 
   #agree(from: NodeId, mark: string | undefined): boolean {
     const { clock, keyring } = this.#ports;
+    if (mark === keyring.mark) this.#partial?.prepare();
     const isOther = this.#agreed !== undefined && this.#agreed.by !== from;
     if (mark !== keyring.mark || (isOther && clock.now() < (this.#agreed?.untilMs ?? 0))) return false;
     this.#agreed = { by: from, untilMs: clock.now() + agreementTtlMs };
@@ -202,10 +211,14 @@ export class ForgottenNodes {
     return false;
   }
 
+  #adopt(chain: KeyChain): Promise<boolean> {
+    return this.#ports.keyring.adopt(this.#partial?.withOwnAllowlists(chain) ?? chain);
+  }
+
   async #adoptKeys(chain: KeyChain, from: NodeId): Promise<void> {
     const { keyring, logger } = this.#ports;
     const before = keyring.chain.changes.length;
-    if (!(await keyring.adopt(chain))) return;
+    if (!(await this.#adopt(chain))) return;
     this.#agreed = undefined;
     for (const { forgotten } of chain.changes.slice(before))
       logger.warn("a machine was forgotten, and the fleet's keys were rotated", {
@@ -272,11 +285,10 @@ export class ForgottenNodes {
   }
 }
 
-function minorityProblem(alive: readonly MemberRecord[], staying: readonly MemberRecord[]): Problem {
-  const away = staying.filter(({ status }) => status !== "alive").map(({ name }) => name);
+function minorityProblem({ up, staying, away }: Awaited<ReturnType<PartialRotation["count"]>>): Problem {
   return {
     code: "no-quorum",
-    message: `only ${alive.length} of the ${staying.length} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ")} may be running in another network partition, and would have to rejoin the fleet if both partitions changed the keys`,
+    message: `only ${up} of the ${staying} remaining machines are up, and changing the fleet's keys needs a majority: ${away.join(", ") || "the others"} may be running in another network partition, and would have to rejoin the fleet if both partitions changed the keys`,
     next: "start the machines that are down, or add --force if all of those machines are permanently gone",
   };
 }

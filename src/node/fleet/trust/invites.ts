@@ -16,10 +16,10 @@ import type { ExpiringInvite, InviteStore } from "../../identity/invite-store.ts
 import { inviteTtlMsMax } from "../../identity/invite.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { Membership } from "../membership/membership.ts";
+import type { Discovery, Responses } from "../discovery/discovery.ts";
 
 export interface FleetInvitesPorts {
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly inviteStore: Pick<InviteStore, "listValid" | "revoke" | "revoked">;
@@ -29,6 +29,19 @@ export interface FleetInvitesPorts {
 
 /** Number of members to query: enough that one of them has probably seen the revocation. */
 const queriedMax = 5;
+
+const validIn = ({ json }: { readonly json: string }): KnownInvites["good"] =>
+  jsonAs(knownInvitesSchema, json).good;
+
+function unreachableIn({
+  unreachable,
+  silent,
+  coverage,
+  isTruncated,
+}: Responses<unknown>): readonly string[] {
+  const isComplete = coverage === 1 && !isTruncated && silent === unreachable.length;
+  return isComplete ? unreachable : [...unreachable, "other machines"];
+}
 
 export class FleetInvites {
   readonly #ports: FleetInvitesPorts;
@@ -45,6 +58,8 @@ export class FleetInvites {
           logger.warn("failed to revoke the invites from before the key rotation", { error: String(error) }),
         );
     });
+    ports.discovery.serve(methods.invites, (response) => validIn(response).length > 0);
+    ports.discovery.serve(methods.takeBackInvite, () => false);
     peers.handle(methods.invites, async () => ({ json: JSON.stringify(await this.#known()) }));
     peers.handle(methods.takeBackInvite, async (_from, invite) => {
       await inviteStore.revoke(invite, clock.wallMs());
@@ -60,33 +75,34 @@ export class FleetInvites {
   }
 
   async list(): Promise<InvitesView> {
-    const { membership } = this.#ports;
-    const { responses, unreachable } = await queryMembers(
-      membership.allKnownMembers(),
-      async ({ id, name }) =>
-        (await this.#knownTo(id)).good.map((one) => ({ ...one, node: id, nodeName: name })),
+    const found = await this.#ports.discovery.query(methods.invites, {});
+    const invites = found.rows.flatMap(({ member, response }) =>
+      validIn(response).map((one) => ({ ...one, node: member.id, nodeName: member.name })),
     );
-    return { invites: responses.flat().toSorted((a, b) => a.madeAtMs - b.madeAtMs), unreachable };
+    return {
+      invites: invites.toSorted((a, b) => a.madeAtMs - b.madeAtMs),
+      unreachable: unreachableIn(found),
+    };
   }
 
   /** Revokes an invite. `wanted` is its ID, or an ID prefix of a listed invite. Rejects with ProblemError. */
   async revoke(wanted: string): Promise<{ readonly id: string; readonly unreachable: readonly string[] }> {
-    const { membership, peers, clock, inviteStore } = this.#ports;
+    const { discovery, clock, inviteStore } = this.#ports;
     const invite = await this.#find(wanted);
     await inviteStore.revoke(invite, clock.wallMs());
-    const others = membership.allKnownMembers().filter(({ id }) => id !== peers.self);
-    const { unreachable } = await queryMembers(others, ({ id }) =>
-      peers.call(id, methods.takeBackInvite, invite, queryTimeoutMs),
-    );
-    return { id: invite.id, unreachable };
+    return {
+      id: invite.id,
+      unreachable: unreachableIn(await discovery.query(methods.takeBackInvite, invite)),
+    };
   }
 
   async isRevoked(id: string): Promise<boolean> {
-    const { membership, peers, clock, inviteStore } = this.#ports;
+    const { discovery, peers, clock, inviteStore } = this.#ports;
     const isIn = (list: readonly ExpiringInvite[]): boolean => list.some((one) => one.id === id);
     if (isIn(await inviteStore.revoked())) return true;
-    const others = membership
-      .allKnownMembers()
+    // With a partial view, the neighbours are as likely to know of a revocation as any other members.
+    const others = discovery
+      .sample()
       .filter((one) => one.id !== peers.self && one.status === "alive")
       // Sort by node ID, starting after the invite's ID, so that every member queries the same nodes for a
       // given invite.
@@ -114,7 +130,6 @@ export class FleetInvites {
 
   async #knownTo(id: string): Promise<KnownInvites> {
     const { peers } = this.#ports;
-    if (id === peers.self) return this.#known();
     return jsonAs(knownInvitesSchema, (await peers.call(id, methods.invites, {}, queryTimeoutMs)).json);
   }
 

@@ -1,0 +1,130 @@
+/** Invites, key rotation and relays between nodes that do not know each other. */
+import { afterEach, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { keyChainIdOf } from "../../src/wire/membership/key-chain.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import {
+  agentOf,
+  areFarApart,
+  bootFleet,
+  closeWorld,
+  codeOf,
+  knows,
+  log,
+  nextRequest,
+  settled,
+  strangerOf,
+  strangersOf,
+  world,
+} from "./harness.ts";
+
+afterEach(closeWorld);
+
+const forget = (by: SimulatedNode, name: string) =>
+  settled(agentOf(by).fleet.forget(name, { ...nextRequest(), force: false }), 60_000);
+const marks = () => [...new Set(world.live.map(({ keys }) => keyChainIdOf(keys)))];
+const deaths = () => log.filter((line) => line.includes("member is dead"));
+const responding = async (node: SimulatedNode) =>
+  (await settled(agentOf(node).discovery.query(methods.invites, {}))).responded;
+const ring = () => world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+
+test.each(seeds(1, 6))(
+  "a node revokes an invite and forgets machines outside its view, seed %d",
+  async (seed) => {
+    await bootFleet({ seed });
+    const asked = world.node(1);
+    const [lost = asked, alsoLost = asked, away = asked, rival = asked] = strangersOf(asked);
+    expect(areFarApart(asked, rival)).toBe(true);
+    const { invites } = agentOf(asked).fleet;
+    const id = "ab".repeat(16);
+    await settled(agentOf(lost).fleet.invite({ id, ttlMs: 3_600_000, isSingle: true }));
+    expect(await settled(invites.list())).toMatchObject({
+      invites: [{ id, nodeName: lost.name, once: true }],
+    });
+    expect(await settled(invites.revoke("abab"))).toEqual({ id, unreachable: [] });
+    expect(await settled(agentOf(away).fleet.invites.isRevoked(id))).toBe(true);
+    expect((await settled(invites.list())).invites).toEqual([]);
+
+    expect(codeOf(await forget(asked, lost.name))).toBe("conflict");
+    expect(codeOf(await forget(asked, lost.id))).toBe("conflict");
+    expect(codeOf(await forget(asked, "n99"))).toBe("not-found");
+    for (const node of [lost, alsoLost, away]) world.powerOff(node);
+    await world.run(10_000);
+    const before = deaths();
+    const concurrent = agentOf(rival).fleet.forget(alsoLost.name, { ...nextRequest(), force: false });
+    expect(await forget(asked, lost.name)).toMatchObject({
+      value: { untold: expect.arrayContaining([away.name]) },
+    });
+    expect(codeOf(await settled(concurrent, 60_000))).toBe("ok");
+    expect(marks()).toEqual([expect.stringMatching(/^2\./)]);
+    expect(asked.keys.changes.map(({ members }) => members)).toEqual([[], []]);
+    expect(codeOf(await forget(asked, lost.name))).toBe("ok");
+    await world.run(12_000);
+    expect(deaths()).toEqual(before);
+
+    await world.startAgent(away);
+    expect(await world.until(() => marks().length === 1, 10_000)).toBe(true);
+    const newId = world.addNode();
+    for (const node of [lost, newId]) await world.startAgent(node);
+    await world.run(15_000);
+    expect([lost.keys.changes, newId.keys.changes]).toEqual([[], []]);
+    expect([await responding(asked), await responding(away)]).toEqual([22, 22]);
+  },
+);
+
+test.if(isLong)(
+  "a minority with its own ring cannot change the keys, even after a restart",
+  async () => {
+    await bootFleet({ nodes: 40 });
+    await world.run(180_000);
+    const asked = defined(ring()[9], "a node");
+    for (const node of ring().slice(19)) world.powerOff(node);
+    await world.run(180_000);
+    expect(agentOf(asked).discovery.census().counts.alive).toBe(19);
+    for (const node of world.live) {
+      world.killAgent(node);
+      await world.startAgent(node);
+    }
+    await world.run(30_000);
+    expect(await forget(asked, defined(ring()[19], "a node").id)).toMatchObject({
+      error: { code: "no-quorum", message: expect.stringContaining("only 19 of the 39") },
+    });
+    expect(marks()).toEqual([undefined]);
+  },
+  300_000,
+);
+
+test.each(seeds(1, 4))(
+  "a node reaches an outbound-only member through relays that it does not know, seed %d",
+  async (seed) => {
+    const behindNat = Array.from({ length: 12 }, (_, at) => 13 + at);
+    await bootFleet({ seed, behindNat });
+    await world.run(10_000);
+    const relaysOf = (node: SimulatedNode) =>
+      (agentOf(node).discovery.known(node.id)?.meta.relays ?? []).flatMap((id) =>
+        world.nodes.filter((one) => one.id === id),
+      );
+    const hidden = behindNat.map((index) => world.node(index));
+    expect(hidden.some((node) => relaysOf(node).some((relay) => areFarApart(node, relay)))).toBe(true);
+    for (const node of hidden)
+      expect(relaysOf(node).map((relay) => knows(node, relay))).toEqual([true, true]);
+    const target = defined(
+      hidden.find((node) => strangersOf(node, ...relaysOf(node)).length > 0),
+      "a target",
+    );
+    const caller = strangerOf(target, ...relaysOf(target));
+    const cordon = async () =>
+      codeOf(await settled(agentOf(caller).fleet.availabilities.set(target.name, "cordoned")));
+    expect(await cordon()).toBe("ok");
+    expect(deaths()).toEqual([]);
+
+    const relay = defined(relaysOf(target)[0], "a relay");
+    world.powerOff(relay);
+    await world.run(10_000);
+    expect(await cordon()).toBe("ok");
+    expect(await responding(target)).toBe(23);
+    expect(deaths().filter((line) => !line.includes(relay.name))).toEqual([]);
+  },
+);

@@ -1,0 +1,146 @@
+/**
+ * The steps of a key rotation that differ with partial views. A query counts the majority, and each node
+ * keeps its own allowlist. The keys never travel in a query, because a query reaches unknown members.
+ */
+import * as v from "valibot";
+import { isKnownTo, sharedChain, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { pause } from "../../../ports/clock.ts";
+import { sha256Hex } from "../../../wire/encoding/digest.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import { countSchema } from "../../../wire/schemas/scalars.ts";
+import type { Keyring } from "../../identity/keyring.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import type { Membership } from "../membership/membership.ts";
+
+export interface PartialRotationPorts extends PersistedRecordPorts {
+  readonly membership: Pick<Membership, "allKnownMembers" | "knownNodes" | "listen">;
+  readonly discovery: Discovery;
+  readonly peers: Peers;
+  readonly keyring: Keyring;
+}
+
+/** The number of distant members to which each node sends new keys. Its neighbours fetch them. */
+const fanout = 3;
+const sendTimeoutMs = 5_000;
+const sampleMs = 30_000;
+/** A partition drops the other side from its ring, so a majority refers to the largest recent census. */
+const peakHours = 24;
+const peakSchema = v.object({ size: countSchema, hour: countSchema });
+const confirmAttempts = 5;
+const confirmPauseMs = 1_000;
+
+export class PartialRotation {
+  readonly #ports: PartialRotationPorts;
+  readonly #record: PersistedRecord<v.InferOutput<typeof peakSchema>>;
+  readonly #closing = new AbortController();
+  /** `size` includes the forgotten machines. */
+  #peak = { size: 0, hour: 0 };
+  /** The nodes that this node knew when it was asked to agree to the key change at `index`. */
+  #known = { index: -1, near: new Array<NodeId>(), distant: new Array<NodeId>() };
+
+  constructor(ports: PartialRotationPorts) {
+    this.#ports = ports;
+    this.#record = new PersistedRecord(ports, {
+      key: "peak-size",
+      schema: peakSchema,
+      subject: "fleet size",
+    });
+    ports.discovery.serve(methods.agreeOnKeys, ({ isAgreed }) => !isAgreed);
+    ports.discovery.serve(methods.keysState, ({ isDifferent }) => isDifferent);
+    ports.peers.handle(methods.keysState, (_from, { mark, size = Infinity }) => ({
+      isDifferent: this.#size > size || (mark !== undefined && mark !== ports.keyring.mark),
+      size: this.#size,
+    }));
+    ports.keyring.listen((chain) => {
+      const targets = this.#known.distant.filter((id) => isKnownTo(chain, id));
+      void Promise.allSettled(
+        ports.peers.callEach(targets, methods.keys, { chain: sharedChain(chain) }, sendTimeoutMs),
+      );
+    });
+    void this.#trackSize();
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#record.close();
+  }
+
+  /** Counts the machines that are up, and all that remain after one is forgotten. */
+  async count(): Promise<{
+    readonly up: number;
+    readonly staying: number;
+    readonly away: readonly string[];
+  }> {
+    const size = this.#size;
+    const found = await this.#ports.discovery.query(methods.keysState, { size });
+    const all = Math.max(size, found.responded + found.silent, ...found.rows.map((row) => row.response.size));
+    return { up: found.responded, staying: Math.max(found.responded, all - 1), away: found.unreachable };
+  }
+
+  /** Returns the number of members that agree. */
+  async requestAgreement(isOver: boolean): Promise<number> {
+    const { discovery, keyring, peers } = this.#ports;
+    const request = { ...omitUndefined({ mark: keyring.mark }), isOver, by: peers.self };
+    const { responded, rows, isTruncated } = await discovery.query(methods.agreeOnKeys, request);
+    return isTruncated ? 0 : responded - rows.length;
+  }
+
+  /** Records the allowlist for the next key change. */
+  prepare(): void {
+    const { membership, discovery, keyring, peers } = this.#ports;
+    const index = keyring.chain.changes.length;
+    const distant: NodeId[] = [];
+    this.#known = { index, near: membership.knownNodes().map(({ id }) => id), distant };
+    for (let at = 0; at < fanout; at += 1)
+      void discovery.nearest(sha256Hex(`${peers.self} ${at}`).slice(0, 32), fanout).then((members) => {
+        const found = members?.find(({ status }) => status === "alive");
+        if (found !== undefined) distant.push(found.id);
+      });
+  }
+
+  /** Returns the chain with this node's allowlists. A node that missed the agreement allows no old certificate. */
+  withOwnAllowlists({ founding, changes }: KeyChain): KeyChain {
+    const { index, near, distant } = this.#known;
+    const held = this.#ports.keyring.chain.changes;
+    const known = (at: number) => held[at]?.known ?? (at === index ? [...near, ...distant] : []);
+    return { founding, changes: changes.map((change, at) => ({ ...change, known: known(at) })) };
+  }
+
+  /** Waits for the keys to spread, and returns descriptions of the machines that have not confirmed them. */
+  async unconfirmed(up: number): Promise<readonly string[]> {
+    const { discovery, keyring, clock } = this.#ports;
+    const request = omitUndefined({ mark: keyring.mark });
+    const rest = "each machine that did not respond";
+    let names = [rest];
+    for (let attempt = 0; attempt < confirmAttempts; attempt += 1) {
+      await pause(clock, confirmPauseMs);
+      const found = await discovery.query(methods.keysState, request).catch(() => undefined);
+      if (found === undefined) continue;
+      names = [...found.rows.map(({ member }) => member.name), ...found.unreachable].toSorted();
+      if (found.coverage < 1 || found.isTruncated || found.silent > found.unreachable.length)
+        names.push(rest);
+      if (found.rows.length === 0 && found.responded >= up) break;
+    }
+    return names;
+  }
+
+  get #size(): number {
+    return Math.max(0, this.#peak.size - this.#ports.keyring.forgotten.length);
+  }
+
+  async #trackSize(): Promise<void> {
+    const { discovery, keyring, clock } = this.#ports;
+    this.#peak = (await this.#record.read()) ?? this.#peak;
+    for (const { signal } = this.#closing; !signal.aborted; await pause(clock, sampleMs, signal)) {
+      const { alive, suspect } = discovery.census().counts;
+      const size = alive + suspect + keyring.forgotten.length;
+      const hour = Math.floor(clock.wallMs() / 3_600_000);
+      if (size >= this.#peak.size || hour > this.#peak.hour + peakHours) this.#peak = { size, hour };
+      this.#record.saveInBackground(() => this.#peak);
+    }
+  }
+}
