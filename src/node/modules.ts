@@ -24,6 +24,7 @@ import { RelayTransport } from "./peers/relay-transport.ts";
 import { indexRefOf } from "./fleet/directory/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
+import { memoize } from "./fleet/membership/memoize.ts";
 import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
@@ -235,7 +236,16 @@ export class Modules {
   }
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
-  fleetSnapshot(): Members {
+  readonly fleetSnapshot: () => Members = memoize(
+    () => {
+      const { membership, condition, ports } = this;
+      const own = [condition.requested, condition.labelsAndTaints.current, ports.keyring.forgotten.length];
+      return [membership.members(), membership.eventCount, membership.subscribed.all, ...own];
+    },
+    () => this.#buildSnapshot(),
+  );
+
+  #buildSnapshot(): Members {
     const { requested: condition, labelsAndTaints } = this.condition;
     const { forgotten } = this.ports.keyring;
     const lastSeenMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
@@ -245,6 +255,7 @@ export class Modules {
       labelsAndTaints: labelsAndTaints.current,
       forgotten,
       lastSeenMs,
+      pending: this.membership.subscribed.pending(),
     };
     const { discovery } = this.ports;
     const partial = discovery.isPartial

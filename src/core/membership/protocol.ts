@@ -200,8 +200,8 @@ export type MembershipEvent =
   | { readonly kind: "member-forgotten"; readonly member: MemberRecord }
   /** A member is no longer in this node's partial view. The event says nothing about its status. */
   | { readonly kind: "member-out-of-view"; readonly member: MemberRecord }
-  /** The lookup of a subscribed ID has completed without a result. */
-  | { readonly kind: "member-absent"; readonly id: NodeId }
+  /** A subscribed ID outside the view has begun or ceased to await its lookup. */
+  | { readonly kind: "member-pending"; readonly id: NodeId }
   /** Pings have stopped for a member that was dropped from the member list earlier. */
   | { readonly kind: "member-given-up"; readonly id: NodeId }
   /**

@@ -67,7 +67,10 @@ export class Subscriptions {
   want(ids: readonly NodeId[], now: Instant): void {
     const before = this.#wanted;
     this.#wanted = new Set(ids.filter((id) => id !== this.#parts.roster.self.id));
-    for (const id of this.#wanted.symmetricDifference(before)) this.#schedule(this.#open(id), now);
+    for (const id of this.#wanted.symmetricDifference(before)) {
+      this.#schedule(this.#open(id), now);
+      if (this.#parts.view.get(id) === undefined) this.#parts.outbox.event({ kind: "member-pending", id });
+    }
   }
 
   onMessage(from: string, message: Extract<Message, { readonly kind: "subscription" }>, now: Instant): void {
@@ -97,7 +100,7 @@ export class Subscriptions {
     const { view, roster, outbox } = this.#parts;
     const subscription = this.#all.get(id);
     if (subscription === undefined || roster.isBanned(id)) return;
-    if (!subscription.isResolved && record === undefined) outbox.event({ kind: "member-absent", id });
+    if (!subscription.isResolved && record === undefined) outbox.event({ kind: "member-pending", id });
     subscription.isResolved = true;
     if (record === undefined) return;
     if (view.get(id) === undefined) this.#schedule(subscription, now);

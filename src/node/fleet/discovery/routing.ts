@@ -62,7 +62,7 @@ export class Routing {
     const view = {
       self: () => ({ id, addresses: membership.record(id)?.addresses ?? [] }),
       leafSet: () => membership.leafSet(),
-      isSettled: () => membership.isSettled,
+      isSettled: () => membership.canLookUp,
       leewayMs: () => membership.leewayMs(),
     };
     this.machine = new RoutingMachine(view, { viewSize, pingIntervalMs, rng: createRng(seed) });

@@ -41,6 +41,8 @@ export interface OwnState {
    * membership protocol has dropped it.
    */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
+  /** Subscribed nodes whose lookup has not completed. They count as suspects. */
+  readonly pending?: readonly NamedNode[];
   readonly lastSeenMs?: (id: NodeId) => number | undefined;
 }
 
@@ -50,7 +52,7 @@ export interface OwnState {
  */
 export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): Members {
   const alive: Candidate[] = [];
-  const suspect: NamedNode[] = [];
+  const suspect: NamedNode[] = [...(own.pending ?? [])];
   const dead: NamedNode[] = [];
   for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };

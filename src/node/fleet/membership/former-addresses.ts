@@ -51,6 +51,13 @@ export class FormerAddresses {
     this.#scheduleProbe(0);
   }
 
+  /** Drops an address at which a member has responded. A partial view may never list that member. */
+  found(address: Address): void {
+    if (!this.#addresses.includes(address)) return;
+    this.#addresses = this.#addresses.filter((other) => other !== address);
+    this.#record.saveInBackground(() => this.#toStore());
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#record.close();

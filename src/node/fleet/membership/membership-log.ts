@@ -4,6 +4,8 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
 export function logMembership(logger: Logger, event: MembershipEvent, nameOf: (id: NodeId) => string): void {
+  if (event.kind === "member-joined" && event.isNewToView === true && event.member.meta.isNew !== true)
+    return logger.debug("member entered the view", { member: event.member.id });
   switch (event.kind) {
     case "member-dead":
       logger.warn("member is dead", {

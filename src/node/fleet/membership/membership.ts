@@ -19,6 +19,7 @@ import type { MembershipOptions } from "../../../core/membership/options.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../../model/fleet/member.ts";
 import { isRelayed } from "../../../model/fleet/relayed-address.ts";
+import { ringDistance } from "../../../model/fleet/ring.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store } from "../../../ports/store.ts";
@@ -35,7 +36,8 @@ import { fullStateSchema } from "../../../wire/membership/messages.ts";
 import type { Located } from "../discovery/discovery.ts";
 import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
-import { withUniqueNames } from "./unique-names.ts";
+import { memberLists, type MemberLists } from "./member-lists.ts";
+import { SubscribedIds } from "./subscribed-ids.ts";
 import { MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
@@ -95,6 +97,11 @@ export class Membership {
   readonly former: FormerAddresses;
   readonly outdated: Outdated;
   readonly own: OwnRecord;
+  readonly subscribed: SubscribedIds;
+  /** The number of events so far, for callers that cache a result. */
+  eventCount = 0;
+  readonly #isPartial: boolean;
+  readonly #lists: MemberLists;
   readonly #ports: MembershipPorts;
   readonly #options: MemberOptions;
   readonly #machine: MembershipMachine;
@@ -129,16 +136,10 @@ export class Membership {
   constructor(ports: MembershipPorts, options: MemberOptions) {
     this.#ports = ports;
     this.#options = options;
-    this.#machine = new MembershipMachine(
-      {
-        id: options.id,
-        name: options.name,
-        addresses: options.addresses,
-        meta: options.meta,
-        rng: createRng(options.seed),
-      },
-      options.membership,
-    );
+    const { id, name, addresses, meta, viewSize } = options;
+    this.#isPartial = viewSize !== undefined;
+    const local = { id, name, addresses, meta, rng: createRng(options.seed) };
+    const machine = (this.#machine = new MembershipMachine(local, { ...options.membership, viewSize }));
     this.deaths = new Deaths(ports.clock);
     this.#cache = new MemberCache(ports);
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
@@ -160,10 +161,11 @@ export class Membership {
         work: (effect) => this.#work(effect),
       },
     );
-    this.own = new OwnRecord(
-      { ...ports, turn: this.#turn, feed: (input) => this.#lane.feed(input) },
-      options,
-    );
+    const feed = (input: MembershipInput): void => this.#lane.feed(input);
+    this.own = new OwnRecord({ ...ports, turn: this.#turn, feed }, options);
+    const known = { machine, remembered: this.#remembered, rememberedStatus: () => this.#rememberedStatus() };
+    this.#lists = memberLists({ ...known, outdated: this.outdated });
+    this.subscribed = new SubscribedIds({ ...ports, ...known, feed });
   }
 
   start(): void {
@@ -178,14 +180,17 @@ export class Membership {
    */
   join(seeds: readonly PeerAddress[], places: readonly Address[]): void {
     const others = seeds.filter(({ id }) => id !== this.#options.id);
-    for (const { id, addresses } of others) for (const address of addresses) this.#seeds.set(address, id);
+    // A node may have cached thousands of subscribers. Most of them get only a datagram.
+    const called = others.slice(0, this.#options.viewSize);
+    for (const { id, addresses } of called) for (const address of addresses) this.#seeds.set(address, id);
     const elsewhere = places.filter((address) => !this.#options.addresses.includes(address));
     const addresses = [...new Set([...this.#seeds.keys(), ...elsewhere])];
     if (addresses.length === 0) return;
     this.#isJoining = true;
     this.#lane.feed({ kind: "join", addresses });
     const members = others.map(({ id, addresses: [address = ""] }) => ({ id, address }));
-    this.#lane.feed({ kind: "remember", members });
+    // The core keeps only the end of a long list, so the nearest members go last.
+    this.#lane.feed({ kind: "remember", members: this.#isPartial ? members.reverse() : members });
   }
 
   /** Loads the members that an earlier agent run cached (`written`), and joins the fleet through them. */
@@ -200,6 +205,8 @@ export class Membership {
       this.#remembered.set(member.id, member);
       this.#met.set(member.id, member.name);
     }
+    const distanceTo = ({ id }: MemberRecord): bigint => ringDistance(id, this.#options.id);
+    if (this.#isPartial) members.sort((a, b) => Number(distanceTo(a) - distanceTo(b)));
     this.join([...seeds, ...members], places);
     this.#isResumed = true;
     if (places.length > 0) this.#warnIfJoinFails(places);
@@ -230,11 +237,17 @@ export class Membership {
   }
 
   /**
-   * True if this node belongs to a fleet but has reached no member since it started. Becomes false after
-   * `searchMs` at the latest.
+   * True if this node belongs to a fleet but has reached no member since it started, or has not found its true
+   * leaf set yet. Becomes false after `searchMs` at the latest.
    */
   get isSearching(): boolean {
-    return this.#isJoining && !this.#hasMet && this.#ports.clock.now() - this.#startedAt < searchMs;
+    const hasFound = this.#hasMet && this.#machine.hasConverged;
+    return this.#isJoining && !hasFound && this.#ports.clock.now() - this.#startedAt < searchMs;
+  }
+
+  /** True once a lookup of this node's own ID has a member to begin at, or the search is over. */
+  get canLookUp(): boolean {
+    return this.isSettled || (this.#isResumed && this.members().length > 1);
   }
 
   /** True if this node joined recently and may not have received the fleet's records yet. */
@@ -259,66 +272,33 @@ export class Membership {
    * since. After a fleet-wide power failure, only the cache shows which machines did not come back.
    */
   allKnownMembers(): readonly MemberRecord[] {
-    return this.#masked(this.unmasked());
+    return this.#lists.known().all;
   }
 
-  /** Returns this node and its neighbours on the ring, of any status, sorted by ID. */
+  /** Returns this node and its neighbours of any status, sorted by ID. Those only in the cache count as dead. */
   leafSet(): readonly MemberRecord[] {
-    const all = this.#machine.members();
-    const own = all.findIndex(({ id }) => id === this.#options.id);
-    const kept = new Set([all[own]]);
-    for (const side of [1, -1]) {
-      for (
-        let step = 1, live = 0;
-        step < all.length && live < (this.#options.viewSize ?? Infinity) / 2;
-        step++
-      ) {
-        const member = all.at((own + side * step) % all.length);
-        kept.add(member);
-        if (member?.status === "alive" || member?.status === "suspect") live += 1;
-      }
-    }
-    return all.filter((member) => kept.has(member));
+    return this.#lists.leafSet().all;
   }
 
   /** Offers members to the leaf set: the result of a lookup of this node's own ID. */
-  introduce(_members: readonly MemberRecord[]): void {}
+  introduce(members: readonly MemberRecord[]): void {
+    this.#lane.feed({ kind: "introduce", members });
+  }
 
   /** Reports that a call to a member got no response. */
-  callFailed(_id: NodeId): void {}
-
-  readonly #subscribed = new Map<string, ReadonlySet<NodeId>>();
+  callFailed(id: NodeId): void {
+    if (this.#isPartial) this.#lane.feed({ kind: "call-failed", id });
+  }
 
   /** Keeps these members in the view, and replaces the earlier subscriptions of `owner`. */
   subscribe(owner: string, ids: Iterable<NodeId>): void {
-    const before = this.#subscribed.get(owner);
-    const wanted = new Set(ids);
-    this.#subscribed.set(owner, wanted);
-    for (const id of wanted) {
-      const member = before?.has(id) === true ? undefined : this.#machine.member(id);
-      if (member !== undefined)
-        queueMicrotask(() =>
-          this.#listeners.forEach((listener) => listener({ kind: "member-updated", member })),
-        );
-    }
+    this.subscribed.set(owner, new Set(ids));
   }
 
-  #masked(all: readonly MemberRecord[]): readonly MemberRecord[] {
-    if (this.#options.viewSize === undefined) return all;
-    const sets = [new Set(this.leafSet().map(({ id }) => id)), ...this.#subscribed.values()];
-    return all.filter(({ id }) => sets.some((ids) => ids.has(id)));
-  }
-
-  unmasked(): readonly MemberRecord[] {
+  #rememberedStatus(): "suspect" | "dead" | undefined {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
-    const isForgotten = waitedMs > this.#options.membership.forgetAfterMs;
-    const cachedOnly = [...this.#remembered.values()]
-      .filter(({ id }) => !isForgotten && this.#machine.member(id) === undefined)
-      .map((earlier) => ({
-        ...earlier,
-        status: waitedMs < searchMs ? ("suspect" as const) : ("dead" as const),
-      }));
-    return withUniqueNames([...this.outdated.allCounted(this.#machine.members()), ...cachedOnly]);
+    if (waitedMs > this.#options.membership.forgetAfterMs) return undefined;
+    return waitedMs < searchMs ? "suspect" : "dead";
   }
 
   /**
@@ -332,7 +312,7 @@ export class Membership {
 
   /** Returns one member from `allKnownMembers`. */
   remembered(id: NodeId): MemberRecord | undefined {
-    return this.allKnownMembers().find((member) => member.id === id);
+    return this.#lists.known().byId.get(id);
   }
 
   /** Excludes these nodes from membership permanently, even if gossip or the member cache lists them. */
@@ -368,11 +348,11 @@ export class Membership {
 
   /** Returns all known members, including this node. */
   members(): readonly MemberRecord[] {
-    return this.#masked(withUniqueNames(this.outdated.allCounted(this.#machine.members())));
+    return this.#lists.members().all;
   }
 
   member(id: NodeId): MemberRecord | undefined {
-    return this.members().find((member) => member.id === id);
+    return this.#lists.members().byId.get(id);
   }
 
   /**
@@ -429,7 +409,11 @@ export class Membership {
       this.#ports.logger.debug("datagram rejected", { from: source ?? "a post", reason: String(error) });
       return;
     }
-    this.#lastDatagramAt.set(message.from.id, this.#ports.clock.now());
+    const { id } = message.from;
+    if (!this.#isPartial || this.#machine.member(id) !== undefined)
+      this.#lastDatagramAt.set(id, this.#ports.clock.now());
+    // The cached member runs, although it may never enter the view again.
+    else this.#remembered.delete(id);
     const from = source ?? message.from.address;
     this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }
@@ -466,17 +450,20 @@ export class Membership {
       case "stream-probe":
         void this.#probe(effect.member, effect.addresses, effect.timeoutMs);
         return;
+      case "locate":
+        return void this.subscribed.locate(effect.id);
       case "event":
         this.#publish(effect.event);
         return;
     }
   }
 
-  /** Sends a datagram, or a post if either end is outbound-only or the message is too large. */
+  /** Sends a datagram, or a post if either end is outbound-only, or the message is too large or needs a relay. */
   #send(to: Address, id: NodeId | undefined, message: Message): void {
     const { transport, detours = transport } = this.#ports;
     const payload = encodeMembership(message);
-    const fitsUdp = !this.own.isOutboundOnly && payload.byteLength <= datagramBytesMax;
+    const needsDetour = message.kind === "subscription" && this.isCutOff(id ?? "");
+    const fitsUdp = !needsDetour && !this.own.isOutboundOnly && payload.byteLength <= datagramBytesMax;
     if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] })))
       return transport.datagram(to, payload);
     // A ping tests the direct path, so it never takes a detour.
@@ -501,6 +488,7 @@ export class Membership {
       this.#hasMet = true;
       this.#refusal = undefined;
       const theirs = this.outdated.state(decodeAs(fullStateSchema, response));
+      if (this.#isPartial) this.former.found(to);
       this.#lane.feed({ kind: "push-pull-response", state: theirs });
     } catch (error) {
       // The address may have been reassigned to another machine, so the next attempt looks up the node ID
@@ -531,6 +519,7 @@ export class Membership {
   }
 
   #publish(event: MembershipEvent): void {
+    this.eventCount += 1;
     logMembership(this.#ports.logger, event, (id) => this.#machine.member(id)?.name ?? id);
     if ("member" in event) this.outdated.note(event.member);
     // The state machine now tracks this member, and decides when to drop it.
@@ -538,9 +527,10 @@ export class Membership {
     if (event.kind === "member-joined" || event.kind === "member-updated") this.#remember(event.member);
     if ("member" in event) this.deaths.note(event.member, this.#lastDatagramAt.get(event.member.id));
     if (event.kind === "member-left") this.#forget(event.member.id);
-    if (event.kind === "member-given-up") {
-      this.#met.delete(event.id);
-      this.#forget(event.id);
+    if (event.kind === "member-given-up" || event.kind === "member-out-of-view") {
+      const id = "id" in event ? event.id : event.member.id;
+      this.#met.delete(id);
+      this.#forget(id);
     }
     if (event.kind === "self-left") {
       for (const resolve of this.#leftWaiters) resolve();
