@@ -21,6 +21,7 @@ export interface MemoryNodeOptions {
   readonly nodes?: number;
   /** Images in the registry, in addition to `web`, `job` and `deaf`. */
   readonly images?: readonly string[];
+  readonly viewSize?: number;
   readonly doubles?: Doubles;
   readonly capacity?: WorldOptions["capacity"];
   /** Additional listeners of the API, besides its socket. */
@@ -53,6 +54,7 @@ export async function createMemoryNode(options: MemoryNodeOptions = {}): Promise
     log: logDefaults,
     programOf,
     doubles,
+    ...(options.viewSize && { viewSize: options.viewSize }),
     capacity: options.capacity,
   });
   for (const name of ["deaf", ...images])

@@ -13,12 +13,14 @@ import { deploymentName } from "../../src/model/deployment/spec.ts";
 import { watchSilenceMs, type WatchedDeployment, type WatchLine } from "../../src/model/watch/stream.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
+import type { NodeView } from "../../src/model/views.ts";
 
 /** A watch client and the state that it accumulates from the stream, across any number of nodes. */
 export class WatchClient {
   readonly lines: WatchLine[] = [];
   readonly states = new Map<string, { readonly version: string; readonly is: WatchedDeployment }>();
   readonly events = new Map<string, HistoryEvent[]>();
+  readonly nodes = new Map<string, NodeView>();
   readonly missed = new Set<string>();
   /**
    * The deployments whose state may be stale, according to the latest `synced` message. Undefined until the
@@ -46,6 +48,7 @@ export class WatchClient {
     this.leave();
     const { signal } = (this.#abort = new AbortController());
     const deployment = Object.fromEntries([...this.states].map(([name, { version }]) => [name, version]));
+    this.nodes.clear();
     const have = isResumed ? { have: { deployment, event: Object.fromEntries(this.#bookmarks) } } : {};
     const opened = defined(node.agent, "an agent").watch.open({ ...this.#query, ...have, signal });
     [this.node, this.unsure, this.receivedAt] = [node, undefined, this.#world.clock.now()];
@@ -76,6 +79,9 @@ export class WatchClient {
     } else if ("deployment" in line) {
       if ("gone" in line) this.states.delete(line.deployment);
       else this.states.set(line.deployment, line);
+    } else if ("node" in line) {
+      if ("gone" in line) this.nodes.delete(line.node);
+      else this.nodes.set(line.node, line.is);
     } else if ("event" in line) {
       if ("gone" in line) this.#bookmarks.delete(line.event);
       if ("missed" in line) this.missed.add(line.event);
@@ -144,8 +150,9 @@ export class WatchChecker {
   constructor(world: World) {
     this.#world = world;
     this.#rng = createRng(~world.options.seed ^ 0x77a7c4);
+    const kinds = ["deployment", "event", ...(world.options.viewSize ? (["node"] as const) : [])] as const;
     this.#followers = [0, 0, 1_500].map((slowMs) => {
-      const follower = new WatchClient(world);
+      const follower = new WatchClient(world, { kinds });
       follower.slowMs = slowMs;
       follower.onLine = (line) => this.#check(follower, line);
       return follower;
@@ -186,7 +193,7 @@ export class WatchChecker {
     }
   }
 
-  #differences({ states, events, unsure, missed }: WatchClient): readonly string[] {
+  #differences({ states, events, unsure, missed, nodes }: WatchClient): readonly string[] {
     const leading = leaderStates(this.#world);
     const found = [...states.keys()]
       .filter((name) => !leading.has(name))
@@ -213,15 +220,23 @@ export class WatchChecker {
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);
     }
+    if (this.#world.options.viewSize !== undefined) {
+      const shown = new Set(nodes.values().flatMap(({ id, status }) => (status === "alive" ? [id] : [])));
+      for (const id of shown.symmetricDifference(new Set(this.#world.live.map((node) => node.id))))
+        found.push(`W1: the node ${id} is ${shown.has(id) ? "wrongly" : "not"} shown as alive`);
+    }
     return found.map((text) => `watch ${text}`);
   }
 
-  #check({ states }: WatchClient, line: WatchLine): void {
+  #check({ states, nodes }: WatchClient, line: WatchLine): void {
     this.#note();
     const addViolation = (text: string): void =>
       void this.violations.push(`watch ${text}: ${JSON.stringify(line).slice(0, 100)}`);
     if ("missed" in line && !this.#deleted.has(line.event) && this.#lineages.get(line.event)?.size === 1)
       addViolation("W5: events of a short history are reported as missed");
+    if ("node" in line && "gone" in line && nodes.get(line.node)?.status === "alive")
+      if (this.#world.live.some(({ id }) => id === nodes.get(line.node)?.id))
+        addViolation("W3: a live node is reported as gone");
     if (!("deployment" in line)) return;
     const previous = parseVersion(states.get(line.deployment)?.version ?? "")?.position;
     if ("gone" in line) {

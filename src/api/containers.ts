@@ -7,6 +7,7 @@ import type { Confinement } from "../model/permissions/confinement.ts";
 import type { PastUsageQuery, PastUsageView } from "../model/usage/past-usage.ts";
 import type { UsageView } from "../model/usage/usage.ts";
 import type { DeploymentKey } from "./deployments.ts";
+import type { NodeSelection } from "../model/fleet/listing.ts";
 
 export interface LogQuery {
   /** If undefined, the logs of all replicas are returned, and each line names its replica. */
@@ -95,7 +96,7 @@ export interface ContainersApi {
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>>;
   /** Returns the current resource usage of containers, on all reachable nodes or only on this one. */
-  usage(scope: "fleet" | "node"): Promise<UsageView>;
+  usage(scope: "fleet" | "node", selection?: NodeSelection): Promise<UsageView>;
   /**
    * Returns the resource usage of the last hour. If the query names no namespace, only the namespaces in
    * `within` are included.

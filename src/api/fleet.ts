@@ -7,6 +7,7 @@ import type { MetricFamily } from "../model/usage/metric.ts";
 import type { TargetGroup } from "../model/usage/scrape-target.ts";
 import type { InvitesView, NodeView, PromiseView, StatusView } from "../model/views.ts";
 import type { WriteOptions } from "./writes.ts";
+import type { NodeSelection, Page } from "../model/fleet/listing.ts";
 
 export interface InviteRequest {
   /** The invite's lifetime, at most 30 days. */
@@ -54,14 +55,30 @@ export interface ForgottenView {
   readonly notes?: readonly string[];
 }
 
+/** The scope `view` lists only the members that the responding node knows, and costs no query. */
+export type NodesQuery = NodeSelection & { readonly scope?: "fleet" | "view" };
+export type NodesPage = Page & { readonly nodes: readonly NodeView[] };
+export type PromisesView = Page & {
+  readonly promises: readonly PromiseView[];
+  readonly unreachable: readonly string[];
+};
+
+/** Selects either the machines in one part of the ID range, or the replicas of one namespace. */
+export interface TargetsQuery {
+  readonly shard?: { readonly index: number; readonly count: number };
+  readonly namespace?: string;
+}
+
 /** Operations on this node and on the fleet's membership. */
 export interface FleetApi {
   status(): StatusView;
   /** Returns this node's metrics. */
   metrics(): Promise<readonly MetricFamily[]>;
   /** Returns the scrape targets of the whole fleet: the nodes and replicas that serve metrics. */
-  targets(): Promise<readonly TargetGroup[]>;
+  targets(query?: TargetsQuery): Promise<readonly TargetGroup[]>;
+  /** Returns the members in this node's view. */
   nodes(): readonly NodeView[];
+  listNodes(query: NodesQuery): Promise<NodesPage>;
   /** Creates a signed, expiring token that lets machines join. */
   invite(
     wanted: InviteRequest,
@@ -95,9 +112,7 @@ export interface FleetApi {
    * Lists the promise tables of all reachable nodes, or only of this one. The result names the unreachable
    * nodes.
    */
-  promises(
-    scope: "fleet" | "node",
-  ): Promise<{ readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] }>;
+  promises(scope: "fleet" | "node", selection?: NodeSelection): Promise<PromisesView>;
   /**
    * Leaves the fleet: notifies the peers, stops the local containers, and exits the agent.
    * - With `keep`, only the agent exits, and the containers keep running.

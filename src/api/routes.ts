@@ -49,7 +49,14 @@ import type {
 import type { WatchRequest, WatchLine } from "../model/watch/stream.ts";
 import type { LogQuery, ReplicaLogLine, ContainerChoice } from "./containers.ts";
 import type { RolloutChange, AbandonedView } from "./deployments.ts";
-import type { NodeAvailability, MarkedNode, ForgottenView, FleetApi } from "./fleet.ts";
+import type {
+  NodeAvailability,
+  MarkedNode,
+  ForgottenView,
+  FleetApi,
+  NodesPage,
+  NodesQuery,
+} from "./fleet.ts";
 import type { ImageEvent } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
 import type { StoreReadOptions } from "./stores.ts";
@@ -60,6 +67,7 @@ import type { VersionDocument } from "../model/deployment/template-document.ts";
 import type { DocumentBackup } from "./documents.ts";
 import type { LoadedImage } from "../model/images/loaded-image.ts";
 import type { Verification } from "../model/history/verification.ts";
+import type { NodeSelection } from "../model/fleet/listing.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {
@@ -102,6 +110,7 @@ interface FleetRoutes {
   "GET /v1/openapi.json": Bare<string>;
   "GET /v1/status": Bare<StatusView>;
   "GET /v1/nodes": Bare<readonly NodeView[]>;
+  "GET /v1/nodes/page": WithQuery<NodesQuery, NodesPage>;
   "PUT /v1/nodes": WithBody<{ node: string; availability: Availability }, NodeAvailability>;
   "DELETE /v1/nodes": WithQuery<{ node: string; force: boolean }, ForgottenView>;
   "POST /v1/nodes/labels": WithBody<{ node: string } & LabelsAndTaintsChange, MarkedNode>;
@@ -111,8 +120,8 @@ interface FleetRoutes {
   >;
   "GET /v1/invites": Bare<InvitesView>;
   "DELETE /v1/invites": WithQuery<{ invite: string }, Awaited<ReturnType<FleetApi["invites"]["revoke"]>>>;
-  "GET /v1/promises": WithQuery<Scope, Awaited<ReturnType<FleetApi["promises"]>>>;
-  "GET /v1/usage": WithQuery<Scope, UsageView>;
+  "GET /v1/promises": WithQuery<Scope & NodeSelection, Awaited<ReturnType<FleetApi["promises"]>>>;
+  "GET /v1/usage": WithQuery<Scope & NodeSelection, UsageView>;
   "GET /v1/usage/past": WithQuery<Scope & PastUsageQuery, PastUsageView>;
   "POST /v1/down": WithBody<
     { keep: boolean; force?: boolean; halt?: boolean; node?: string; forget?: boolean },
@@ -161,7 +170,7 @@ interface ImageRoutes {
 
 interface VolumeRoutes {
   "GET /v1/volumes": Bare<readonly VolumeView[]>;
-  "GET /v1/volumes/all": Bare<VolumesView>;
+  "GET /v1/volumes/all": WithQuery<NodeSelection, VolumesView>;
   "DELETE /v1/volumes": WithQuery<VolumeKey & { volume: string }, Empty>;
   "DELETE /v1/volumes/old": WithQuery<VolumeKey & { volume: string }, Empty>;
   "POST /v1/volumes/moves": WithBody<MoveRequest, MoveView>;

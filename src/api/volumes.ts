@@ -5,13 +5,14 @@ import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
+import type { NodeSelection } from "../model/fleet/listing.ts";
 
 /** All methods reject with ProblemError. */
 export interface VolumesApi {
   /** Lists the volumes of this node. */
   list(): Promise<readonly VolumeView[]>;
   /** Lists the volumes of every node that responds. */
-  listAll(): Promise<VolumesView>;
+  listAll(selection?: NodeSelection): Promise<VolumesView>;
   /** Deletes a volume on this node, with its data. Fails with `conflict` if a replica uses it. */
   remove(key: VolumeKey, volume: string): Promise<void>;
   /**

@@ -37,6 +37,9 @@ import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
 import { DocumentsClient } from "./documents-client.ts";
 import type { LoadOptions } from "../api/images.ts";
+import { readPages } from "./queries/pages.ts";
+import { requireComplete, type NodeSelection } from "../model/fleet/listing.ts";
+import type { NodesPage, NodesQuery } from "../api/fleet.ts";
 
 type Abortable = { readonly signal: AbortSignal };
 
@@ -101,8 +104,17 @@ export class MusterClient {
     return this.#json("PUT /v1/self/gauges", { body: { gauges: [...gauges] } });
   }
 
-  nodes() {
-    return this.#json("GET /v1/nodes", {});
+  /** Returns at least the `needed` nodes, or rejects. Without `needed`, a partial view limits the fleet to 1,000 nodes. */
+  async nodes(needed?: NodesQuery): Promise<NodesPage["nodes"]> {
+    if (needed === undefined) return this.#json("GET /v1/nodes", {});
+    const { nodes, ...page } = await this.listNodes(needed);
+    requireComplete(page);
+    return nodes;
+  }
+
+  listNodes(wanted: NodesQuery): Promise<NodesPage> {
+    const readAll = async (): Promise<NodesPage> => ({ nodes: await this.nodes() });
+    return readPages(wanted, (query) => this.#json("GET /v1/nodes/page", { query }), readAll);
   }
 
   /** Cordons, drains or uncordons a node, given by name or id prefix. */
@@ -134,8 +146,8 @@ export class MusterClient {
     return this.#json("DELETE /v1/invites", { query: { invite } });
   }
 
-  promises(scope: "fleet" | "node") {
-    return this.#json("GET /v1/promises", { query: { scope } });
+  promises(scope: "fleet" | "node", selection: NodeSelection = {}) {
+    return readPages(selection, (page) => this.#json("GET /v1/promises", { query: { scope, ...page } }));
   }
 
   async deployments(namespace: string | undefined, { complete }: ListOptions = {}) {
@@ -363,8 +375,8 @@ export class MusterClient {
     await this.#text("PUT /v1/deployments/:namespace/:name/files", sent);
   }
 
-  usage(scope: "fleet" | "node") {
-    return this.#json("GET /v1/usage", { query: { scope } });
+  usage(scope: "fleet" | "node", selection: NodeSelection = {}) {
+    return readPages(selection, (page) => this.#json("GET /v1/usage", { query: { scope, ...page } }));
   }
 
   pastUsage(query: PastUsageQuery = {}) {
@@ -421,8 +433,8 @@ export class MusterClient {
     return this.#json("GET /v1/volumes", {});
   }
 
-  allVolumes() {
-    return this.#json("GET /v1/volumes/all", {});
+  allVolumes(selection: NodeSelection = {}) {
+    return readPages(selection, (query) => this.#json("GET /v1/volumes/all", { query }));
   }
 
   /** Abandons a deployment's data on a node that will not return. */

@@ -20,6 +20,7 @@ import type { CopiesView } from "./storage/replication.ts";
 import type { CsiVolumeView } from "./storage/csi.ts";
 import type { VolumeCopyView } from "./storage/volume-copy.ts";
 import type { Outages } from "./fleet/outages.ts";
+import type { Page } from "./fleet/listing.ts";
 
 export interface NodeView extends RuntimesView {
   readonly id: NodeId;
@@ -89,6 +90,8 @@ export interface StatusView {
     readonly suspect: number;
     readonly dead: number;
   };
+  /** Present with a partial view, where `members` comes from the last census. */
+  readonly view?: { readonly size: number; readonly members: number; readonly censusCoverage: number };
   /** Why a member of the fleet refuses to admit this node. */
   readonly refusal?: string;
   /** Undefined unless the node joined during this run of its agent. */
@@ -373,7 +376,7 @@ export interface InvitesView {
 }
 
 /** The volumes of the whole fleet. */
-export interface VolumesView {
+export interface VolumesView extends Page {
   readonly nodes: readonly {
     readonly node: NodeId;
     readonly nodeName: string;

@@ -458,9 +458,9 @@ export class Modules {
       following: this.following,
       fleetPrefix: this.#options.fleetPrefix,
       stores: this.stores.route,
-      nodes: () => requests.fleet.nodes(),
+      nodes: (members) => requests.fleet.nodes(members),
       namespaceViews: async () => namespaces.list(),
-      usage: async () => requests.containers.usage("fleet"),
+      usage: async (members) => requests.containers.usage("fleet", members && { members }),
     });
     namespaces.listen(() => watching.namespacesChanged());
     return watching;

@@ -16,7 +16,7 @@ export async function checkInstall(context: InstallContext, client: MusterClient
       message: `${address} is already the address of ${owner}`,
       next: "choose an address that no host uses, outside the DHCP range",
     });
-  const [nodes, deployments] = await Promise.all([client.nodes(), client.deployments(undefined)]);
+  const [nodes, deployments] = await Promise.all([client.nodes({}), client.deployments(undefined)]);
   // A relayed address does not match, because it ends in a node ID.
   const isSame = (one: string): boolean =>
     canonicalAddress(one.replaceAll(/^wss?:\/\/|:\d+$/g, "")) === address;

@@ -10,7 +10,8 @@ import { noOverlayTaint } from "../../model/fleet/labels-and-taints.ts";
 import type { LoadedImage } from "../../model/images/loaded-image.ts";
 import { isEverywhere, placeText } from "../../model/scheduling/constraints.ts";
 import { isGuest } from "../../model/storage/guest.ts";
-import type { DeploymentView, NodeView, PromiseView, VolumesView } from "../../model/views.ts";
+import type { DeploymentView, NodeView, VolumesView } from "../../model/views.ts";
+import type { PromisesView } from "../../api/fleet.ts";
 
 /** Returns a created machine without the taint `no-overlay`, which another such machine would get too. */
 export function poolBinOf(node: NodeView, deployments: readonly DeploymentView[]): Bin {
@@ -76,10 +77,7 @@ export function isUnneeded(
 /** Returns the nodes whose disks are known to hold only caches. Volumes outlive their deployments. */
 export function nodesWithoutData(
   { nodes }: VolumesView,
-  {
-    promises,
-    unreachable,
-  }: { readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] },
+  { promises, unreachable, coverage }: PromisesView,
   deployments: readonly DeploymentView[],
   images: readonly LoadedImage[],
 ): readonly string[] {
@@ -92,7 +90,7 @@ export function nodesWithoutData(
     .filter(({ volumes }) =>
       volumes.every((one) => caches.includes(`${one.namespace}/${one.name}/${one.volume}`)),
     )
-    .filter(({ nodeName }) => !unreachable.includes(nodeName))
+    .filter(({ nodeName }) => coverage === undefined && !unreachable.includes(nodeName))
     .filter(({ oldCopies = [] }) => oldCopies.every(({ movedTo }) => movedTo !== undefined))
     .filter(({ nodeName }) => !images.some((image) => image.nodes.join() === nodeName))
     .map(({ node }) => node)

@@ -94,8 +94,8 @@ export function portsOf(
     async mayHaveData(node) {
       const deployments = (await client.deployments(undefined, { complete: true })).filter(isKnown);
       return !nodesWithoutData(
-        await client.allVolumes(),
-        await client.promises("fleet"),
+        await client.allVolumes({ node }),
+        await client.promises("fleet", { node }),
         deployments,
         await client.loadedImages(),
       ).includes(node);

@@ -9,7 +9,7 @@
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import { NodeEventTracker } from "../../client/streams/node-events.ts";
-import { watchFleet } from "../../client/streams/watch-fleet.ts";
+import { watchFleet, watchScopeOf } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch/stream.ts";
 import { namespacesIn, type RunContext } from "../addon.ts";
@@ -85,7 +85,7 @@ async function publishDeploymentEvents(
   const { bookmarks } = stream.position;
   const namespaces = namespacesIn(values);
   const request = { kinds: ["event"], have: { event: Object.fromEntries(bookmarks) } } as const;
-  for await (const line of watchFleet(client, request, { signal })) {
+  for await (const line of watchFleet(client, { ...request, ...watchScopeOf(namespaces) }, { signal })) {
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
     // A deployment has no bookmark if the NATS stream's retention limits have dropped all of the deployment's
@@ -125,6 +125,7 @@ async function watchMachines(
   }
   const handleLine = (line: NodeLine): void => {
     unseen.delete(line.node);
+    if (line.fleetSize !== undefined) unseen.clear();
     for (const event of tracker.observe(line, { nowMs: Date.now(), isFirst: false }))
       if (
         queue.push(nodeMessage(values["prefix"] ?? "", event, "is" in line ? line.is : undefined)) >

@@ -16,6 +16,7 @@ export class FleetState {
    * until the initial sync is complete.
    */
   unsure: ReadonlySet<DeploymentName> | undefined;
+  fleetSize: number | undefined;
   readonly #namespaces: readonly string[] | undefined;
 
   /** If `namespaces` is undefined, all namespaces are included. */
@@ -26,6 +27,7 @@ export class FleetState {
   apply(line: WatchLine): void {
     if ("synced" in line) this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
     else if ("node" in line) {
+      this.fleetSize = line.fleetSize;
       if ("is" in line) this.machines.set(line.is.id, line.is);
       else
         for (const { id, name } of this.machines.values()) if (name === line.node) this.machines.delete(id);

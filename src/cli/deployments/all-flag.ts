@@ -32,7 +32,7 @@ export function nameUnlessAll(
 export async function allOf(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
   const views = await readAll(() => client.deployments(namespace));
   if (views.length > 0) return views.toSorted((a, b) => (a.name < b.name ? -1 : 1));
-  const members = (await client.nodes()).filter(({ status }) => status !== "left");
+  const members = (await client.nodes({ scope: "view" })).filter(({ status }) => status !== "left");
   const away = members.filter(({ status }) => status !== "alive").length;
   if (2 * away > members.length)
     throw new ProblemError({

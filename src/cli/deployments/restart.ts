@@ -84,10 +84,12 @@ async function warnOfUnnamedData(
   const names = new Set(keys.map(deploymentName));
   // A program that may only restart its own deployment is not allowed to list promises, so skip the check if
   // the request is rejected.
-  const { promises, unreachable } = await client.promises("fleet").catch((error: unknown) => {
-    if (error instanceof ProblemError) return { promises: [], unreachable: [] };
-    throw error;
-  });
+  const { promises, unreachable } = await client
+    .promises("fleet", selectionFor(keys))
+    .catch((error: unknown) => {
+      if (error instanceof ProblemError) return { promises: [], unreachable: [] };
+      throw error;
+    });
   const loss =
     unnamedDataProblem(
       "the restart",
@@ -105,7 +107,7 @@ async function unresponsiveHosts(
   keys: readonly Target["key"][],
   unreachable: readonly string[],
 ): Promise<readonly string[]> {
-  const unresponsive = await unresponsiveNodes(client, unreachable);
+  const unresponsive = await unresponsiveNodes(client, unreachable, selectionFor(keys));
   if (unresponsive.length === 0) return [];
   const names = new Set(keys.map(deploymentName));
   const views = (await client.deployments(undefined)).filter(isKnown);
@@ -113,6 +115,10 @@ async function unresponsiveHosts(
     names.has(deploymentName(view)) && workloadOf(view.spec).kind !== "job" ? view.replicas : [],
   );
   return unresponsive.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
+}
+
+function selectionFor([first, ...others]: readonly Target["key"][]): Partial<Target["key"]> {
+  return others.length === 0 ? { ...first } : {};
 }
 
 function containerWithoutReplicaError(): Error {

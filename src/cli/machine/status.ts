@@ -19,6 +19,7 @@ export function registerStatus(program: Program, context: CliContext): void {
           "members",
           `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead`,
         ],
+        ...(status.view === undefined ? [] : [["view", formatView(status.view)] as const]),
         ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
         ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
         ...(status.relayProblem === undefined ? [] : [["unreachable", status.relayProblem] as const]),
@@ -28,6 +29,10 @@ export function registerStatus(program: Program, context: CliContext): void {
       ]),
     );
   });
+}
+
+function formatView({ size, members, censusCoverage }: NonNullable<StatusView["view"]>): string {
+  return `size ${size}, ${members} members in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
 }
 
 /**

@@ -31,6 +31,7 @@ export function registerStats(program: Program, context: CliContext): void {
       const follow = options.follow === true;
       const rates = readRates(client, context, {
         scope: options.node === true ? "node" : "fleet",
+        selection: target?.key ?? (options.allNamespaces === true ? {} : { namespace: flags.namespace }),
         follow,
         intervalMs: options.interval,
       });

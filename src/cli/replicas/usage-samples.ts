@@ -4,12 +4,14 @@ import { sleep } from "../../client/sleep.ts";
 import type { TerminalSize } from "../../model/container/exec.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ratesBetween, type Rates } from "../../model/usage/usage-rates.ts";
+import type { NodeSelection } from "../../model/fleet/listing.ts";
 
 /** A rate needs two samples. This delay between the first two is enough to compute it. */
 const firstPauseMs = 500;
 
 export interface ReadingOptions {
   readonly scope: "fleet" | "node";
+  readonly selection?: NodeSelection;
   readonly follow: boolean;
   readonly intervalMs: number;
 }
@@ -17,12 +19,12 @@ export interface ReadingOptions {
 export async function* readRates(
   client: MusterClient,
   { console: { interrupted } }: CliContext,
-  { scope, follow, intervalMs }: ReadingOptions,
+  { scope, selection, follow, intervalMs }: ReadingOptions,
 ): AsyncGenerator<Rates> {
-  let before = await client.usage(scope);
+  let before = await client.usage(scope, selection);
   await sleep(Math.min(firstPauseMs, intervalMs), interrupted);
   while (!interrupted.aborted) {
-    const after = await client.usage(scope);
+    const after = await client.usage(scope, selection);
     yield ratesBetween(before, after);
     if (!follow) return;
     before = after;

@@ -187,9 +187,9 @@ export class Mover {
       if (!shared.some((volume) => tried.has(volume))) await attempt(this.moveReplicas(view, homes, node));
       for (const volume of shared) tried.add(volume);
     }
-    const { nodes, unreachable } = await this.#client.allVolumes();
+    const { nodes, unreachable, coverage } = await this.#client.allVolumes({ node });
     const { volumes = [] } = nodes.find((one) => one.node === node) ?? {};
-    if (unreachable.includes(nodeName))
+    if (unreachable.includes(nodeName) || coverage !== undefined)
       remainingData.push({ message: `${nodeName} did not list its volumes` });
     for (const one of listed)
       if (

@@ -16,6 +16,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";
 import type { CsiVolumeView } from "../../model/storage/csi.ts";
 import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
+import { afterOption, limitOption, noteNextPage, pageFrom } from "../terminal/page-flags.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -34,10 +35,12 @@ export function registerVolume(program: Program, context: CliContext): void {
       "--old",
       "list only the old copies left behind by moves and replicated volumes; --json includes them only with this flag",
     )
+    .addOption(limitOption())
+    .addOption(afterOption())
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const all = await client.allVolumes();
+      const all = await client.allVolumes(pageFrom(options));
       const { nodes, csi = [], unreachable } = all;
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
@@ -55,6 +58,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       // looks up a volume's machine could get the machine of an old copy.
       if (options.old === true) await show(context, flags, old, formatVolumes);
       else await show(context, flags, volumes, () => formatVolumes([...volumes, ...old]));
+      await noteNextPage(context, all);
       if (unreachable.length > 0)
         await context.console.writeError(
           `note: this list may be incomplete: no response from ${unreachable.join(", ")}\n`,

@@ -14,7 +14,10 @@ export async function readIngress(
   try {
     const { role, namespaces } = await client.self();
     if (namespaces?.includes(ingressKey.namespace) === false) return { kind: "withheld", isSeen: false };
-    const [{ status, replicas }, nodes] = await Promise.all([client.inspect(ingressKey), client.nodes()]);
+    const [{ status, replicas }, nodes] = await Promise.all([
+      client.inspect(ingressKey),
+      client.nodes(ingressKey),
+    ]);
     if (status !== "active") return { kind: "absent" };
     const dead = new Set(nodes.flatMap((one) => (one.status === "dead" ? one.name : [])));
     const [readings, storeFault] = await Promise.all([

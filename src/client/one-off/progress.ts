@@ -67,7 +67,7 @@ async function throwIfNodeLost(
   name: string,
   { node, nodeName }: ReplicaView,
 ): Promise<void> {
-  const { status = "left" } = (await client.nodes()).find(({ id }) => id === node) ?? {};
+  const { status = "left" } = (await client.nodes({ node })).find(({ id }) => id === node) ?? {};
   if (status !== "dead" && status !== "left") return;
   throw new ProblemError({
     code: "conflict",

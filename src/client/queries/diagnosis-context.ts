@@ -28,7 +28,8 @@ export async function fleetNetworkView(
   { isNeeded }: { readonly isNeeded: boolean },
 ): Promise<NetworkView | undefined> {
   try {
-    const matters = isNeeded || (await client.nodes()).some(({ hasFirewall }) => hasFirewall);
+    const matters =
+      isNeeded || (await client.nodes({ scope: "view" })).some(({ hasFirewall }) => hasFirewall);
     return matters ? await client.network("fleet") : undefined;
   } catch (error) {
     // An older agent does not support the request.

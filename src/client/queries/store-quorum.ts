@@ -13,7 +13,7 @@ export async function storesNeeding(client: MusterClient, machine: string): Prom
     throw error;
   });
   if (stores.length === 0) return [];
-  const up = (await client.nodes()).filter(({ name, status }) => name !== machine && status === "alive");
+  const up = (await client.nodes({})).filter(({ name, status }) => name !== machine && status === "alive");
   return stores
     .filter(({ voters }) => voters.includes(machine))
     .filter(({ voters }) => 2 * up.filter(({ name }) => voters.includes(name)).length <= voters.length)

@@ -69,7 +69,8 @@ export class NodeEventTracker {
     line: NodeLine,
     { nowMs, isFirst }: { readonly nowMs: number; readonly isFirst: boolean },
   ): readonly NodeEvent[] {
-    if ("gone" in line) return this.#forget(line.node, nowMs);
+    const listsAll = line.fleetSize === undefined;
+    if ("gone" in line) return this.#forget(line.node, nowMs).filter(() => listsAll);
     const { id, name } = line.is;
     const before = this.#known.get(id);
     const after = knownOf(line.is, before, nowMs);
@@ -77,7 +78,7 @@ export class NodeEventTracker {
     this.#names.set(id, name);
     const all = before === undefined ? arrival(line.is, nowMs) : changes(line.is, { before, after, nowMs });
     return all
-      .filter(({ kind }) => !isFirst || kind === "dead")
+      .filter(({ kind }) => (!isFirst && (listsAll || before !== undefined)) || kind === "dead")
       .map(({ cause, ...news }) => ({
         node: id,
         nodeName: name,

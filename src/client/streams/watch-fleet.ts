@@ -43,6 +43,11 @@ export async function* watchFleet(
   }
 }
 
+/** Returns the narrowest scope for these namespaces. A watch covers either one namespace or all. */
+export function watchScopeOf([namespace, other]: readonly string[] = []): Pick<WatchRequest, "namespace"> {
+  return namespace !== undefined && other === undefined ? { namespace } : {};
+}
+
 function unreachable(message: string, next: string): ProblemError {
   return new ProblemError({ code: "unreachable", message, next });
 }

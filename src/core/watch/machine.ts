@@ -41,11 +41,21 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
   #claims = 0;
   #sweepAt: Instant | undefined;
   #beatAt: Instant;
+  readonly #isPartial: boolean;
 
-  constructor(now: Instant) {
+  constructor(now: Instant, isPartial = false) {
+    this.#isPartial = isPartial;
     this.#beatAt = now + watchBeatMs;
     const listed = { nodes: undefined, namespaces: undefined, usage: undefined };
     this.#state = { subjects: this.#subjects, open: this.#open, ...listed };
+  }
+
+  deployments(): readonly WatchedDeployment[] {
+    return [...this.#subjects.values()];
+  }
+
+  get hasSyncedReader(): boolean {
+    return [...this.#readers.values()].some(({ isSynced }) => isSynced);
   }
 
   deadline(): Instant | undefined {
@@ -181,7 +191,7 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
       reader.mayBeUnsureOtherwise = true;
       this.#send(reader, now);
     }
-    if (haveSourcesReported) this.#startLookups(readers, now);
+    if (haveSourcesReported || this.#isPartial) this.#startLookups(readers, now);
     if (this.#haveNamesChanged) this.#effects.push({ kind: "names-changed" });
     this.#haveNamesChanged = false;
     const isGathering = readers.some(({ isGathered }) => !isGathered);
@@ -193,7 +203,10 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     const isLate = now >= reader.openedAt + watchTimes.patienceMs;
     const lacksList = reader.wants("namespace") && this.#state.namespaces === undefined;
     if (lacksList && !isLate) return false;
+    // With a partial view, nothing else can stand in for the lists of nodes and deployments.
+    if (this.#isPartial && reader.wants("node") && this.#state.nodes === undefined) return false;
     if (!reader.wantsDeployments) return true;
+    if (this.#isPartial && !this.#hasCensus) return false;
     if (isLate) return [...this.#sources.values()].every(({ stage }) => stage !== "telling");
     const wasRequested = (name: DeploymentName): boolean => this.#subjects.get(name)?.wasRequested !== false;
     return haveSourcesReported && this.#hasCensus && [...this.#open].every(wasRequested);

@@ -63,6 +63,7 @@ export interface DirectoryLookup {
   readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
   /** True if at least half of the directory nodes responded. */
   readonly isMajority: boolean;
+  readonly voters?: readonly NodeId[] | undefined;
 }
 
 /**
@@ -72,6 +73,8 @@ export interface DirectoryLookup {
 export interface Listing<View> {
   readonly items: ReadonlyMap<string, { readonly version: string; readonly is: View }>;
   readonly isComplete: boolean;
+  /** As in `NodeLine`. */
+  readonly fleetSize?: number | undefined;
 }
 
 /**

@@ -19,6 +19,7 @@ import {
 } from "./protocol.ts";
 import { StateFeed } from "./state-feed.ts";
 import type { WatchedDeployment } from "./watched-deployment.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** Maximum number of deployment states in one batch. */
 const statesMax = 100;
@@ -207,7 +208,7 @@ export class Reader {
     const lines: WatchLine[] = [];
     if (this.wants("node") && nodes !== undefined && nodes !== this.#sent.nodes)
       for (const [node, changes] of differences(this.#nodes, nodes, () => true))
-        lines.push({ node, ...changes });
+        lines.push({ node, ...changes, ...omitUndefined({ fleetSize: nodes.fleetSize }) });
     if (this.wants("namespace") && namespaces !== undefined && namespaces !== this.#sent.namespaces) {
       const items = new Map([...namespaces.items].filter(([name]) => this.sees(name)));
       const isEmpty = (namespace: string): boolean =>

@@ -34,6 +34,7 @@ export class WatchedDeployment {
   /** The current lineage according to a majority of the directory nodes. */
   #named: { readonly lineage: string; readonly requestedAt: Instant } | undefined;
   #isListed = false;
+  #listedVoters: readonly NodeId[] = [];
   /** The status update that the current state comes from, if that update was sent by a leader. */
   #lead: MemberUpdate | undefined;
   /** True if a leader reports a lineage other than the current one. */
@@ -79,6 +80,13 @@ export class WatchedDeployment {
   get isUnconfirmed(): boolean {
     if (this.#isDisputed) return true;
     return this.#tombstone === undefined ? this.#lead === undefined : this.#isListed;
+  }
+
+  /** The nodes to stream from with a partial view: the leader, or all voters until a leader is found. */
+  get sources(): readonly NodeId[] {
+    const senders = this.#streamed.map(({ node }) => node);
+    if (this.#lead !== undefined && !this.#isDisputed) return senders;
+    return [...senders, ...this.#listedVoters, ...(this.shown?.is.voters ?? [])];
   }
 
   /** True if only a watch client has named the deployment, and no cohort member or directory record has. */
@@ -167,7 +175,8 @@ export class WatchedDeployment {
     return true;
   }
 
-  found({ charter, isMajority }: DirectoryLookup, now: Instant): void {
+  found({ charter, isMajority, voters }: DirectoryLookup, now: Instant): void {
+    this.#listedVoters = voters ?? this.#listedVoters;
     const requestedAt = this.#requestedAt ?? -Infinity;
     this.#requestedAt = undefined;
     this.#wasRequested = true;

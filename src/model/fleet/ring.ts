@@ -18,14 +18,23 @@ export function rangeOfPrefix(prefix: string): IdRange {
 /** Returns the range of the IDs that share their first `bits` bits with a key. */
 export function rangeAround(key: string, bits: number): IdRange {
   const rest = (ringSize >> BigInt(bits)) - 1n;
-  const format = (position: bigint): NodeId => position.toString(16).padStart(idDigits, "0");
-  return { first: format(positionOf(key) & ~rest), last: format(positionOf(key) | rest) };
+  return { first: idAt(positionOf(key) & ~rest), last: idAt(positionOf(key) | rest) };
+}
+
+/** Returns one of `count` equal parts of the ring. `index` counts from 0. */
+export function rangeOfShard(index: number, count: number): IdRange {
+  const start = (at: number): bigint => (ringSize * BigInt(at)) / BigInt(count);
+  return { first: idAt(start(index)), last: idAt(start(index + 1) - 1n) };
 }
 
 export const wholeRing: IdRange = rangeOfPrefix("");
 
 export function isInRange(id: NodeId, { first, last }: IdRange): boolean {
   return first <= id && id <= last;
+}
+
+export function idAt(position: bigint): NodeId {
+  return position.toString(16).padStart(idDigits, "0");
 }
 
 export function positionOf(id: string): bigint {

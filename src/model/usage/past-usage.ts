@@ -2,6 +2,7 @@
  * CPU and memory history for the last hour, which each node keeps in memory, and its aggregation for charts.
  */
 import type { NodeId } from "../ids.ts";
+import type { NodeSelection, Page } from "../fleet/listing.ts";
 
 export const pastStepMs = 10_000;
 /** The number of sampling intervals (steps) in one hour. */
@@ -59,7 +60,7 @@ export interface NodePastView extends Omit<OwnPast, "ageMs"> {
   readonly stepMs: number;
 }
 
-export interface PastUsageView {
+export interface PastUsageView extends Page {
   readonly nodes: readonly NodePastView[];
   /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];
@@ -67,7 +68,7 @@ export interface PastUsageView {
   readonly lacking: readonly string[];
 }
 
-export interface PastUsageQuery {
+export interface PastUsageQuery extends NodeSelection {
   /** Defaults to `fleet`. */
   readonly scope?: "fleet" | "node";
   readonly namespace?: string;

@@ -2,6 +2,7 @@
 import type { NodeId } from "../ids.ts";
 import type { SleepStatus } from "../deployment/sleep.ts";
 import type { OpenEnum } from "../open-enum.ts";
+import type { Page } from "../fleet/listing.ts";
 
 export interface MachineUsage {
   /** Non-idle CPU time of all cores since boot. */
@@ -49,7 +50,7 @@ export interface NodeUsageView {
   readonly containers: readonly ContainerUsageView[];
 }
 
-export interface UsageView {
+export interface UsageView extends Page {
   readonly nodes: readonly NodeUsageView[];
   /** Names of the nodes that did not respond. */
   readonly unreachable: readonly string[];

@@ -78,10 +78,13 @@ export type DeploymentLine =
   /** The directory has a tombstone for the deployment. The reader drops the name from `have.deployment`. */
   | { readonly deployment: DeploymentName; readonly gone: true };
 
-/** A node as the responding node sees it, keyed by its name. */
+/**
+ * A node as the responding node sees it, keyed by its name. `fleetSize` is present if the stream lists only some
+ * of the nodes. A node's first line is then no join, and `gone` is no removal from the fleet.
+ */
 export type NodeLine =
-  | { readonly node: string; readonly version: string; readonly is: NodeView }
-  | { readonly node: string; readonly gone: true };
+  | { readonly node: string; readonly version: string; readonly is: NodeView; readonly fleetSize?: number }
+  | { readonly node: string; readonly gone: true; readonly fleetSize?: number };
 
 export type NamespaceLine =
   | { readonly namespace: string; readonly version: string; readonly is: NamespaceView }

@@ -9,7 +9,6 @@ import type { ExecRequest, ExecSession, TerminalSize } from "../../model/contain
 import type { Confinement } from "../../model/permissions/confinement.ts";
 import { requestedRestartCause } from "../../model/cohort/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { PastUsageQuery, PastUsageView } from "../../model/usage/past-usage.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
@@ -41,11 +40,11 @@ import { OutputSweep } from "./output-sweep.ts";
 import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
 import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts } from "./usage.ts";
+import type { MemberSelection } from "../fleet/listings.ts";
 
 export interface ContainersPorts
   extends CopiesPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
-  readonly membership: { members(): readonly MemberRecord[] };
   readonly promiseTable: PromiseTableDriver;
 }
 
@@ -84,6 +83,7 @@ export class Containers implements ContainersApi {
     ports.peers.handle(methods.lastWords, (_from, request) =>
       ports.promiseTable.crashOutput.respond(request, ports.promiseTable.entries()),
     );
+    ports.discovery.serve(methods.usage);
     ports.peers.handle(methods.usage, async () => ({ json: JSON.stringify(await this.#ownUsage()) }));
   }
 
@@ -110,8 +110,7 @@ export class Containers implements ContainersApi {
         code: "invalid-request",
         message: `${deploymentName(key)} is not a job, so it has no runs`,
       });
-    const { peers, membership } = this.#ports;
-    if (query.previous === true) return previousLogs(peers, membership.members(), view.value, query);
+    if (query.previous === true) return previousLogs(this.#ports, view.value, query);
     return this.#logs.logs(view.value, query, () => this.#ports.inspect(key));
   }
 
@@ -231,9 +230,9 @@ export class Containers implements ContainersApi {
     return source.ok ? sourceProblem(source.value) : source.error;
   }
 
-  async usage(scope: "fleet" | "node"): Promise<UsageView> {
+  async usage(scope: "fleet" | "node", selection: MemberSelection = {}): Promise<UsageView> {
     if (scope === "node") return { nodes: [await this.#ownUsage()], unreachable: [] };
-    return gatherUsage(this.#ports.peers, this.#ports.membership.members(), () => this.#ownUsage());
+    return gatherUsage(this.#ports, selection, () => this.#ownUsage());
   }
 
   pastUsage(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView> {

@@ -4,7 +4,6 @@
  * the age of its last step instead of a timestamp. A wrong or adjusted wall clock therefore cannot misalign
  * the samples.
  */
-import type { MemberRecord } from "../../model/fleet/member.ts";
 import {
   pastStepMs,
   pastSteps,
@@ -18,15 +17,12 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
-import type { Peers } from "../peers/peers.ts";
 import { UsageRings, type Reading } from "./usage-rings.ts";
+import { gather, type ListingPorts } from "../fleet/listings.ts";
 
-export interface PastUsagePorts {
+export interface PastUsagePorts extends ListingPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly peers: Peers;
-  readonly membership: { members(): readonly MemberRecord[] };
 }
 
 /** Limit on the container samples in one response, about 3 MB. The queried nodes get equal shares. */
@@ -47,6 +43,7 @@ export class PastUsage {
     this.#ports = ports;
     this.#read = read;
     this.#origin = ports.clock.now();
+    ports.discovery.serve(methods.pastUsage);
     ports.peers.handle(methods.pastUsage, (_from, request) => this.#own(request));
   }
 
@@ -63,32 +60,21 @@ export class PastUsage {
    * Collects the usage history of the selected nodes. `within` lists the namespaces that the caller may see.
    */
   async gather(query: PastUsageQuery, within?: readonly string[]): Promise<PastUsageView> {
-    const { clock, membership, peers } = this.#ports;
-    const members = membership.members().filter(({ id }) => query.scope !== "node" || id === peers.self);
-    const machines = members.filter(({ status }) => status !== "left" && status !== "dead").length;
-    const request = requestOf(query, within, Math.max(1, machines));
-    const { responses, unreachable } = await queryMembers(
-      members,
-      async ({ id, name }): Promise<NodePastView> => {
-        const requestedAtMs = clock.wallMs();
-        const { ageMs, ...past } =
-          id === peers.self
-            ? this.#own(request)
-            : await peers.call(id, methods.pastUsage, request, queryTimeoutMs);
-        return {
-          node: id,
-          nodeName: name,
-          untilMs: Math.round(requestedAtMs - ageMs),
-          stepMs: pastStepMs,
-          ...past,
-        };
+    const { clock, peers } = this.#ports;
+    const requestedAtMs = clock.wallMs();
+    const { rows, ...page } = await gather(
+      this.#ports,
+      query.scope === "node" ? { node: peers.self } : query,
+      {
+        method: methods.pastUsage,
+        request: (machines) => requestOf(query, within, Math.max(1, machines)),
+        row: ({ id, name }, { ageMs, ...past }): NodePastView => {
+          const untilMs = Math.round(requestedAtMs - ageMs);
+          return { node: id, nodeName: name, untilMs, stepMs: pastStepMs, ...past };
+        },
       },
     );
-    return {
-      nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
-      unreachable,
-      lacking: [],
-    };
+    return { nodes: rows.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), ...page, lacking: [] };
   }
 
   #own(request: PastUsageRequest): OwnPast {

@@ -1,22 +1,19 @@
 /**
  * Returns the last log lines of the most recent failed run. Queries all nodes, because the replica may no
- * longer exist and its node may not be in the deployment's cohort.
+ * longer exist and its node may not be in the deployment's cohort. With a partial view, the history names the nodes.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { advise, briefly } from "../../model/problems/advice-text.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
-import type { Peers } from "../peers/peers.ts";
+import { gather, type ListingPorts } from "../fleet/listings.ts";
 
 export async function previousLogs(
-  peers: Peers,
-  members: readonly MemberRecord[],
+  ports: ListingPorts,
   view: DeploymentView,
   { version, replica, container, tail, sinceMs = 0 }: LogQuery,
 ): Promise<Outcome<AsyncIterable<ReplicaLogLine>, Problem>> {
@@ -31,10 +28,13 @@ export async function previousLogs(
     epoch: view.epoch,
     ...omitUndefined({ templateHash, replica, container }),
   };
-  const { responses, unreachable } = await queryMembers(members, ({ id }) =>
-    peers.call(id, methods.lastWords, request, queryTimeoutMs),
-  );
-  const [newest] = responses.flatMap(({ words }) => words ?? []).toSorted((a, b) => b.atMs - a.atMs);
+  const key = { namespace: view.namespace, name: view.name };
+  const { rows, unreachable } = await gather(ports, key, {
+    method: methods.lastWords,
+    request: () => request,
+    row: (_member, { words }) => words ?? [],
+  });
+  const [newest] = rows.flat().toSorted((a, b) => b.atMs - a.atMs);
   if (newest === undefined) {
     const whose = `${version === undefined ? "" : `version ${version} of `}${name}${replica === undefined ? "" : `/${replica}`}`;
     const silent = unreachable.length === 0 ? "" : `; no response from ${unreachable.join(", ")}`;

@@ -6,7 +6,6 @@ import {
   endpointIdOf,
 } from "../../core/supervisor/containers/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
 import { mainContainerName } from "../../model/deployment/template.ts";
 import type {
   ContainerCounters,
@@ -20,10 +19,9 @@ import type { ContainerRuntime, ContainerUsage } from "../../ports/container-run
 import { methods } from "../../wire/rpc/methods.ts";
 import { jsonAs } from "../../wire/encoding/codec.ts";
 import { nodeUsageViewSchema } from "../../wire/views/usage.ts";
-import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
-import type { Peers } from "../peers/peers.ts";
 import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
+import { gather, type ListingPorts, type MemberSelection } from "../fleet/listings.ts";
 
 export interface UsagePorts {
   readonly runtime: ContainerRuntime;
@@ -101,14 +99,16 @@ function byPlace(a: ContainerUsageView, b: ContainerUsageView): number {
 
 /** Collects the usage of every node that responds in time, and lists the others as unreachable. */
 export async function gatherUsage(
-  peers: Peers,
-  members: readonly MemberRecord[],
-  own: () => Promise<NodeUsageView>,
+  ports: ListingPorts,
+  selection: MemberSelection,
+  read: () => Promise<NodeUsageView>,
 ): Promise<UsageView> {
-  const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
-    if (id === peers.self) return { ...(await own()), nodeName: name };
-    const { json } = await peers.call(id, methods.usage, {}, queryTimeoutMs);
-    return { ...jsonAs(nodeUsageViewSchema, json), nodeName: name };
+  const own = async () => ({ json: JSON.stringify(await read()) });
+  const { rows, ...page } = await gather(ports, selection, {
+    method: methods.usage,
+    request: () => ({}),
+    own,
+    row: ({ name }, { json }) => ({ ...jsonAs(nodeUsageViewSchema, json), nodeName: name }),
   });
-  return { nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
+  return { nodes: rows.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), ...page };
 }

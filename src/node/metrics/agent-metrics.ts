@@ -9,7 +9,8 @@ import { isUnreliable, type Outages } from "../../model/fleet/outages.ts";
 
 export interface AgentParts {
   readonly status: StatusView;
-  readonly fleet: { members(): readonly { readonly status: string }[] };
+  /** The number of members that have left. */
+  readonly left: number;
   readonly promiseTable: {
     readonly outages?: { readonly current: Outages | undefined };
     summary(): PromiseTableSummary;
@@ -25,9 +26,8 @@ interface Cohort {
   status(): GroupStatus;
 }
 
-export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts): readonly MetricFamily[] {
+export function agentMetrics({ status, left, promiseTable, groups }: AgentParts): readonly MetricFamily[] {
   const outages = promiseTable.outages?.current;
-  const left = fleet.members().filter((member) => member.status === "left").length;
   return [
     {
       type: "gauge",
@@ -57,6 +57,9 @@ export function agentMetrics({ status, fleet, promiseTable, groups }: AgentParts
       help: "1 for each relay of this outbound-only node.",
       samples: [...new Set(status.relays)].map((relay) => ({ labels: { relay }, value: 1 })),
     },
+    ...(status.view === undefined
+      ? []
+      : [single("gauge", "muster_view_members", "Members in this node's view.", status.view.members)]),
     promisesByPhase(promiseTable.entries().map(({ report }) => report.phase)),
     ...reservations(promiseTable.summary()),
     single(

@@ -169,7 +169,7 @@ test("agent metrics cover members, promises, reservations and cohorts", () => {
       groups: 2,
       rssBytes: 0,
     },
-    fleet: { members: () => [{ status: "left" }, { status: "alive" }] },
+    left: 1,
     promiseTable: {
       entries: () => [{ report: { phase: "running" } }, { report: { phase: "running" } }],
       summary: () => ({

@@ -17,16 +17,18 @@ const timeoutMs = 2_000;
 export interface ScrapedDeploymentsPorts {
   readonly clock: Clock;
   readonly logger: Pick<Logger, "warn">;
-  readonly deployments: { list(namespace: undefined): Promise<readonly ListedDeployment[]> };
+  readonly deployments: { list(namespace: string | undefined): Promise<readonly ListedDeployment[]> };
 }
 
 export class ScrapedDeployments {
   readonly #ports: ScrapedDeploymentsPorts;
+  readonly #namespace: string | undefined;
   #cached: readonly DeploymentView[] = [];
   #refreshing: Promise<void> | undefined;
   #freshUntil = -Infinity;
 
-  constructor(ports: ScrapedDeploymentsPorts) {
+  constructor(ports: ScrapedDeploymentsPorts, namespace?: string) {
+    this.#namespace = namespace;
     this.#ports = ports;
   }
 
@@ -47,7 +49,7 @@ export class ScrapedDeployments {
     try {
       // If a deployment's current state cannot be fetched, keep its last targets, because its replicas still
       // run.
-      const views = (await deployments.list(undefined)).flatMap((listed) =>
+      const views = (await deployments.list(this.#namespace)).flatMap((listed) =>
         isKnown(listed) ? listed : this.#cached.filter(({ id }) => id === listed.id),
       );
       const seen = new Set(this.#cached.map(versionOf));

@@ -9,7 +9,7 @@ import { fleetZone } from "../names/name-candidates.ts";
 import { isAsleepOrWaking, scrapePort } from "../../model/deployment/sleep.ts";
 
 /** The node that serves the discovery request, and its metrics address. */
-interface Self {
+export interface Self {
   readonly id: NodeId;
   readonly fleetPrefix: string;
   readonly metricsListen?: string;

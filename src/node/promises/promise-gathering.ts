@@ -6,9 +6,12 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { jsonAs } from "../../wire/encoding/codec.ts";
 import { promiseViewsSchema } from "../../wire/views/deployments.ts";
-import type { FleetView } from "../cohorts/views/deployment-views.ts";
-import { queryMembers } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
+import { gather, type ListingPorts } from "../fleet/listings.ts";
+import type { NodeSelection } from "../../model/fleet/listing.ts";
+import type { PromisesView } from "../../api/fleet.ts";
+import type { LocatingPorts } from "../cohorts/views/located-view.ts";
+import { confirmedView } from "../cohorts/views/confirmed-view.ts";
 
 /**
  * Timeout of a query for a node's promises. The timeout is long because the node first scans its replicas for
@@ -19,22 +22,24 @@ const promisesTimeoutMs = 5_000;
 const retryPauseMs = 250;
 
 /** Returns the promises of all reachable nodes. */
-export async function gatherPromises(
-  peers: Peers,
-  members: readonly MemberRecord[],
-  timeoutMs: number = promisesTimeoutMs,
-): Promise<{ readonly promises: readonly PromiseView[]; readonly unreachable: readonly string[] }> {
-  const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
-    const { json } = await peers.call(id, methods.promises, {}, timeoutMs);
-    return jsonAs(promiseViewsSchema, json).map((promise) => ({ ...promise, nodeName: name }));
-  });
-  return { promises: responses.flat().toSorted((a, b) => (a.promise < b.promise ? -1 : 1)), unreachable };
+export async function gatherPromises(ports: ListingPorts, selection: NodeSelection): Promise<PromisesView> {
+  const call = {
+    method: methods.promises,
+    request: () => ({}),
+    row: promisesIn,
+    timeoutMs: promisesTimeoutMs,
+  };
+  const { rows, ...page } = await gather(ports, selection, call);
+  return { promises: rows.flat().toSorted((a, b) => (a.promise < b.promise ? -1 : 1)), ...page };
 }
 
-export interface LivePromisesPorts {
+function promisesIn({ name }: MemberRecord, { json }: { readonly json: string }): readonly PromiseView[] {
+  return jsonAs(promiseViewsSchema, json).map((promise) => ({ ...promise, nodeName: name }));
+}
+
+export interface LivePromisesPorts extends LocatingPorts {
   readonly peers: Peers;
   readonly clock: Clock;
-  readonly view: FleetView;
   readonly fleet: () => Members;
 }
 
@@ -49,9 +54,11 @@ export interface LivePromises {
  * the node may be restarting or about to be declared dead.
  */
 export async function gatherLivePromises(
-  { peers, clock, view, fleet }: LivePromisesPorts,
+  ports: LivePromisesPorts,
   nodes: ReadonlySet<NodeId>,
 ): Promise<LivePromises> {
+  const { peers, clock, fleet } = ports;
+  const view = await confirmedView(ports, nodes);
   const end = clock.now() + promisesTimeoutMs;
   const liveMember = (id: NodeId): MemberRecord | undefined => {
     const member = view.member(id);
@@ -63,9 +70,14 @@ export async function gatherLivePromises(
     for (let member = liveMember(id); member !== undefined; member = liveMember(id)) {
       const leftMs = end - clock.now();
       if (leftMs <= 0) return { promises: [], silent: [member.name] };
-      const { promises, unreachable } = await gatherPromises(peers, [member], leftMs);
-      if (unreachable.length === 0) return { promises, silent: [] };
-      await pause(clock, retryPauseMs);
+      try {
+        return {
+          promises: promisesIn(member, await peers.call(id, methods.promises, {}, leftMs)),
+          silent: [],
+        };
+      } catch {
+        await pause(clock, retryPauseMs);
+      }
     }
     return { promises: [], silent: [] };
   };

@@ -1,8 +1,14 @@
 /** API requests about this node and its fleet. */
-import type { FleetApi, ForgetOptions, InviteRequest } from "../../api/fleet.ts";
+import type {
+  FleetApi,
+  ForgetOptions,
+  InviteRequest,
+  NodesPage,
+  NodesQuery,
+  PromisesView,
+} from "../../api/fleet.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
-import type { TargetGroup } from "../../model/usage/scrape-target.ts";
 import type { NodeView, PromiseView, StatusView } from "../../model/views.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -14,8 +20,6 @@ import { agentMetrics, deadMembers } from "../metrics/agent-metrics.ts";
 import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
 import { leaderlessDocuments, storeLeaders } from "../metrics/store-metrics.ts";
 import { FailoverMetrics } from "../metrics/failover-metrics.ts";
-import { ScrapedDeployments, type ScrapedDeploymentsPorts } from "../metrics/scraped-deployments.ts";
-import { machineTargets, replicaTargets } from "../metrics/targets.ts";
 import { containerMetrics, machineMetrics } from "../metrics/usage-metrics.ts";
 import { ownUsage, type UsagePorts } from "../containers/usage.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
@@ -43,6 +47,12 @@ import { volumeMetrics } from "../metrics/volume-metrics.ts";
 import type { Replication } from "../replication/replication.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import { listMembers, type ListingPorts } from "../fleet/listings.ts";
+import { type NodeSelection } from "../../model/fleet/listing.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { withUniqueNames } from "../fleet/membership/unique-names.ts";
+import { censusOf } from "../../model/fleet/census.ts";
+import { targetLister } from "../metrics/target-requests.ts";
 
 export interface FleetRequestsPorts extends UsagePorts {
   readonly replication: Pick<Replication, "list"> | undefined;
@@ -73,7 +83,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly runtimes: Pick<OwnRuntimes, "current">;
   readonly deployments: {
     giveUpNode: ForgottenNodesPorts["giveUp"];
-  } & ScrapedDeploymentsPorts["deployments"];
+  } & ListingPorts["deployments"];
 }
 
 export class FleetRequests implements FleetApi {
@@ -87,7 +97,7 @@ export class FleetRequests implements FleetApi {
   readonly leave: FleetApi["leave"];
   readonly #forgottenNodes: ForgottenNodes;
   readonly #issuer: InviteIssuer;
-  readonly #scraped: ScrapedDeployments;
+  readonly targets: FleetApi["targets"];
   readonly #failovers = new FailoverMetrics();
 
   constructor(ports: FleetRequestsPorts, options: AgentOptions) {
@@ -103,7 +113,8 @@ export class FleetRequests implements FleetApi {
     this.leave = (node, how) => leaving.leave(node, how);
     const giveUp: ForgottenNodesPorts["giveUp"] = (...of) => ports.deployments.giveUpNode(...of);
     this.#forgottenNodes = new ForgottenNodes({ ...ports, giveUp });
-    this.#scraped = new ScrapedDeployments(ports);
+    this.targets = targetLister(ports, options);
+    ports.discovery.serve(methods.promises);
   }
 
   forget(node: string, options: ForgetOptions): ReturnType<FleetApi["forget"]> {
@@ -117,8 +128,11 @@ export class FleetRequests implements FleetApi {
   status(): StatusView {
     const { clock, promiseTable, groups, residentBytes, membership } = this.#ports;
     const { refusal } = membership;
-    const counted = { alive: 0, suspect: 0, dead: 0, left: 0 };
-    for (const member of this.#members()) counted[member.status] += 1;
+    const { discovery } = this.#ports;
+    const { counts: counted, coverage } = discovery.isPartial
+      ? discovery.census()
+      : censusOf(this.#members());
+    const size = this.#options.viewSize;
     const { id, name, version, commit, pid, fleetPrefix, admittedBy } = this.#options;
     return {
       id,
@@ -129,6 +143,7 @@ export class FleetRequests implements FleetApi {
       uptimeMs: Math.round(clock.now() - this.#startedAt),
       fleet: fleetPrefix,
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
+      ...(size && { view: { size, members: discovery.sample().length, censusCoverage: coverage } }),
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
       ...omitUndefined({ relayProblem: this.#ports.reachability.problem }),
       promises: promiseTable.held().length,
@@ -138,13 +153,13 @@ export class FleetRequests implements FleetApi {
   }
 
   async metrics(): Promise<readonly MetricFamily[]> {
-    const { membership, promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
+    const { discovery, promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
     const usage = await ownUsage(this.#ports, this.#options);
     // A failing disk must not hide the other metrics.
     const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
     const ofDeployments = groups.all().filter(({ charter }) => isDeployment(charter));
     return [
-      ...agentMetrics({ status: this.status(), fleet: membership, promiseTable, groups }),
+      ...agentMetrics({ status: this.status(), left: discovery.census().counts.left, promiseTable, groups }),
       deadMembers(this.nodes()),
       declaredDeployments(directory.guarded().filter((charter) => isDeployment(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
@@ -158,25 +173,21 @@ export class FleetRequests implements FleetApi {
     ];
   }
 
-  async targets(): Promise<readonly TargetGroup[]> {
-    const deployments = await this.#scraped.all();
-    const members = this.#members();
-    const byId = new Map(members.map((member) => [member.id, member]));
-    return [
-      ...machineTargets(members, this.#options),
-      ...deployments.flatMap((one) => replicaTargets(one, byId, this.#options.fleetPrefix)),
-    ];
-  }
-
   /** Adds addresses at which machines of the fleet may appear. Resolves once the addresses are on disk. */
   addFormerAddresses(addresses: readonly string[]): Promise<void> {
     return this.#ports.membership.former.add(addresses);
   }
 
-  nodes(): readonly NodeView[] {
+  async listNodes({ scope, ...selection }: NodesQuery): Promise<NodesPage> {
+    const view = scope === "view" && { members: this.#members() };
+    const { members, ...page } = await listMembers(this.#ports, { ...selection, ...view });
+    return { nodes: this.nodes(members), ...page };
+  }
+
+  nodes(members?: readonly MemberRecord[]): readonly NodeView[] {
     const { id } = this.#options;
     const { labelsAndTaints, membership, runtimes } = this.#ports;
-    return this.#members()
+    return this.#members(members && withUniqueNames(members))
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
@@ -202,9 +213,8 @@ export class FleetRequests implements FleetApi {
    * Returns the fleet's members without the forgotten ones, which the membership protocol lists as `left` for
    * a while.
    */
-  #members(): readonly MemberRecord[] {
-    const { membership, keyring } = this.#ports;
-    return membership.allKnownMembers().filter(({ id }) => !keyring.isForgotten(id));
+  #members(members = this.#ports.discovery.sample()): readonly MemberRecord[] {
+    return members.filter(({ id }) => !this.#ports.keyring.isForgotten(id));
   }
 
   async invite(
@@ -213,11 +223,8 @@ export class FleetRequests implements FleetApi {
     return this.#issuer.create(wanted);
   }
 
-  async promises(
-    scope: "fleet" | "node",
-  ): Promise<{ promises: readonly PromiseView[]; unreachable: readonly string[] }> {
-    const { peers, membership, ownPromises } = this.#ports;
-    if (scope === "node") return { promises: await ownPromises(), unreachable: [] };
-    return gatherPromises(peers, membership.members());
+  async promises(scope: "fleet" | "node", selection: NodeSelection = {}): Promise<PromisesView> {
+    if (scope === "node") return { promises: await this.#ports.ownPromises(), unreachable: [] };
+    return gatherPromises(this.#ports, selection);
   }
 }

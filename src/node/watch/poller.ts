@@ -21,6 +21,10 @@ export class Poller {
     this.#options = options;
   }
 
+  get isEnabled(): boolean {
+    return this.#running !== undefined;
+  }
+
   setEnabled(isEnabled: boolean): void {
     if (isEnabled && this.#running === undefined) void this.#run();
     if (isEnabled) return;

@@ -13,11 +13,16 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import { queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
+
+/** With a partial view, the indexes of this many namespaces are read in a second. */
+const namespacesPerSecond = 100;
 
 export interface WatchQueriesPorts {
+  readonly clock: Clock;
   readonly peers: Peers;
   readonly directory: Pick<Directory, "get" | "lookUp">;
-  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
+  readonly membership: Pick<Membership, "isSettled">;
   readonly discovery: Discovery;
 }
 
@@ -25,14 +30,17 @@ export interface WatchQueriesPorts {
 export async function listDeploymentNames(
   directory: Pick<Directory, "get">,
   refsOf: readonly (typeof indexRefOf)[] = [indexRefOf],
+  namespaces?: readonly { readonly name: string }[],
 ): Promise<readonly DeploymentName[]> {
-  const names = (await directory.get(namespacesRef)).entries.map(async ({ name: namespace }) => {
-    const indexes = await Promise.all(refsOf.map((refOf) => directory.get(refOf(namespace))));
-    return indexes
-      .flatMap(({ entries }) => entries)
-      .filter(({ isPresent }) => isPresent)
-      .map(({ name }) => `${namespace}/${name}`);
-  });
+  const names = (namespaces ?? (await directory.get(namespacesRef)).entries).map(
+    async ({ name: namespace }) => {
+      const indexes = await Promise.all(refsOf.map((refOf) => directory.get(refOf(namespace))));
+      return indexes
+        .flatMap(({ entries }) => entries)
+        .filter(({ isPresent }) => isPresent)
+        .map(({ name }) => `${namespace}/${name}`);
+    },
+  );
   return (await Promise.all(names)).flat();
 }
 
@@ -44,8 +52,14 @@ export class WatchQueries {
   }
 
   /** Includes the cohorts of documents, which the state machine tracks like deployments. */
-  listDeployments(): Promise<readonly DeploymentName[]> {
-    return listDeploymentNames(this.#ports.directory, [indexRefOf, documentIndexRefOf]);
+  async listDeployments(scope: readonly string[] | undefined): Promise<readonly DeploymentName[]> {
+    const { clock, directory, discovery } = this.#ports;
+    const left = scope?.map((name) => ({ name })) ?? [...(await directory.get(namespacesRef)).entries];
+    for (let names: DeploymentName[] = []; ; await pause(clock, 1_000)) {
+      const batch = left.splice(0, discovery.isPartial ? namespacesPerSecond : Infinity);
+      names = names.concat(await listDeploymentNames(directory, [indexRefOf, documentIndexRefOf], batch));
+      if (left.length === 0) return names;
+    }
   }
 
   /** Looks a deployment up in the directory. Never rejects. */
@@ -58,7 +72,7 @@ export class WatchQueries {
       .catch(() => ({ charter: undefined, respondents: [] }));
     const isMajority = membership.isSettled && missingDirectoryNodes(discovery, id, read).length === 0;
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
-    return { charter: origin, isMajority };
+    return { charter: origin, isMajority, voters: charter?.voters };
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */

@@ -1,5 +1,5 @@
 /**
- * Subscriptions to the status update streams of all live nodes, including this one. The streams are open
+ * Subscriptions to the status update streams of other nodes and of this one. The streams are open
  * while a client of this node watches deployments.
  */
 import * as v from "valibot";
@@ -27,12 +27,14 @@ export interface StatusSubscriberPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly membership: Pick<Membership, "members">;
+  readonly membership: Pick<Membership, "record">;
   readonly publisher: StatusPublisher;
+  /** The namespaces whose updates are passed on. Undefined means all. */
+  readonly scope: readonly string[] | undefined;
   readonly feed: (input: WatchInput) => void;
 }
 
-export function isUp({ status }: MemberRecord): boolean {
+export function isUp({ status }: Pick<MemberRecord, "status">): boolean {
   return status === "alive" || status === "suspect";
 }
 
@@ -44,11 +46,11 @@ export class StatusSubscriber {
     this.#ports = ports;
   }
 
-  /** Opens the missing streams, and closes those of nodes that are gone. */
-  reconcile(): void {
+  /** Opens the missing streams, and closes those of other nodes and of dead ones. */
+  reconcile(nodes: Iterable<NodeId>): void {
     const { membership, peers, feed } = this.#ports;
-    const others = membership.members().filter((member) => member.id !== peers.self && isUp(member));
-    const wanted = new Set([peers.self, ...others.map(({ id }) => id)]);
+    const others = [...nodes].filter((node) => isUp(membership.record(node) ?? { status: "alive" }));
+    const wanted = new Set([peers.self, ...others]);
     for (const node of this.#followed.keys()) if (!wanted.has(node)) this.#drop(node);
     for (const node of wanted) {
       if (this.#followed.has(node)) continue;
@@ -56,7 +58,7 @@ export class StatusSubscriber {
       this.#followed.set(node, abort);
       // Make watch clients wait for the node's first updates, unless the node is suspect and may have just
       // died.
-      if (!others.some(({ id, status }) => id === node && status === "suspect"))
+      if (membership.record(node)?.status !== "suspect")
         feed({ kind: "source", node, stage: "awaited", bulletins: [], withdrawn: [] });
       void this.#follow(node, abort.signal);
     }
@@ -73,16 +75,18 @@ export class StatusSubscriber {
   }
 
   async #follow(node: NodeId, signal: AbortSignal): Promise<void> {
-    const { clock, logger, peers, publisher, feed } = this.#ports;
+    const { clock, logger, peers, publisher, feed, scope } = this.#ports;
     while (!signal.aborted) {
       const attempt = new AbortController();
       const end = (): void => attempt.abort();
       signal.addEventListener("abort", end, { once: true });
       try {
         const frames = node === peers.self ? publisher.frames(node, attempt) : this.#framesOf(node, attempt);
-        for await (const { isWhole, ...news } of frames)
+        for await (const { isWhole, ...news } of frames) {
+          const bulletins = news.bulletins.filter(({ is }) => scope?.includes(is.namespace) ?? true);
           if (!attempt.signal.aborted)
-            feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news });
+            feed({ kind: "source", node, stage: isWhole ? "whole" : "telling", ...news, bulletins });
+        }
       } catch (error) {
         logger.debug("status update stream from a node failed", { from: node, error: String(error) });
       }

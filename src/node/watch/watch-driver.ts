@@ -20,6 +20,11 @@ import { digestOf } from "./cohort-status.ts";
 import { WatchQueries, type WatchQueriesPorts } from "./queries.ts";
 import { Poller } from "./poller.ts";
 import { StatusSubscriber, type StatusSubscriberPorts } from "./status-subscriber.ts";
+import { WatchedMembers } from "./watched-members.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
+import { ProblemError, type Problem } from "../../model/problems/problem.ts";
+import { errorMessage } from "../../model/error-message.ts";
 
 const usageIntervalMs = 2_000;
 /**
@@ -27,13 +32,22 @@ const usageIntervalMs = 2_000;
  * member sends status updates.
  */
 const pollIntervalMs = 10_000;
+/** With a partial view, a watch finds new deployments only in the directory's indexes. */
+const indexIntervalMs = 2_000;
+const sourcesMax = 1_000;
+const tooWide: Problem = {
+  code: "unsupported",
+  message: "a watch in a fleet with partial views can span at most 1,000 leaders' machines",
+  next: "watch one namespace, with -n NAMESPACE",
+};
 
 export type WatchDriverPorts = WatchQueriesPorts &
-  Omit<StatusSubscriberPorts, "feed"> & {
-    readonly membership: Pick<Membership, "members">;
-    readonly nodes: () => readonly NodeView[];
+  Omit<StatusSubscriberPorts, "feed" | "scope"> & {
+    readonly membership: Pick<Membership, "isSettled">;
+    readonly discovery: Discovery;
+    readonly nodes: (members?: readonly MemberRecord[]) => readonly NodeView[];
     readonly namespaceViews: () => Promise<readonly NamespaceView[]>;
-    readonly usage: () => Promise<UsageView>;
+    readonly usage: (members?: readonly MemberRecord[]) => Promise<UsageView>;
   };
 
 interface ReaderEntry {
@@ -43,6 +57,10 @@ interface ReaderEntry {
 }
 
 export class WatchDriver {
+  /** The reason why the driver has closed its streams. */
+  problem: Problem | undefined;
+  readonly #scope: readonly string[] | undefined;
+  readonly #members: WatchedMembers | undefined;
   readonly #ports: WatchDriverPorts;
   readonly #machine: WatchMachine;
   readonly #sources: StatusSubscriber;
@@ -52,10 +70,14 @@ export class WatchDriver {
   #nextReader = 1;
   #timer: { readonly at: number; readonly cancel: () => void } | undefined;
 
-  constructor(ports: WatchDriverPorts) {
+  /** `scope` lists the namespaces to follow. Undefined means all. */
+  constructor(ports: WatchDriverPorts, scope: readonly string[] | undefined) {
+    const { isPartial } = ports.discovery;
     this.#ports = ports;
-    this.#machine = new WatchMachine(ports.clock.now());
-    this.#sources = new StatusSubscriber({ ...ports, feed: (input) => this.#feed(input) });
+    this.#scope = scope;
+    this.#members = isPartial ? new WatchedMembers(ports) : undefined;
+    this.#machine = new WatchMachine(ports.clock.now(), isPartial);
+    this.#sources = new StatusSubscriber({ ...ports, scope, feed: (input) => this.#feed(input) });
     this.#queries = new WatchQueries(ports);
     const poller = (
       intervalMs: number,
@@ -71,16 +93,18 @@ export class WatchDriver {
         },
       });
     this.#pollers = {
-      census: poller(pollIntervalMs, 1_000, async () => ({
+      census: poller(isPartial ? indexIntervalMs : pollIntervalMs, 1_000, async () => ({
         kind: "census",
-        names: await this.#queries.listDeployments(),
+        names: await this.#required(this.#queries.listDeployments(scope)),
       })),
-      node: poller(pollIntervalMs, 50, () => ({ kind: "nodes", listing: this.#nodes() })),
+      node: poller(pollIntervalMs, isPartial ? 500 : 50, async () =>
+        this.#nodes(this.#members && (await this.#required(this.#members.read(this.#holders())))),
+      ),
       namespace: poller(pollIntervalMs, 500, async () => ({
         kind: "namespaces",
         listing: await this.#namespaces(),
       })),
-      usage: poller(usageIntervalMs, 0, async () => ({ kind: "usage", usage: await ports.usage() })),
+      usage: poller(usageIntervalMs, 0, async () => ({ kind: "usage", usage: await this.#usage() })),
     };
   }
 
@@ -136,25 +160,72 @@ export class WatchDriver {
   #updatePollers(): void {
     const kinds = new Set([...this.#readers.values()].flatMap((entry) => entry.kinds));
     const wantsDeployments = kinds.has("deployment") || kinds.has("event") || kinds.has("document");
-    if (wantsDeployments) this.#sources.reconcile();
-    else this.#sources.close();
+    const { discovery, membership } = this.#ports;
+    if (discovery.isPartial) this.#followLeaders();
+    else if (wantsDeployments)
+      this.#sources.reconcile(discovery.sample().flatMap(({ id }) => membership.record(id)?.id ?? []));
+    if (!wantsDeployments) this.#sources.close();
     this.#pollers.census.setEnabled(wantsDeployments);
     for (const kind of ["node", "namespace", "usage"] as const)
       this.#pollers[kind].setEnabled(kinds.has(kind));
   }
 
-  #nodes(): Listing<NodeView> {
+  /** Subscribes to the sources, so that a leader's death is known before its stream times out. */
+  #followLeaders(): void {
+    const wanted = this.#machine.deployments().map(({ sources }) => sources);
+    if (new Set(wanted.flatMap((nodes) => (nodes.length === 1 ? nodes : []))).size > sourcesMax)
+      return this.#fail(tooWide);
+    // The search for leaders gets as many streams again. Deployments beyond that wait for their turn.
+    const nodes = [...new Set(wanted.toSorted((a, b) => a.length - b.length).flat())].slice(
+      0,
+      2 * sourcesMax,
+    );
+    this.#ports.discovery.subscribe(`watch ${JSON.stringify(this.#scope)}`, nodes);
+    if (this.#pollers.census.isEnabled) this.#sources.reconcile(nodes);
+  }
+
+  /** Ends the streams if a list fails without which no client can get its initial state. */
+  #required<T>(list: Promise<T>): Promise<T> {
+    list.catch((error: unknown) => {
+      if (error instanceof ProblemError && error.problem.code === "unsupported") this.#fail(error.problem);
+      else if (this.#ports.discovery.isPartial && !this.#machine.hasSyncedReader)
+        this.#fail({ code: "unreachable", message: `cannot start the watch: ${errorMessage(error)}` });
+    });
+    return list;
+  }
+
+  #fail(problem: Problem): void {
+    this.problem = problem;
+    queueMicrotask(() => this.close());
+  }
+
+  #holders(): ReadonlySet<string> {
+    const replicas = this.#machine.deployments().flatMap(({ shown }) => shown?.is.replicas ?? []);
+    return new Set(
+      [...new Set([this.#ports.peers.self, ...replicas.map(({ node }) => node)])].slice(0, sourcesMax),
+    );
+  }
+
+  async #usage(): Promise<UsageView> {
+    return this.#ports.usage(this.#members && (await this.#members.read(this.#holders())));
+  }
+
+  #nodes(members: readonly MemberRecord[] | undefined): WatchInput {
     const { nodes, peers, membership } = this.#ports;
     // A new machine may reuse the name of a dead one. Sort live nodes last, because the last entry for a name
     // wins.
-    const views = nodes().toSorted((a, b) => Number(a.status === "alive") - Number(b.status === "alive"));
-    return listingOf(views, peers.self, membership.isSettled);
+    const views = nodes(members).toSorted(
+      (a, b) => Number(a.status === "alive") - Number(b.status === "alive"),
+    );
+    const fleetSize = this.#members?.fleetSize;
+    const listing = listingOf(views, `${peers.self}${fleetSize ?? ""}`, membership.isSettled);
+    return { kind: "nodes", listing: { ...listing, fleetSize } };
   }
 
   async #namespaces(): Promise<Listing<NamespaceView>> {
-    const { namespaceViews, membership } = this.#ports;
+    const { namespaceViews, membership, discovery } = this.#ports;
     const reachesHalf = (): boolean => {
-      const members = membership.allKnownMembers().filter(({ status }) => status !== "left");
+      const members = discovery.sample().filter(({ status }) => status !== "left");
       return (
         membership.isSettled &&
         2 * members.filter(({ status }) => status === "alive").length >= members.length
@@ -193,6 +264,8 @@ export class WatchDriver {
   }
 
   #timeout(): void {
+    if (this.#ports.discovery.isPartial) this.#followLeaders();
+    this.#timer?.cancel();
     this.#timer = undefined;
     this.#feed({ kind: "timeout", wallMs: Math.round(this.#ports.clock.wallMs()) });
   }

@@ -32,8 +32,8 @@ export class Watching implements WatchApi {
   readonly #publisher: StatusPublisher;
   readonly #routes: Routes;
   readonly #values: ValueLines;
-  /** Undefined while this node has no watch clients. */
-  #driver: WatchDriver | undefined;
+  /** The drivers that have clients: one with a full view, and otherwise one for each set of namespaces. */
+  readonly #drivers = new Map<string | undefined, WatchDriver>();
   #isClosed = false;
 
   constructor(ports: WatchingPorts) {
@@ -46,7 +46,7 @@ export class Watching implements WatchApi {
   open(query: WatchQuery): Outcome<AsyncIterable<readonly WatchLine[]>, Problem> {
     const { kinds = usualWatchKinds, namespace, within, have = {}, tail, signal } = query;
     if (this.#isClosed) return refused(stopping);
-    if ((this.#driver?.size ?? 0) >= readersMax)
+    if (this.#drivers.values().reduce((sum, { size }) => sum + size, 0) >= readersMax)
       return refused({
         code: "too-many-requests",
         message: `this node already serves ${readersMax} watch streams, which is the limit`,
@@ -54,7 +54,14 @@ export class Watching implements WatchApi {
       });
     const namespaces =
       namespace === undefined ? within : [namespace].filter((one) => within?.includes(one) ?? true);
-    const driver = (this.#driver ??= new WatchDriver({ ...this.#ports, publisher: this.#publisher }));
+    const scope = this.#ports.discovery.isPartial ? namespaces : undefined;
+    const key = scope?.join();
+    const shared = this.#drivers.get(key);
+    const driver =
+      shared !== undefined && shared.size > 0
+        ? shared
+        : new WatchDriver({ ...this.#ports, publisher: this.#publisher }, scope);
+    this.#drivers.set(key, driver);
     const documents = kinds.includes("document") ? new DocumentNames(have.document) : undefined;
     const reader = driver.join({
       kinds,
@@ -65,7 +72,7 @@ export class Watching implements WatchApi {
     const leave = (): void => {
       signal.removeEventListener("abort", leave);
       driver.leave(reader);
-      if (driver.size === 0 && this.#driver === driver) this.#driver = undefined;
+      if (driver.size === 0 && this.#drivers.get(key) === driver) this.#drivers.delete(key);
     };
     signal.addEventListener("abort", leave);
     if (signal.aborted) leave();
@@ -101,17 +108,17 @@ export class Watching implements WatchApi {
   fleetChanged(isLoadOnly: boolean): void {
     if (!isLoadOnly) this.#publisher.fleetChanged();
     if (!isLoadOnly) this.#routes.fleetChanged();
-    this.#driver?.fleetChanged(isLoadOnly);
+    for (const driver of this.#drivers.values()) driver.fleetChanged(isLoadOnly);
   }
 
   namespacesChanged(): void {
-    this.#driver?.namespacesChanged();
+    for (const driver of this.#drivers.values()) driver.namespacesChanged();
   }
 
   close(): void {
     this.#isClosed = true;
     this.#routes.close(stopping);
-    this.#driver?.close();
+    for (const driver of this.#drivers.values()) driver.close();
     this.#publisher.close();
   }
 
@@ -125,6 +132,7 @@ export class Watching implements WatchApi {
       for (let lines = await driver.next(reader); lines !== undefined; lines = await driver.next(reader))
         yield documents === undefined ? lines : lines.map((line) => documents.translate(line));
       if (this.#isClosed) throw new ProblemError(stopping);
+      if (driver.problem !== undefined) throw new ProblemError(driver.problem);
     } finally {
       leave();
     }

@@ -9,13 +9,16 @@ import {
   inviteSchema,
   labelsAndTaintsBody,
   pastUsageQuery,
-  scopeQuery,
+  listingQuery,
+  nodesQuery,
+  targetsQuery,
 } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query, text } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 import { valueOf } from "../http/requests.ts";
 import { openApiDocument } from "../openapi/document.ts";
 import { metricsContentType, metricsText } from "../http/metrics-text.ts";
+import { requireComplete } from "../../model/fleet/listing.ts";
 
 /** The endpoint that Prometheus scrapes. */
 const metricsEndpoint = endpoint({
@@ -36,9 +39,9 @@ export const scrapeEndpoints = [
     path: "/targets",
     needs: "look",
     summary: "List machines and replicas to scrape, for Prometheus http_sd_configs",
-    takes: noInput,
+    takes: query(targetsQuery),
     response: text("application/json"),
-    handle: async ({ api }) => JSON.stringify(await api.fleet.targets()),
+    handle: async ({ api, given }) => JSON.stringify(await api.fleet.targets(given)),
   }),
 ] as const;
 
@@ -84,7 +87,20 @@ export const fleetEndpoints = [
     summary: "List the nodes of the fleet",
     takes: noInput,
     response: json("nodes"),
-    handle: ({ api }) => api.fleet.nodes(),
+    async handle({ api }) {
+      const { nodes, next, ...page } = await api.fleet.listNodes({});
+      requireComplete({ ...page, isTruncated: next !== undefined }, "use GET /v1/nodes/page");
+      return nodes;
+    },
+  }),
+  endpoint({
+    method: "GET",
+    path: "/v1/nodes/page",
+    needs: "look",
+    summary: "List selected nodes, in pages by id",
+    takes: query(nodesQuery),
+    response: json("nodesPage"),
+    handle: ({ api, given }) => api.fleet.listNodes(given),
   }),
   endpoint({
     method: "PUT",
@@ -149,18 +165,18 @@ export const fleetEndpoints = [
     path: "/v1/promises",
     needs: "look",
     summary: "List the promises of all reachable nodes, or of this node",
-    takes: query(scopeQuery),
+    takes: query(listingQuery),
     response: json("promises"),
-    handle: ({ api, given }) => api.fleet.promises(given.scope),
+    handle: ({ api, given }) => api.fleet.promises(given.scope, given),
   }),
   endpoint({
     method: "GET",
     path: "/v1/usage",
     needs: "look",
     summary: "Get the current resource usage of machines and containers",
-    takes: query(scopeQuery),
+    takes: query(listingQuery),
     response: json("usage"),
-    handle: ({ api, given }) => api.containers.usage(given.scope),
+    handle: ({ api, given }) => api.containers.usage(given.scope, given),
   }),
   endpoint({
     method: "GET",

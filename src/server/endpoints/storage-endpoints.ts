@@ -12,6 +12,7 @@ import {
   tagsSchema,
   uploadQuery,
   volumeQuery,
+  selectionQuery,
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
@@ -148,9 +149,9 @@ export const storageEndpoints = [
     path: "/v1/volumes/all",
     needs: "look",
     summary: "List the volumes of all responding nodes",
-    takes: noInput,
+    takes: query(selectionQuery),
     response: json("allVolumes"),
-    handle: ({ api }) => api.volumes.listAll(),
+    handle: ({ api, given }) => api.volumes.listAll(given),
   }),
   endpoint({
     method: "DELETE",

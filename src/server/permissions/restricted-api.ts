@@ -236,8 +236,9 @@ function containersFor({ containers: api, deployments }: NodeApi, caller: Caller
     copyIn: (key, choice, copy) => withCallerErrors(caller, api.copyIn(key, choice, copy, confined)),
     restart: (key, replica, container) =>
       withCallerErrors(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
-    async usage(scope) {
-      const { nodes, ...rest } = await api.usage(scope);
+    async usage(scope, selection) {
+      requirePermission(caller, "look", selection?.namespace);
+      const { nodes, ...rest } = await api.usage(scope, selection);
       return {
         ...rest,
         nodes: nodes.map((node) => ({ ...node, containers: inCallerNamespaces(caller, node.containers) })),
@@ -259,10 +260,15 @@ function fleetFor(api: FleetApi, caller: Caller): FleetApi {
   return {
     status: () => api.status(),
     nodes: () => api.nodes(),
+    async listNodes(query) {
+      requirePermission(caller, "look", query.namespace);
+      return api.listNodes(query);
+    },
     metrics: async () => (await api.metrics()).map((family) => filterMetrics(caller, family)),
     targets: refuse,
-    async promises(scope) {
-      const { promises, ...rest } = await api.promises(scope);
+    async promises(scope, selection) {
+      requirePermission(caller, "look", selection?.namespace);
+      const { promises, ...rest } = await api.promises(scope, selection);
       return { ...rest, promises: inCallerNamespaces(caller, promises) };
     },
     invite: refuse,
@@ -374,8 +380,9 @@ function volumesFor(
     };
   return {
     list: async () => inCallerNamespaces(caller, await api.list()),
-    async listAll() {
-      const { nodes, csi: allCsi = [], ...rest } = await api.listAll();
+    async listAll(selection) {
+      requirePermission(caller, "look", selection?.namespace);
+      const { nodes, csi: allCsi = [], ...rest } = await api.listAll(selection);
       const csi = inCallerNamespaces(caller, allCsi);
       const filtered = nodes.map(({ volumes, oldCopies: all = [], ...node }) => {
         const oldCopies = inCallerNamespaces(caller, all);

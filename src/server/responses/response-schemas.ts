@@ -55,6 +55,7 @@ import type { AbandonedView } from "../../api/deployments.ts";
 import { documentResponses } from "./documents.ts";
 import { imageResponses } from "./images.ts";
 import { verification } from "./verification.ts";
+import { pageEntries } from "../../wire/views/page.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {
@@ -162,6 +163,7 @@ const event: Checked<HistoryEvent> = strictObject({
 
 const usage: Checked<UsageView> = strictObject({
   nodes: array(nodeUsageViewOf(rules)),
+  ...pageEntries,
   unreachable: texts,
 });
 
@@ -180,6 +182,7 @@ export const responses = {
       uptimeMs: count,
       fleet: string(),
       members: strictObject({ alive: count, suspect: count, dead: count }),
+      view: exactOptional(strictObject({ size: count, members: count, censusCoverage: number() })),
       refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
       relays: exactOptional(described(array(string()), "The connected relays of an outbound-only node.")),
       relayProblem: exactOptional(described(string(), "Why members cannot reach this node through relays.")),
@@ -215,6 +218,9 @@ export const responses = {
     ),
   }),
   nodes: of<readonly NodeView[]>(array(node)),
+  nodesPage: of<Awaited<ReturnType<FleetApi["listNodes"]>>>(
+    strictObject({ nodes: array(node), ...pageEntries }),
+  ),
   invite: of<Awaited<ReturnType<FleetApi["invite"]>>>(
     strictObject({
       token: string(),
@@ -276,6 +282,7 @@ export const responses = {
   promises: of<Awaited<ReturnType<FleetApi["promises"]>>>(
     strictObject({
       promises: array(promiseViewOf(rules)),
+      ...pageEntries,
       unreachable: texts,
     }),
   ),

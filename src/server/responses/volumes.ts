@@ -4,6 +4,7 @@ import type { VolumesView } from "../../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { volumeViewOf, type ViewRules } from "../../wire/views/deployments.ts";
+import { pageEntries } from "../../wire/views/page.ts";
 
 export function volumeResponsesOf(rules: ViewRules) {
   const volumes = array(volumeViewOf(rules));
@@ -28,6 +29,7 @@ export function volumeResponsesOf(rules: ViewRules) {
       ),
     ),
     unreachable,
+    ...pageEntries,
   });
   return { volumes, move, moves: strictObject({ moves: array(move), unreachable }), allVolumes };
 }

@@ -47,8 +47,8 @@ function watchLineOf(is: {
   return v.union([
     v.strictObject({ deployment: name, version, is: is.deployment }),
     v.strictObject({ deployment: name, gone: yes }),
-    v.strictObject({ node: name, version, is: is.node }),
-    v.strictObject({ node: name, gone: yes }),
+    v.strictObject({ node: name, version, is: is.node, fleetSize: v.exactOptional(v.number()) }),
+    v.strictObject({ node: name, gone: yes, fleetSize: v.exactOptional(v.number()) }),
     v.strictObject({ namespace: name, version, is: is.namespace }),
     v.strictObject({ namespace: name, gone: yes }),
     v.strictObject({ event: name, version, is: is.event }),

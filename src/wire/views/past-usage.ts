@@ -12,6 +12,7 @@ import {
 import { countSchema } from "../schemas/scalars.ts";
 import type { Checked } from "../schemas/template.ts";
 import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { pageEntries } from "./page.ts";
 
 const text = v.string();
 
@@ -47,6 +48,7 @@ export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
   return is.object({
     nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
     unreachable: v.array(text),
+    ...pageEntries,
     lacking: v.pipe(
       v.array(text),
       v.description("Nodes that run 0.1.0 and keep no usage history. Only an agent of 0.2.0 lists any."),

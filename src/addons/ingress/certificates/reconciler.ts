@@ -24,6 +24,7 @@ import { fetchRenewalInfo, isPollDue, withRenewalInfo } from "./renewal-info.ts"
 import { dayMs, namesCovering } from "./served.ts";
 import { kinds, orderLock, thumbprintOf, type Stored } from "./stored.ts";
 import { recordOf, removeRecord } from "./validation.ts";
+import { ingressKey } from "../../../model/ingress/status.ts";
 
 export interface ManagerOptions {
   /**
@@ -144,7 +145,7 @@ class CertificateManager {
 
   async refresh(): Promise<void> {
     await this.#ordering.mirror.refresh(kinds);
-    this.#machines = (await this.#running.client.nodes()).map(({ name, addresses, status }) => ({
+    this.#machines = (await this.#running.client.nodes(ingressKey)).map(({ name, addresses, status }) => ({
       name,
       addresses: machineHosts(addresses),
       isUp: status === "alive",

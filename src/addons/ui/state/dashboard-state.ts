@@ -47,6 +47,8 @@ interface History {
 }
 
 export class DashboardState {
+  /** Defined if `nodes` has only some of the nodes. */
+  fleetSize: number | undefined;
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
   readonly #names = new Map<NodeId, string>();
@@ -124,6 +126,7 @@ export class DashboardState {
    * each poll queries every node.
    */
   get needsNetwork(): boolean {
+    if (this.fleetSize !== undefined) return false;
     const ports = [...this.#deployments.values()].flatMap((one) => one.ports);
     return (
       ports.some(({ published }) => published !== undefined) ||
@@ -160,6 +163,7 @@ export class DashboardState {
   }
 
   #applyNode(line: NodeLine): void {
+    this.fleetSize = line.fleetSize;
     if ("gone" in line) this.#nodes.delete(line.node);
     if (!("is" in line)) return;
     const { id, name, self } = line.is;

@@ -37,6 +37,8 @@ export interface FleetViewModel {
   /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
+  /** The size of the fleet, of which `machines` may be a part. */
+  readonly nodeCount: number;
   readonly attentionCount: number;
   /** The nodes sorted by name, without those that have left. */
   readonly machines: readonly NodeRow[];
@@ -113,6 +115,7 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const running = promises.filter(({ mark }) => mark === "runs");
   const asleep = promises.filter(({ mark }) => mark === "sleeps").length;
   const asleepText = asleep === 0 ? "" : `, and ${asleep} ${asleep === 1 ? "is" : "are"} asleep`;
+  const nodeCount = state.fleetSize ?? machines.length;
   const hosts = new Set(running.map(({ node }) => node)).size;
   const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
   const unresponsiveText =
@@ -124,12 +127,13 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
     runningText:
       running.length === 0
-        ? `No replicas run on ${counted(machines.length, "node")}${asleepText}`
+        ? `No replicas run on ${counted(nodeCount, "node")}${asleepText}`
         : `${counted(running.length, "replica")} ${running.length === 1 ? "runs" : "run"} on ${counted(hosts, "node")}${asleepText}`,
     unresponsiveText,
     rows,
     attentionCount: rows.filter(({ needsAttention }) => needsAttention).length,
     machines,
+    nodeCount,
     promises: ["broken", "late", "kept"].flatMap((word) => promises.filter((one) => one.assessment === word)),
     entrance: ingress,
   };

@@ -113,7 +113,7 @@ export class FleetWatcher {
 
   async #readNetwork(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      if (this.#disconnect === undefined)
+      if (this.#disconnect === undefined && this.#state.fleetSize === undefined)
         this.#state.apply({ network: await this.#options.client.network("fleet").catch(() => undefined) });
       await sleep(networkEveryMs, signal);
     }

@@ -77,7 +77,7 @@ async function runnableBuilds(
   builds: readonly ImageBuild[],
   { console }: CliContext,
 ): Promise<readonly ImageBuild[]> {
-  const nodes = await client.nodes();
+  const nodes = await client.nodes({});
   const isPresent = (wanted: string): boolean =>
     nodes.some(
       ({ status, architecture }) => architecture === wanted && (status === "alive" || status === "suspect"),

@@ -144,5 +144,5 @@ export async function readChosen(
  * not for this computer.
  */
 async function architectureOf(client: MusterClient): Promise<string> {
-  return (await client.nodes()).find(({ self }) => self)?.architecture ?? "";
+  return (await client.nodes({ scope: "view" })).find(({ self }) => self)?.architecture ?? "";
 }

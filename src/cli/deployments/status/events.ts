@@ -104,7 +104,7 @@ async function showOne(
   { client, isJson, follow, timeline, sinceIndex }: EventsOptions & { readonly sinceIndex: number },
 ): Promise<void> {
   const { console } = context;
-  const names = isJson && timeline === undefined ? String : await nodeNames(client);
+  const names = isJson && timeline === undefined ? String : await nodeNames(client, key);
   const events = follow
     ? followEventsOfOne(client, key, { sinceIndex, ...retryPolicy(console) })
     : client.events(key, { follow, sinceIndex, signal: console.interrupted });

@@ -54,7 +54,7 @@ export function registerInspect(program: Program, context: CliContext): void {
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
       }
-      const names = flags.json === true ? String : await nodeNames(client);
+      const names = flags.json === true ? String : await nodeNames(client, key);
       const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
       const circumstances = await circumstancesOf(client, [view]);
       await show(

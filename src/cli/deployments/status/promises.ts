@@ -6,15 +6,22 @@ import { connect, show, type Program } from "../../root.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, formatPhaseAge } from "../../../format/sleep-status.ts";
+import { afterOption, limitOption, noteNextPage, pageFrom } from "../../terminal/page-flags.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program
     .command("promises")
     .option("--node", "list only the promises of the connected node")
+    .addOption(limitOption())
+    .addOption(afterOption())
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
-      const response = await connect(flags, context).promises(options.node === true ? "node" : "fleet");
+      const response = await connect(flags, context).promises(
+        options.node === true ? "node" : "fleet",
+        pageFrom(options),
+      );
       await show(context, flags, response, formatPromises);
+      await noteNextPage(context, response);
       if (flags.json !== true && response.unreachable.length > 0)
         await context.console.writeError(`skipped unreachable nodes: ${response.unreachable.join(", ")}\n`);
     });

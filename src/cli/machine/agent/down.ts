@@ -44,10 +44,12 @@ export function registerDown(program: Program, context: CliContext): void {
       if (options.atShutdown === true) throw usageFailure("--at-shutdown requires --halt");
       const directory = dataDirectoryOf(flags, context);
       const client = connect(flags, context);
-      const responses = await Promise.all([client.status(), client.nodes()]).catch((error: unknown) => {
-        if (isToForget && error instanceof AgentUnreachable && hasIdentity(directory)) return undefined;
-        throw error;
-      });
+      const responses = await Promise.all([client.status(), client.nodes({ scope: "view" })]).catch(
+        (error: unknown) => {
+          if (isToForget && error instanceof AgentUnreachable && hasIdentity(directory)) return undefined;
+          throw error;
+        },
+      );
       if (responses === undefined) {
         await forgetStoppedAgent(directory);
         await show(context, flags, { forgotten: directory }, () => forgottenText(directory));

@@ -22,8 +22,10 @@ export async function refuseUnnamedData(
 ): Promise<void> {
   const isWanted = (id: string, name: string): boolean =>
     isSameName(name, wanted) || (wanted.length >= 4 && id.startsWith(wanted));
-  const { promises, unreachable } = await client.promises("fleet");
-  const silent = (await unresponsiveNodes(client, unreachable)).find(({ id, name }) => isWanted(id, name));
+  const { promises, unreachable } = await client.promises("fleet", { node: wanted });
+  const silent = (await unresponsiveNodes(client, unreachable, { node: wanted })).find(({ id, name }) =>
+    isWanted(id, name),
+  );
   const unchecked = silent && uncheckedDataProblem(`draining ${silent.name}`, [silent.name]);
   if (unchecked !== undefined) throw new ProblemError(unchecked);
   const holders = promises.filter(

@@ -20,7 +20,7 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
     .action(async (wanted, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const nodes = await client.nodes();
+      const nodes = await client.nodes({});
       const found = nodesNamed(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
       const stores = found === undefined ? [] : await storesNeeding(client, found.name);
       if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });

@@ -145,8 +145,8 @@ async function waitUntilDrained(
   };
   const watch = new DrainWatch(performance.now());
   return poll(waitSubject, options, async () => {
-    const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes()]);
-    const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet")).promises;
+    const [deployments, nodes] = await Promise.all([client.deployments(undefined), client.nodes({ node })]);
+    const promises = deployments.every(isKnown) ? [] : (await client.promises("fleet", { node })).promises;
     const held = heldOn(node, deployments, promises);
     const problem = watch.check(
       nodes.find(({ id }) => id === node),

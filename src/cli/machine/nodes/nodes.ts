@@ -1,3 +1,4 @@
+import { Option } from "@commander-js/extra-typings";
 import { formatBytes } from "../../../format/bytes.ts";
 import { formatCpu } from "../../../format/cpu.ts";
 import { shortId } from "../../../model/ids.ts";
@@ -10,15 +11,30 @@ import { formatTable } from "../../terminal/table.ts";
 import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
 import { formatOutages } from "../../../format/outages.ts";
+import { afterOption, limitOption, noteNextPage, pageFrom } from "../../terminal/page-flags.ts";
+import { requireComplete } from "../../../model/fleet/listing.ts";
+import { memberStatuses } from "../../../model/fleet/member.ts";
 
 export function registerNodes(program: Program, context: CliContext): void {
-  program.command("nodes").action(async (_options, command) => {
-    const flags = command.optsWithGlobals();
-    const nodes = await connect(flags, context).nodes();
-    await show(context, flags, nodes, formatNodes);
-    for (const { name } of nodes.filter(needsUpgrade))
-      await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
-  });
+  program
+    .command("nodes")
+    .addOption(
+      new Option("--status <status>", "list only the nodes with this status").choices(memberStatuses),
+    )
+    .addOption(limitOption())
+    .addOption(afterOption())
+    .action(async ({ status, ...options }, command) => {
+      const flags = command.optsWithGlobals();
+      const { nodes, ...page } = await connect(flags, context).listNodes({
+        ...pageFrom(options),
+        ...(status && { status }),
+      });
+      await show(context, flags, nodes, formatNodes);
+      await noteNextPage(context, page);
+      for (const { name } of nodes.filter(needsUpgrade))
+        await context.console.writeError(withoutControlChars(`note: ${formatOutdated(name)}\n`));
+      requireComplete(page);
+    });
 }
 
 export function formatLabels(labels: NodeView["labels"]): string {

@@ -10,7 +10,7 @@ import { rangeOfPrefix } from "../../../model/fleet/ring.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { Discovery } from "../discovery/discovery.ts";
+import type { Discovery, Rows } from "../discovery/discovery.ts";
 
 export interface RunOnNodePorts {
   readonly discovery: Pick<Discovery, "isPartial" | "list">;
@@ -53,14 +53,9 @@ export async function findMember(
   statuses: readonly MemberRecord["status"][] = ["alive", "suspect", "dead"],
 ): Promise<Outcome<MemberRecord, Problem>> {
   const { isPartial } = discovery;
-  const byId = { statuses, range: rangeOfPrefix(wanted) };
-  // A whole ID needs no fleet-wide query.
-  const byName = /^[0-9a-f]{32}$/.test(wanted) ? byId : { statuses, name: wanted };
-  let { rows, coverage } = await discovery.list(isPartial ? byName : { statuses });
-  if (isPartial && rows.length === 0 && /^[0-9a-f]{1,31}$/.test(wanted)) {
-    const listed = await discovery.list(byId);
-    [rows, coverage] = [listed.rows, Math.min(coverage, listed.coverage)];
-  }
+  const { rows, coverage } = await (isPartial
+    ? membersNamed(discovery, wanted, statuses)
+    : discovery.list({ statuses }));
   const named = isPartial ? nameOwners(rows, wanted) : nodesNamed(rows, wanted);
   const found = named.length > 0 ? named : rows.filter(({ id }) => id.startsWith(wanted));
   const [first] = found;
@@ -82,6 +77,19 @@ export async function findMember(
     ? advise`${{ kind: "list-nodes" }} lists the nodes`
     : { next: `known nodes: ${names.join(", ")}` };
   return refused({ code: "not-found", message: `there is no node ${wanted}`, ...advice });
+}
+
+/** Returns the members with this name, or else with this ID prefix. A whole ID needs no fleet-wide query. */
+export async function membersNamed(
+  discovery: Pick<Discovery, "list">,
+  wanted: string,
+  statuses?: readonly MemberRecord["status"][],
+): Promise<Rows<MemberRecord>> {
+  const byId = { statuses, range: rangeOfPrefix(wanted) };
+  const named = await discovery.list(/^[0-9a-f]{32}$/.test(wanted) ? byId : { statuses, name: wanted });
+  // A short name such as `db` is also an ID prefix, and its owner may be among the nodes that were missed.
+  const isNoName = named.rows.length === 0 && (named.coverage === 1 || wanted.length >= 8);
+  return isNoName && /^[0-9a-f]{1,31}$/.test(wanted) ? discovery.list(byId) : named;
 }
 
 /** Returns the members with this name. A live member takes the name from a dead one, as in a full view. */

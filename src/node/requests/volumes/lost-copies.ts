@@ -14,6 +14,7 @@ import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocation } from "../../fleet/directory/data-locations.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import { hasDataAmong, type LostDataPorts } from "./lost-data.ts";
+import { confirmedView } from "../../cohorts/views/confirmed-view.ts";
 
 export interface LostCopiesPorts extends LostDataPorts {
   readonly view: FleetView;
@@ -50,22 +51,25 @@ export async function copyNodeNamed(
   deployment: DeploymentView,
   wanted: string,
 ): Promise<NodeId | undefined> {
+  const nodes = dataNodes(deployment, await ports.dataPlaces.of(deployment.id));
+  const view = await confirmedView(ports, nodes);
   const isNamed = (node: NodeId): boolean =>
-    isSameName(nodeNameOf(ports.view, node), wanted) || (wanted.length >= 8 && node.startsWith(wanted));
-  const named = dataNodes(deployment, await ports.dataPlaces.of(deployment.id)).filter(isNamed);
+    isSameName(nodeNameOf(view, node), wanted) || (wanted.length >= 8 && node.startsWith(wanted));
+  const named = nodes.filter(isNamed);
   // A replacement machine may have the name of the lost one.
-  return named.find((node) => !mayRespond(ports.view, node)) ?? named[0];
+  return named.find((node) => !mayRespond(view, node)) ?? named[0];
 }
 
 /** Returns the consequences for each affected replica. A usable copy on a running machine is never lost. */
 export async function lostCopies(
-  ports: LostCopiesPorts,
+  given: LostCopiesPorts,
   deployment: DeploymentView,
   lost: NodeId,
 ): Promise<Outcome<readonly SlotLoss[], Problem>> {
   if (deployment.freshness.source !== "steward")
     return refused(unknownProblem(deployment, "no data was abandoned"));
-  const locations = await ports.dataPlaces.of(deployment.id);
+  const locations = await given.dataPlaces.of(deployment.id);
+  const ports = { ...given, view: await confirmedView(given, [lost, ...dataNodes(deployment, locations)]) };
   const live = dataNodes(deployment, locations).filter((node) => mayRespond(ports.view, node));
   const survey = await surveyCopies(ports, deployment.id, live);
   if (!survey.ok) return survey;

@@ -4,7 +4,7 @@
  */
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import { advise, briefly, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
-import { nodesNamed } from "../../../model/fleet/member.ts";
+import { isSameName } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -22,9 +22,10 @@ import { removeDataAdvice } from "../../../model/scheduling/unschedulable.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
 import type { Peers } from "../../peers/peers.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { membersNamed } from "../../fleet/node-settings/run-on-node.ts";
 
 export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
 
@@ -32,7 +33,7 @@ export interface LostDataPorts {
   readonly peers: Peers;
   readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Discovery;
 }
 
 export interface LostData {
@@ -48,7 +49,7 @@ export interface LostData {
  * spec, if the deployment exists.
  */
 export async function lostData(
-  { dataPlaces, volumeHomes, membership, peers }: LostDataPorts,
+  { dataPlaces, volumeHomes, discovery, peers }: LostDataPorts,
   key: DeploymentKey,
   node: string,
   spec: DeploymentSpec | undefined,
@@ -57,8 +58,16 @@ export async function lostData(
   const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
   const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
   const locations = await dataPlaces.of(deployment);
-  const members = membership.allKnownMembers();
-  const known = nodesNamed(members, node)[0] ?? members.find(({ id }) => id === node);
+  const { rows, coverage } = await membersNamed(discovery, node);
+  const message = `cannot determine whether ${node} is up, because a part of the fleet did not respond`;
+  if (rows.length === 0 && coverage < 1) return refused({ code: "unreachable", message, next: "try again" });
+  // A replacement machine may have the name of the lost one.
+  const hasData = ({ id }: { readonly id: NodeId }): boolean =>
+    [...locations, ...homes].some((place) => place?.node === id);
+  const matches = rows.filter(
+    ({ id, name }) => isSameName(name, node) || (node.length >= 8 && (discovery.isPartial || id === node)),
+  );
+  const known = matches.find(hasData) ?? matches[0];
   const named = [...locations, ...homes].find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,
   );

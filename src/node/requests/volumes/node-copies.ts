@@ -13,19 +13,20 @@ import { hasWritesOf, type VolumeCopyView } from "../../../model/storage/volume-
 import type { OldCopyView } from "../../../model/storage/volume-move.ts";
 import type { DeploymentView, VolumeView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import { mayRespond, nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { mayRespond, nodeNameOf } from "../../cohorts/views/deployment-views.ts";
 import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { ListedCopy, Replication } from "../../replication/replication.ts";
+import type { LocatingPorts } from "../../cohorts/views/located-view.ts";
+import { confirmedView } from "../../cohorts/views/confirmed-view.ts";
 
-export interface NodeCopiesPorts {
+export interface NodeCopiesPorts extends LocatingPorts {
   readonly replication: Pick<Replication, "list" | "remove"> | undefined;
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly dataPlaces: Pick<DataLocations, "ofReplica">;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  readonly view: FleetView;
   readonly peers: Peers;
   readonly clock: Clock;
 }
@@ -115,8 +116,9 @@ export class NodeCopies {
     const deployment = deploymentName(metadata);
     let problem: Problem | undefined;
     for (const node of await this.#otherNodes(metadata)) {
-      const nodeName = nodeNameOf(this.#ports.view, node);
-      const volumes = mayRespond(this.#ports.view, node)
+      const view = await confirmedView(this.#ports, [node]);
+      const nodeName = nodeNameOf(view, node);
+      const volumes = mayRespond(view, node)
         ? await volumesOn(this.#ports.peers, node).catch(() => undefined)
         : undefined;
       if (volumes === undefined)
@@ -146,11 +148,12 @@ export class NodeCopies {
 
   /** Returns the other nodes that may have a copy, without those whose data a user has removed or abandoned. */
   async #otherNodes({ deployment, replica, peer }: CopyMetadata): Promise<readonly NodeId[]> {
-    const { dataPlaces, keyring, peers, view } = this.#ports;
+    const { dataPlaces, keyring, peers } = this.#ports;
     const places = await dataPlaces.ofReplica(deployment, replica);
     const isGone = (node: NodeId): boolean =>
       keyring.isForgotten(node) || places.some((place) => place.node === node && place.isGone);
     const nodes = new Set([peer ?? peers.self, ...places.map(({ node }) => node)]);
+    const view = await confirmedView(this.#ports, nodes);
     return [...nodes].filter((node) => node !== peers.self && (mayRespond(view, node) || !isGone(node)));
   }
 }

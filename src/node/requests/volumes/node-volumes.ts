@@ -18,21 +18,20 @@ import { VolumeError, type VolumeStore } from "../../../ports/volume-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { deploymentIdOf, volumeIdOf } from "../../../wire/encoding/digest.ts";
 import type { DataAbandonment } from "./abandon-data.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
-import { queryMembers } from "../../peers/query-members.ts";
-import type { Peers } from "../../peers/peers.ts";
 import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations.ts";
-import { oldCopiesOn, volumesOn } from "../../containers/volumes-on.ts";
+import { listTimeoutMs } from "../../containers/volumes-on.ts";
 import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { NodeCopies, type NodeCopiesPorts } from "./node-copies.ts";
+import { gather, type ListingPorts } from "../../fleet/listings.ts";
+import type { NodeSelection } from "../../../model/fleet/listing.ts";
+import { jsonAs } from "../../../wire/encoding/codec.ts";
+import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
 
-export interface NodeVolumesPorts extends NodeCopiesPorts {
+export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
   readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
-  readonly peers: Peers;
-  readonly membership: Pick<Membership, "allKnownMembers">;
   readonly clock: Clock;
   readonly logger: Logger;
   /** Throws ProblemError while the volume is being moved to or from this node. */
@@ -49,6 +48,8 @@ export class NodeVolumes implements VolumesApi {
   constructor(ports: NodeVolumesPorts) {
     this.#ports = ports;
     this.#copies = new NodeCopies(ports);
+    ports.discovery.serve(methods.volumes);
+    ports.discovery.serve(methods.oldCopies);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
     ports.peers.handle(methods.oldCopies, async () => ({ copies: await this.#oldCopies() }));
     ports.peers.handle(methods.keepsVolume, async (_from, { volume }) => ({
@@ -59,16 +60,31 @@ export class NodeVolumes implements VolumesApi {
     }));
   }
 
-  async listAll(): Promise<VolumesView> {
-    const { peers, membership } = this.#ports;
-    const members = membership.allKnownMembers();
-    const { responses, unreachable } = await queryMembers(members, async ({ id, name }) => {
-      const [volumes, oldCopies] = await Promise.all(
-        id === peers.self ? [this.list(), this.#oldCopies()] : [volumesOn(peers, id), oldCopiesOn(peers, id)],
-      );
-      return { node: id, nodeName: name, volumes, ...(oldCopies.length === 0 ? {} : { oldCopies }) };
+  async listAll(selection: NodeSelection = {}): Promise<VolumesView> {
+    const call = { request: () => ({}), timeoutMs: listTimeoutMs };
+    const [{ rows, ...page }, old] = await Promise.all([
+      gather(this.#ports, selection, {
+        ...call,
+        method: methods.volumes,
+        row: ({ id, name }, { json }) => ({
+          node: id,
+          nodeName: name,
+          volumes: jsonAs(volumeViewsSchema, json),
+        }),
+      }),
+      gather(this.#ports, selection, {
+        ...call,
+        method: methods.oldCopies,
+        row: ({ id }, { copies }) => [id, copies] as const,
+      }),
+    ]);
+    const [oldByNode, unreachable] = [new Map(old.rows), [...page.unreachable]];
+    const nodes = rows.flatMap((row) => {
+      const oldCopies = oldByNode.get(row.node);
+      if (oldCopies === undefined) unreachable.push(row.nodeName);
+      return oldCopies === undefined ? [] : { ...row, ...(oldCopies.length > 0 && { oldCopies }) };
     });
-    return { nodes: responses.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), unreachable };
+    return { nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)), ...page, unreachable };
   }
 
   async list(): Promise<readonly VolumeView[]> {

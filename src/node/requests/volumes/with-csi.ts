@@ -20,8 +20,10 @@ export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesAp
   return {
     list: () => local.list(),
     removeOld: (...args) => local.removeOld(...args),
-    async listAll() {
-      const [view, { volumes, unreachable }] = await Promise.all([local.listAll(), csi.list()]);
+    async listAll(selection) {
+      // The first page has the CSI volumes, which belong to no node.
+      if ((selection?.after ?? selection?.node) !== undefined) return local.listAll(selection);
+      const [view, { volumes, unreachable }] = await Promise.all([local.listAll(selection), csi.list()]);
       return {
         ...view,
         unreachable: [...view.unreachable, ...unreachable],

@@ -57,7 +57,7 @@ export class FleetCache {
     else if ("document" in line) this.documents.receive(line);
     else if ("node" in line) {
       if ("is" in line) this.#nodes.set(line.node, line.is);
-      else this.#nodes.delete(line.node);
+      else if (line.fleetSize === undefined) this.#nodes.delete(line.node);
       this.#onChange("");
     }
   }
@@ -109,7 +109,7 @@ export class FleetCache {
 
   async #readNodes(): Promise<void> {
     // A machine that has joined again shares its name with its dead predecessor.
-    const nodes = (await this.#client.nodes()).toSorted(
+    const nodes = (await this.#client.nodes({})).toSorted(
       (a, b) => Number(a.status === "alive") - Number(b.status === "alive"),
     );
     this.#nodes = new Map(nodes.map((node) => [node.name, node]));

@@ -118,7 +118,7 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
   return [
     [
       span(
-        `The fleet has ${counted(fleet.viewModel.machines.length, "node")}; press n to list them. To create a deployment:`,
+        `The fleet has ${counted(fleet.viewModel.nodeCount, "node")}; press n to list them. To create a deployment:`,
       ),
     ],
     [],

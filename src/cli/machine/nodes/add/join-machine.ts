@@ -4,7 +4,6 @@ import type { MusterClient } from "../../../../client/muster-client.ts";
 import { poll } from "../../../../client/waiting/wait.ts";
 import { noOverlayTaint } from "../../../../model/fleet/labels-and-taints.ts";
 import { shortId } from "../../../../model/ids.ts";
-import type { NodeView } from "../../../../model/views.ts";
 import { newInviteId } from "../../../../node/identity/invite.ts";
 import type { FleetConnection } from "./fleet-connection.ts";
 import { inviteIdPath } from "./machine-state.ts";
@@ -38,11 +37,10 @@ export async function joinMachine(
       next: `to remove the machine from its fleet, run: ${shell.hint("muster down --forget")}`,
     });
   await revokeLastInvite(machine, fleet.client);
-  const nodes = await fleet.client.nodes();
   const added =
     member === undefined
-      ? await joinWithInvite(machine, fleet, nodes, options)
-      : await resumeMember(machine, nodes, options);
+      ? await joinWithInvite(machine, fleet, options)
+      : await resumeMember(machine, fleet.client, options);
   await untilAlive(fleet.client, machine, added, options);
   return added;
 }
@@ -65,11 +63,11 @@ export function addedNode(
 /** Starts a member's agent unless it is running. */
 export async function resumeMember(
   machine: Machine,
-  nodes: readonly NodeView[],
+  client: MusterClient | undefined,
   options: AddOptions,
 ): Promise<AddedNode> {
   const { shell, program, member, report } = machine;
-  const listed = nodes.find(({ id }) => id === member?.id);
+  const listed = member && (await client?.nodes({ node: member.id }))?.find(({ id }) => id === member.id);
   // The fleet lists a stopped agent as alive for a while, so the machine's own answer is preferred.
   const alive = listed?.status === "alive" ? listed : undefined;
   const running = program === undefined ? alive : await new RemoteAgent(shell, program, options.up).status();
@@ -81,7 +79,8 @@ export async function resumeMember(
   const agent = await prepareMachine(machine, options);
   const name = (await agent.settings()).get("name");
   const keepsName = listed !== undefined && name?.from === "default";
-  if (!keepsName && name?.value !== listed?.name) refuseTakenName(machine, name?.value, nodes);
+  if (client && !keepsName && name?.value !== listed?.name)
+    await refuseTakenName(machine, name?.value, client);
   await report("starting the agent");
   const flags = keepsName ? ["--name", listed.name] : [];
   return addedNode(machine, await agent.start(machine, { flags, next: retryHint }), "started");
@@ -90,13 +89,12 @@ export async function resumeMember(
 async function joinWithInvite(
   machine: Machine,
   fleet: FleetConnection,
-  nodes: readonly NodeView[],
   options: AddOptions,
 ): Promise<AddedNode> {
   const { values } = options.up;
-  refuseTakenName(machine, values.get("--name"), nodes);
+  await refuseTakenName(machine, values.get("--name"), fleet.client);
   const agent = await prepareMachine(machine, options);
-  refuseTakenName(machine, (await agent.settings()).get("name")?.value, await fleet.client.nodes());
+  await refuseTakenName(machine, (await agent.settings()).get("name")?.value, fleet.client);
   const id = newInviteId();
   await machine.shell.run(`echo ${id} >${inviteIdPath}`);
   return fleet.withInvite(id, async ({ token, join }) => {
@@ -112,7 +110,12 @@ async function joinWithInvite(
 }
 
 /** Agents accept a duplicate name, but the fleet then lists one of the nodes under another name. */
-function refuseTakenName({ shell }: Machine, name: string | undefined, nodes: readonly NodeView[]): void {
+async function refuseTakenName(
+  { shell }: Machine,
+  name: string | undefined,
+  client: MusterClient,
+): Promise<void> {
+  const nodes = name === undefined ? [] : await client.nodes({ node: name });
   const holder = nodes.find((node) => node.name === name && node.status !== "left");
   if (holder === undefined) return;
   const id = shortId(holder.id);
@@ -141,7 +144,7 @@ async function untilAlive(
     subject,
     { timeoutMs: aliveTimeoutMs, signal: context.console.interrupted },
     async () => {
-      const node = (await client.nodes()).find((one) => one.id === id);
+      const node = (await client.listNodes({ node: id })).nodes.find((one) => one.id === id);
       const isTainted = node?.taints?.includes(noOverlayTaint) === true;
       const isDone = node?.status === "alive" && (!isTainted || performance.now() > overlayDeadline);
       return {

@@ -40,7 +40,7 @@ export async function createFleet(host: Host, name: string, options: AddOptions)
     const added =
       member === undefined
         ? await startFirstAgent(machine, pendingPath, options)
-        : await resumeMember(machine, [], options);
+        : await resumeMember(machine, undefined, options);
     if (saved === undefined && shell.usesSudo) {
       const { program = "/usr/local/bin/muster" } = machine;
       await new RemoteAgent(shell, program, options.up).grantOperator(user);

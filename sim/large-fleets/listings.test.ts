@@ -1,0 +1,105 @@
+/** Commands and routes that list or name machines, sent to a node with a partial view. */
+import { afterAll, afterEach, beforeAll, expect, mock, spyOn, test } from "bun:test";
+import { MusterClient } from "../../src/client/muster-client.ts";
+import { defined } from "../../src/model/assert.ts";
+import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
+import type { SimulatedNode } from "../world/world.ts";
+
+let node: MemoryNode;
+let client: MusterClient;
+let far: SimulatedNode;
+let ids: string[];
+
+beforeAll(async () => {
+  node = await createMemoryNode({ nodes: 20, viewSize: 10 });
+  client = new MusterClient(node.socketPath);
+  ids = node.world.live.map(({ id }) => id).toSorted();
+  const opposite = ids[(ids.indexOf(node.world.node(1).id) + 10) % 20];
+  far = defined(
+    node.world.live.find(({ id }) => id === opposite),
+    "a node",
+  );
+  expect(node.agent.fleet.nodes().map(({ id }) => id)).not.toContain(far.id);
+}, 60_000);
+afterEach(() => mock.restore());
+afterAll(() => node.close());
+
+const get = (path: string): Promise<Response> => fetch(`http://agent${path}`, { unix: node.socketPath });
+
+async function outputOf(words: string): Promise<string> {
+  const { code, out, errors } = await node.muster(words);
+  expect(code, errors).toBe(0);
+  return out + errors;
+}
+
+test("pages list every node once, and name the next page", async () => {
+  const first = await client.listNodes({ limit: 12 });
+  const second = await client.listNodes({ limit: 12, after: first.next ?? "" });
+  expect([...first.nodes, ...second.nodes].map(({ id }) => id).toSorted()).toEqual(ids);
+  expect(second.next).toBeUndefined();
+  for (const command of ["nodes", "promises", "volume ls"])
+    expect(await outputOf(`${command} --limit 3`)).toContain(`--after ${ids[2]}`);
+  expect(await outputOf("nodes --status dead")).not.toContain("alive");
+  expect(await outputOf("status")).toContain("size 10, ");
+  expect((await client.usage("fleet")).nodes).toHaveLength(20);
+  expect((await client.pastUsage()).nodes).toHaveLength(20);
+});
+
+test("the client joins truncated pages, and routes without pages refuse them", async () => {
+  const list = node.agent.discovery.list.bind(node.agent.discovery);
+  spyOn(node.agent.discovery, "list").mockImplementation((selection) => list({ ...selection, limit: 12 }));
+  expect((await client.nodes({})).map(({ id }) => id).toSorted()).toEqual(ids);
+  expect(await (await get("/v1/nodes")).text()).toContain("at most 1,000 nodes");
+  expect(await node.agent.fleet.targets().catch(String)).toContain("at most 1,000 nodes");
+});
+
+test("a query that misses a part of the fleet proves no absence", async () => {
+  const result = { rows: [], isTruncated: false, coverage: 0.75, responded: 0, silent: 0, unreachable: [] };
+  spyOn(node.agent.discovery, "list").mockResolvedValue(result);
+  spyOn(node.agent.discovery, "query").mockResolvedValue(result);
+  for (const command of ["nodes", `node cordon ${far.name}`]) {
+    const { code, errors } = await node.muster(command);
+    expect([code === 0, errors]).toEqual([false, expect.stringContaining("did not respond")]);
+  }
+  for (const command of ["promises", "volume ls"])
+    expect(await outputOf(command)).toContain("about 25 % of the fleet");
+});
+
+test("a name of two live machines is an error that lists their IDs", async () => {
+  const rows = node.agent.discovery
+    .sample()
+    .slice(0, 2)
+    .map((member) => ({ ...member, name: "twin" }));
+  spyOn(node.agent.discovery, "list").mockResolvedValue({ rows, isTruncated: false, coverage: 1 });
+  expect((await node.muster("node cordon twin")).errors).toContain(rows.map(({ id }) => id).join(", "));
+});
+
+test("a stranger is labelled, tainted and drained by name or ID prefix", async () => {
+  await outputOf(`node label ${far.name} disk=ssd`);
+  await outputOf(`node taint ${far.id.slice(0, 8)} gpu`);
+  await outputOf(`node drain ${far.name}`);
+  expect(far.agent?.fleet.nodes().find(({ self }) => self)).toMatchObject({
+    labels: { disk: "ssd" },
+    taints: ["gpu"],
+    condition: "draining",
+  });
+  await outputOf(`node uncordon ${far.id}`);
+});
+
+test("commands for one deployment reach a far replica without a fleet-wide query", async () => {
+  await outputOf(`run web --constraint node=${far.name} --tolerate gpu --wait`);
+  const queries = [spyOn(node.agent.discovery, "query"), spyOn(node.agent.discovery, "list")];
+  for (const command of ["stats", "events web"]) expect(await outputOf(command)).toContain(far.name);
+  await outputOf("logs web");
+  await outputOf("exec web exit 0");
+  expect((await node.muster("logs web --previous")).errors).toContain("no saved logs");
+  expect((await client.pastUsage({ name: "web" })).nodes.map((one) => one.node)).toContain(far.id);
+  for (const query of queries) expect(query).not.toHaveBeenCalled();
+}, 30_000);
+
+test("the shards of /targets cover every machine once", async () => {
+  const list = spyOn(node.agent.discovery, "list");
+  for (const index of [0, 1, 2]) await node.agent.fleet.targets({ shard: { index, count: 3 } });
+  const shards = await Promise.all([...list.mock.calls].map(([range]) => node.agent.discovery.list(range)));
+  expect(shards.flatMap(({ rows }) => rows.map(({ id }) => id))).toEqual(ids);
+});
