@@ -46,7 +46,7 @@ import { NodeImages } from "./containers/node-images.ts";
 import { openData, type RegisteredVolumes } from "./containers/registered-volumes.ts";
 import { BlobSharing } from "./images/blob-sharing.ts";
 import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
-import { Namespaces } from "./fleet/namespaces.ts";
+import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";
 import { Quotas } from "./fleet/quotas.ts";
 import { Meters } from "./metrics/meters.ts";
 import { Peers } from "./peers/peers.ts";
@@ -172,12 +172,13 @@ export class Modules {
     this.reporter = this.#createReporter(charterOf);
     const known = { groups, charterOf, membership: this.membership };
     this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
-    this.namespaces = new Namespaces({ ...ports, ...known, peers, directory });
-    this.access = new Access({ ...ports, ...known, peers, directory });
+    const recordPorts = { ...ports, ...known, peers, directory };
+    this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
+    this.access = new Access(recordPorts);
     // Image layers are unpacked with empty files in place of device nodes while any user has the editor role.
     // All namespaces share the layers, so an editor of any namespace counts.
     ports.images.emptyDevicesWhile(() => this.access.hasEditor());
-    this.quotas = new Quotas({ ...ports, ...known, peers, directory, fleet, namespaces: this.namespaces });
+    this.quotas = new Quotas({ ...recordPorts, namespaces: this.namespaces });
     this.network = this.#createNetwork();
     const parts = {
       ...ports,

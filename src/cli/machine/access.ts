@@ -18,6 +18,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
+import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 
 export function registerAccess(program: Program, context: CliContext): void {
   // The global -n option keeps only its last value and has a default. The `access` subcommands need every
@@ -132,10 +133,11 @@ function formatTokenChange({ grant, before, token }: AccessChange): string {
   return `, with this token${expiry}. It is shown only once${before === undefined ? "" : ", and the previous token is revoked"}`;
 }
 
-async function noteUnreached(context: CliContext, { unreachable, withinMs }: AccessChange): Promise<void> {
-  if (unreachable.length === 0) return;
+async function noteUnreached(context: CliContext, { withinMs, ...change }: AccessChange): Promise<void> {
+  const unconfirmed = formatUnconfirmed(change);
+  if (unconfirmed === "") return;
   await context.console.writeError(
-    `note: could not notify ${unreachable.join(", ")}. The previous access may still apply there until ${formatDuration(withinMs)} after the machine is back\n`,
+    `note: could not notify ${unconfirmed}. The previous access may still apply there until ${formatDuration(withinMs)} after the machine is back\n`,
   );
 }
 

@@ -9,6 +9,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { registerQuota, formatUsageOfQuota } from "./quota.ts";
+import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 
 export function registerNamespace(program: Program, context: CliContext): void {
   const namespace = program.command("namespace").helpCommand(false);
@@ -58,8 +59,10 @@ function formatNamespaces(namespaces: readonly NamespaceView[]): string {
   );
 }
 
-function formatChange({ name, isOpen, changed, withinMs }: NamespaceChange): string {
+function formatChange({ name, isOpen, changed, withinMs, ...change }: NamespaceChange): string {
   const state = isOpen ? "open" : "closed";
+  const unconfirmed = formatUnconfirmed(change);
+  if (unconfirmed !== "") return `${name}: ${state}; could not notify ${unconfirmed}\n`;
   return changed
     ? `${name}: ${state}, effective for new connections on all machines within ${formatDuration(withinMs)}\n`
     : `${name}: already ${state}\n`;

@@ -20,6 +20,7 @@ import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
 import { formatTable } from "../terminal/table.ts";
 import { parseNameArgument } from "../terminal/target.ts";
+import { formatUnconfirmed } from "../../format/unconfirmed.ts";
 
 type Bounded = Pick<NamespaceView, "name" | "quota" | "use">;
 type Parent = Command<[], {}, ReturnType<Program["opts"]>>;
@@ -164,10 +165,11 @@ function usageNotes({ name, quota = {}, use }: Bounded): readonly string[] {
   ].filter((note) => note !== false);
 }
 
-function unreachableNotes({ unreachable = [], withinMs }: NamespaceChange): readonly string[] {
-  if (unreachable.length === 0) return [];
+function unreachableNotes({ withinMs, ...change }: NamespaceChange): readonly string[] {
+  const unconfirmed = formatUnconfirmed(change);
+  if (unconfirmed === "") return [];
   return [
-    `could not notify ${unreachable.join(", ")}; a machine applies the change within ${formatDuration(withinMs)} after it is back`,
+    `could not notify ${unconfirmed}; a machine applies the change within ${formatDuration(withinMs)} after it is back`,
   ];
 }
 

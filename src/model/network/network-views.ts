@@ -113,6 +113,8 @@ export interface NamespaceChange extends Pick<NamespaceView, "quota" | "use"> {
    * For a quota change: the nodes that have not confirmed the new quota. All other nodes already enforce it.
    */
   readonly unreachable?: readonly string[];
+  /** With partial views, the share of the fleet that confirmed, from 0 to 1. `unreachable` may then omit nodes. */
+  readonly confirmedShare?: number;
   /** The time within which every reachable node applies the change. */
   readonly withinMs: number;
 }

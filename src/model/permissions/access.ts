@@ -39,6 +39,8 @@ export interface AccessChange {
   readonly token?: string;
   /** Names of the nodes that have not confirmed the change. All other nodes already enforce it. */
   readonly unreachable: readonly string[];
+  /** With partial views, the share of the fleet that confirmed, from 0 to 1. `unreachable` may then omit nodes. */
+  readonly confirmedShare?: number;
   /** The nodes in `unreachable` enforce the change within this time after they become reachable again. */
   readonly withinMs: number;
 }

@@ -4,7 +4,7 @@
  * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteResponse } from "../../api/writes.ts";
-import { fleetOf, supportsProtocol, outdatedNodeNames } from "../../core/cohort/fleet.ts";
+import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
@@ -16,7 +16,7 @@ import type { Charter, CharterDeclaration } from "../../model/cohort/charter.ts"
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { protocolOfSpec, historyChainSince } from "../../model/fleet/protocol.ts";
+import { historyChainSince, isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
@@ -45,10 +45,11 @@ import {
 } from "./bootstrap-messages.ts";
 import { mayWaitForMachine } from "./fleet-growth.ts";
 import type { Groups } from "../cohorts/groups.ts";
-import type { WitnessPorts } from "./witnesses.ts";
+import { queriedMax, type WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
+import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
 
 export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
   readonly directory: Directory;
@@ -94,6 +95,7 @@ class BootstrapNode {
   readonly #driver: BootstrapDriver;
   readonly #result = Promise.withResolvers<Outcome<WriteResponse, Problem>>();
   #offerResults: OfferResults | undefined;
+  #members: OfferResults["members"] = [];
   #first: InitialPlacement | undefined;
   #initialState: InitialState | undefined;
   /**
@@ -170,10 +172,15 @@ class BootstrapNode {
   async #requestOffers(isAgain: boolean): Promise<void> {
     const { deployment, spec } = this.#request;
     const pendingOffers = isAgain ? undefined : this.#request.volunteers;
-    if (this.#ports.directory.isFull(spec.namespace)) return this.#object(namespaceFullProblem(spec));
+    const { directory, discovery } = this.#ports;
+    const isFull = discovery.isPartial
+      ? await directory.queryIsFull(spec.namespace)
+      : directory.isFull(spec.namespace);
+    if (isFull) return this.#object(namespaceFullProblem(spec));
     const offerResults = await (pendingOffers ?? requestOffers(this.#ports, deployment, spec, isAgain));
     const first = await initialPlacement(this.#ports, this.#request, offerResults);
     this.#offerResults = offerResults;
+    this.#members = discovery.isPartial ? offerResults.members : discovery.sample();
     this.#first = first;
     const nodes = this.#dependableFirst(
       this.#withoutLeaving(this.#withProtocolSupport(offerResults.respondents)),
@@ -184,7 +191,9 @@ class BootstrapNode {
       first.mayWait ||
       (await mayWaitForMachine(this.#ports.directory, spec, offerResults));
     const votersMax = votersTarget(nodes.length, spec.replicas);
-    this.#driver.feed({ kind: "volunteers", nodes, votersMax, isPlaceable });
+    // The lineage with more participants wins (rule F3), but a side that is cut off samples as many as the rest.
+    const participants = discovery.isIsolated ? nodes.slice(0, votersMax) : nodes;
+    this.#driver.feed({ kind: "volunteers", nodes: participants, votersMax, isPlaceable });
   }
 
   /**
@@ -194,7 +203,7 @@ class BootstrapNode {
   #withProtocolSupport(nodes: readonly NodeId[]): readonly NodeId[] {
     const { spec, left } = this.#request;
     const version = left === undefined ? protocolOfSpec(spec) : protocolOfState(left.state);
-    const behind = this.#ports.fleet().alive.filter((node) => !supportsProtocol(node, version));
+    const behind = this.#members.filter(({ meta }) => isBehind(meta.protocolVersions[1], version));
     return nodes.filter((node) => !behind.some(({ id }) => id === node));
   }
 
@@ -203,9 +212,7 @@ class BootstrapNode {
    * this bootstrap, so it may be gone before the cohort can replace it as a voter.
    */
   #withoutLeaving(nodes: readonly NodeId[]): readonly NodeId[] {
-    const leaving = this.#ports.membership
-      .allKnownMembers()
-      .filter(({ meta }) => meta.condition === "leaving");
+    const leaving = this.#members.filter(({ meta }) => meta.condition === "leaving");
     const withoutLeaving = nodes.filter((node) => !leaving.some(({ id }) => id === node));
     return withoutLeaving.length > 0 ? withoutLeaving : nodes;
   }
@@ -213,12 +220,7 @@ class BootstrapNode {
   /** Moves unreliable nodes to the end, followed by outbound-only nodes, whose votes depend on their relays. */
   #dependableFirst(nodes: readonly NodeId[]): readonly NodeId[] {
     const ranks = new Map(
-      this.#ports
-        .fleet()
-        .alive.map((one) => [
-          one.id,
-          2 * Number(one.isOutboundOnly === true) + Number(one.isUnreliable === true),
-        ]),
+      this.#members.map(({ id, meta }) => [id, 2 * Number(meta.relays !== undefined) + Number(isUnreliable(meta.outages))]),
     );
     return nodes.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
   }
@@ -299,22 +301,25 @@ class BootstrapNode {
     return { deployment, templateHash, desired: spec.replicas, changed: true, epoch, index: 1, notes };
   }
 
-  #refuse(obstacle: BootstrapFailure): void {
+  async #refuse(obstacle: BootstrapFailure): Promise<void> {
     this.#driver.close();
     const { directoryError } = this.#driver;
     if (obstacle.kind === "unanswered" && directoryError !== undefined)
       return this.#result.reject(directoryError);
-    this.#result.resolve(refused(this.#problemOf(obstacle)));
+    this.#result.resolve(refused(await this.#problemOf(obstacle)));
   }
 
-  #problemOf(obstacle: BootstrapFailure): Problem {
+  async #problemOf(obstacle: BootstrapFailure): Promise<Problem> {
     if (obstacle.kind === "objection") return defined(this.#objection, "an objection");
-    if (obstacle.kind === "unwitnessed")
+    if (obstacle.kind === "unwitnessed") {
+      const { spec, deployment } = this.#request;
+      if (obstacle.silent.includes(deployment)) return unreachableDirectory;
       return unwitnessedProblem(
-        this.#request.spec,
+        spec,
         obstacle.silent,
-        this.#ports.membership.allKnownMembers(),
+        (await this.#ports.discovery.nearest(deployment, queriedMax)) ?? [],
       );
+    }
     if (obstacle.kind === "nobody") return noResponseProblem(this.#request.spec, this.#offerResults?.failure);
     if (obstacle.kind !== "unplaceable") return bootstrapProblem(this.#request.spec, obstacle);
     return unplaceableProblem(this.#ports.policy, this.#request, defined(this.#offerResults, "volunteers"));

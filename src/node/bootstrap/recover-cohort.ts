@@ -28,12 +28,13 @@ import { recoveryCause, type NamingPorts } from "./recovery-messages.ts";
 import { recoverVolumes } from "./recover-volumes.ts";
 import { usesLeases } from "../../core/cohort/leader/leases.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 
 export interface RecoverCohortPorts extends BootstrapPorts, Pick<NamingPorts, "view"> {}
 
 /** Maximum number of live nodes to query, in addition to the voters. */
 const queriedMax = 256;
-const queryTimeoutMs = 1_500;
+export const gatherTimeoutMs = 1_500;
 
 export async function gatherSurvivingState(
   { peers, fleet, logger }: RecoverCohortPorts,
@@ -45,7 +46,7 @@ export async function gatherSurvivingState(
     queried.map(({ id }) => id),
     methods.remains,
     { deployment },
-    queryTimeoutMs,
+    gatherTimeoutMs,
   );
   const remains: NodeRemains[] = [];
   const silent: NodeId[] = [];
@@ -90,11 +91,15 @@ export async function recoverCohort(
     newest === undefined
       ? defined(declaredState(charter), "the spec in the directory record")
       : withRuns(stateIn(newest.state), charter, newest.node);
-  const volumes = await recoverVolumes(ports, withAdoptedReplicas(known, remains), left);
+  const named = {
+    ...ports,
+    view: await locatedView(ports, [...left.voters, ...remains.map(({ node }) => node)]),
+  };
+  const volumes = await recoverVolumes(named, withAdoptedReplicas(known, remains), left);
   if (!volumes.ok) return volumes;
   const { state, notes } = volumes.value;
   const { spec, templateHash, epoch, deployment } = state;
-  const cause = recoveryCause(ports, left);
+  const cause = recoveryCause(named, left);
   const outcome = await bootstrapCohort(ports, {
     ...{ deployment, spec, templateHash, epoch: epoch + 1, volunteers: undefined },
     ...{ requestId: "anew", mayWait: true, hasBegun: true, isOpen: true },

@@ -12,9 +12,10 @@ import { formatCopyTime, surveyCopies } from "../cohorts/copy-survey.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import { formatLastContact, type NamingPorts } from "./recovery-messages.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export async function recoverVolumes(
-  ports: NamingPorts & { readonly peers: Peers; readonly clock: Clock },
+  ports: NamingPorts & { readonly peers: Peers; readonly clock: Clock; readonly discovery: Discovery },
   known: CohortState,
   { remains, newest }: SurvivingState,
 ): Promise<Outcome<{ readonly state: CohortState; readonly notes: readonly string[] }, Problem>> {
@@ -24,10 +25,12 @@ export async function recoverVolumes(
     ...remains.map(({ node }) => node),
     ...known.copies.values().flatMap(({ current }) => current),
   ]);
-  const survivors = ports
-    .fleet()
-    .alive.map(({ id }) => id)
-    .filter((id) => listed.has(id));
+  const survivors = ports.discovery.isPartial
+    ? remains.map(({ node }) => node)
+    : ports
+        .fleet()
+        .alive.map(({ id }) => id)
+        .filter((id) => listed.has(id));
   const found = await surveyCopies(ports, known.deployment, survivors);
   if (!found.ok) return found;
   const { state, slots } = recoverCopies(

@@ -105,11 +105,12 @@ function copiesWarning(ports: NamingPorts, { declaration, voters }: Charter): st
   return `${contacts.join("")}. A recovery continues from the surviving copy of its volumes, and loses any later writes`;
 }
 
-function deadVoters({ fleet, view }: NamingPorts, { voters }: Charter): readonly string[] {
-  const { alive, suspect } = fleet();
-  const here = new Set([...alive, ...suspect].map(({ id }) => id));
-  return voters.filter((node) => !here.has(node)).map((node) => nodeNameOf(view, node));
+function deadVoters({ view }: NamingPorts, { voters }: Charter): readonly string[] {
+  return voters.filter((node) => !mayRespond(view, node)).map((node) => nodeNameOf(view, node));
 }
+
+export const isolatedNote =
+  "automatic recovery is suspended, because this machine reaches too little of the fleet and may be the one that is cut off";
 
 const failures = {
   founding: ["warn", "recovery after quorum loss has not succeeded yet"],

@@ -25,6 +25,7 @@ import type { Membership } from "../fleet/membership/membership.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { heldOf } from "../promises/lineage-handover.ts";
 import { gatherSurvivingState, readNewest, type RecoverCohortPorts } from "./recover-cohort.ts";
+import { gatherLocated } from "./gather-located.ts";
 
 export interface RecoveryQueryPorts extends RecoverCohortPorts {
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "releaseGroup" | "reportAgain">;
@@ -32,7 +33,7 @@ export interface RecoveryQueryPorts extends RecoverCohortPorts {
     readonly isLinked: (addresses: readonly string[]) => boolean;
     readonly probeGateways: () => void;
   };
-  readonly membership: Pick<Membership, "allKnownMembers" | "isSettled">;
+  readonly membership: Pick<Membership, "isSettled">;
   readonly transport: Pick<Transport, "addresses">;
 }
 
@@ -94,10 +95,10 @@ export async function runRecoveryQuery(
       return { kind };
     case "check-link": {
       const own = machineHosts(ports.transport.addresses());
-      return { kind, isLinked: ports.machineNetwork.isLinked(own) };
+      return { kind, isLinked: ports.machineNetwork.isLinked(own) && !ports.discovery.isIsolated };
     }
     case "gather":
-      return gatherSurvivingState(ports, request);
+      return (ports.discovery.isPartial ? gatherLocated : gatherSurvivingState)(ports, request);
     case "read":
       return readNewest(request);
     default:

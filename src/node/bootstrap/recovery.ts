@@ -27,7 +27,8 @@ import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
 import { runRecoveryQuery, queryTimeoutMs, type RecoveryQueryPorts } from "./recovery-queries.ts";
-import { logRecovery, refusalProblem } from "./recovery-messages.ts";
+import { isolatedNote, logRecovery, refusalProblem } from "./recovery-messages.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 
 export type RecoveryPorts = RecoveryQueryPorts & HoldingsPorts & LateBootstrapPorts;
 
@@ -47,6 +48,8 @@ export class Recovery {
   constructor(ports: RecoveryPorts, { recoverAfterMs }: { readonly recoverAfterMs: number | undefined }) {
     this.#ports = ports;
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
+    ports.discovery.serve(methods.remains, ({ newest, held }) => newest !== undefined || held.length > 0);
+    ports.discovery.serve(methods.cohortOf, ({ group }) => group !== undefined);
   }
 
   start(): void {
@@ -129,9 +132,15 @@ export class Recovery {
         return machineNetwork.probeGateways();
       case "may-lead":
         return reply(this.#elected, effect.request, effect.mayLead);
-      case "refuse":
-        return reply(this.#userRequests, effect.request, refused(refusalProblem(this.#ports, effect)));
+      case "refuse": {
+        const refusal = locatedView(this.#ports, effect.charter.voters).then((view) =>
+          refused(refusalProblem({ ...this.#ports, view }, effect)),
+        );
+        return reply(this.#userRequests, effect.request, refusal);
+      }
       case "event":
+        if (effect.event.kind === "unlinked" && this.#ports.discovery.isIsolated)
+          return logger.warn(isolatedNote);
         return logRecovery(logger, effect.event);
       default:
         return unreachable(effect);

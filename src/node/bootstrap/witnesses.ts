@@ -6,9 +6,9 @@
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
+import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 
 export interface WitnessPorts {
   readonly peers: Peers;
@@ -20,15 +20,16 @@ const responseTimeoutMs = 400;
  * Maximum number of nodes to query. A newly joined machine cannot rule out that a deployment exists, so the
  * number is large enough to include older machines even after many were added.
  */
-const queriedMax = 256;
+export const queriedMax = 256;
 
-/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. Rejects if the lookup fails. */
+/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. If the witnesses cannot be determined, the deployment's ID stands for them as a silent node. */
 export async function queryWitnesses(
   { peers, discovery }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly WitnessResponse[]> {
   const queried = await discovery.nearest(deployment, queriedMax);
-  if (queried === undefined) throw unreachableDirectory();
+  const undetermined = [{ node: deployment, kind: "silent" }] as const;
+  if (queried === undefined) return undetermined;
   const responses = queried.map(async ({ id: node }): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
@@ -38,5 +39,13 @@ export async function queryWitnesses(
       return { node, kind: "silent" };
     }
   });
-  return Promise.all(responses);
+  const near = await Promise.all(responses);
+  const older = near.filter(({ kind }) => kind !== "new").length;
+  if (!discovery.isPartial || older >= Math.min(near.length, bootstrapDefaults.witnesses)) return near;
+  // New machines have pushed the witnesses out of the lookup's range, so every node must respond.
+  const all = await discovery.query(methods.cohortOf, { deployment }).catch(() => undefined);
+  if (all === undefined || all.silent > 0 || all.coverage < 1) return undetermined;
+  return all.rows.flatMap(({ member, response: { group } }) =>
+    group === undefined ? [] : { node: member.id, kind: "cohort" as const, group },
+  );
 }

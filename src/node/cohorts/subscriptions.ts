@@ -77,7 +77,7 @@ export class CohortSubscriptions {
 }
 
 /** Includes the nodes of broken promises, whose replicas must be stopped if they return. */
-function nodesOf({ promises, homes, copies }: CohortState): readonly NodeId[] {
+export function nodesOf({ promises, homes, copies }: CohortState): readonly NodeId[] {
   const slots = [...copies.values()];
   const named = [...promises.values(), ...slots.flatMap(({ outdated }) => outdated)].map(({ node }) => node);
   const withCopies = slots.flatMap(({ current, secondary = [], moveTo = [] }) =>

@@ -10,8 +10,6 @@ import type {
   ConfigKey,
 } from "../../api/configs.ts";
 import type { WriteOptions } from "../../api/writes.ts";
-import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
-import type { Members } from "../../core/cohort/messages.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import {
   configBytesMax,
@@ -47,11 +45,12 @@ import type { ConfigDelivery } from "./config-delivery.ts";
 import { copyFrom, type ConfigRepository, type StoredConfigVersion } from "./config-repository.ts";
 import { copiesProblem } from "./initial-copies.ts";
 import { reservedProblem } from "./reserved-configs.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export interface ConfigRequestsPorts {
   readonly repository: ConfigRepository;
   readonly clock: Clock;
-  readonly fleet: () => Members;
+  readonly discovery: Discovery;
   readonly deployments: Pick<DeploymentRequests, "list" | "listAwaitingLeaders">;
   readonly delivery: ConfigDelivery;
   readonly promisesOn: PromisesOn;
@@ -178,8 +177,8 @@ export class ConfigRequests implements ConfigsApi {
     again: boolean,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
-    const { repository, clock, deployments, delivery, fleet } = this.#ports;
-    const behind = outdatedNodeNames(fleetOf(fleet()), protocolOfCopies([newContent]));
+    const { repository, clock, deployments, delivery, discovery } = this.#ports;
+    const behind = discovery.behind(protocolOfCopies([newContent]));
     if (behind.length > 0) {
       const problem = behindProblem(behind);
       return refused({

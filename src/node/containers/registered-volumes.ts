@@ -14,12 +14,11 @@ import type {
 } from "../../ports/volume-store.ts";
 import { DataLocations, type DataLocationsPorts } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
-import { ImageOwners, type ImageOwnersPorts } from "../fleet/directory/image-owners.ts";
+import { ImageOwners } from "../fleet/directory/image-owners.ts";
 import { VolumeHomes, type VolumeHomesPorts } from "../fleet/directory/volume-homes.ts";
 
 export interface DataPorts extends DataLocationsPorts, Omit<VolumeHomesPorts, "imageOwners"> {
   readonly directory: Directory;
-  readonly membership: VolumeHomesPorts["membership"] & ImageOwnersPorts["membership"];
   /** The local volume store. */
   readonly volumes: VolumeStore;
 }

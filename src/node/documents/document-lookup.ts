@@ -7,6 +7,7 @@ import type { DocumentKey } from "../../model/storage/document.ts";
 import { deploymentIdOf, documentCohortName } from "../../wire/encoding/digest.ts";
 import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
 import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
@@ -22,7 +23,8 @@ export function documentIdOf({ namespace, name }: DocumentKey): DeploymentId {
   return deploymentIdOf(namespace, documentCohortName(name));
 }
 
-export function voterNamesOf({ view }: DocumentsPorts, { voters }: Charter): readonly string[] {
+export async function voterNamesOf(ports: DocumentsPorts, { voters }: Charter): Promise<readonly string[]> {
+  const view = await locatedView(ports, voters);
   return voters.map((node) => nodeNameOf(view, node)).toSorted();
 }
 

@@ -11,14 +11,14 @@ import { methods } from "../../wire/rpc/methods.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
-import { mayRespond, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
+import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
 
-export interface DocumentMembersPorts {
+export interface DocumentMembersPorts extends LocatingPorts {
   readonly clock: Clock;
   readonly peers: Peers;
   readonly groups: Groups;
-  readonly view: FleetView;
 }
 
 type Request = v.InferOutput<typeof methods.readDocuments.request>;
@@ -65,7 +65,8 @@ export async function readFromCohort(
   charter: Charter,
   part: Part,
 ): Promise<MemberRead | undefined> {
-  const { peers, view } = ports;
+  const { peers } = ports;
+  const view = await locatedView(ports, charter.voters);
   const call = async (node: NodeId, timeoutMs: number, isStale = false) => {
     const request = { group: charter.group, part, isStale };
     const response = await peers.call(node, methods.readDocuments, request, timeoutMs).catch(failedCall);

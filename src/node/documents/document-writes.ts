@@ -31,10 +31,10 @@ import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from 
 import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
-import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import { behindProblem, documentsSince } from "../../model/fleet/protocol.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import { lookUp } from "../requests/deployments/look-up.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 
 type Written = Outcome<Pick<WriteResponse, "changed">, Problem>;
 
@@ -54,7 +54,7 @@ export class DocumentWrites {
 
   async put(stored: DocumentSpec, options: DocumentWriteOptions): ReturnType<DocumentsApi["put"]> {
     const spec = cohortSpecOf(stored, documentCohortName(stored.name));
-    const behind = outdatedNodeNames(fleetOf(this.#ports.fleet()), documentsSince);
+    const behind = this.#ports.discovery.behind(documentsSince);
     if (behind.length > 0) return refused(behindProblem(behind));
     const { ifMatch, createOnly = false } = options;
     const documentDigest = digestIn(ifMatch);
@@ -100,9 +100,11 @@ export class DocumentWrites {
 
   /** Returns whether no live node has the content, so that the cohort cannot be recovered. */
   async #isLost(charter: Charter): Promise<boolean> {
+    if (charter.declaration !== undefined) return false;
+    const view = await locatedView(this.#ports, charter.voters);
     return (
-      charter.declaration === undefined &&
-      !charter.voters.some((node) => mayRespond(this.#ports.view, node)) &&
+      view.failed.length === 0 &&
+      !charter.voters.some((node) => mayRespond(view, node)) &&
       (await readFromCohort(this.#ports, charter, "metadata")) === undefined
     );
   }
@@ -161,7 +163,7 @@ export class DocumentWrites {
     const response = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
-    if (!response.ok) return refused(unconfirmedWrite(key, voterNamesOf(this.#ports, charter)));
+    if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, charter)));
     const written = response.value;
     if (written.ok) return written;
     const { code } = written.error;

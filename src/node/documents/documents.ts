@@ -13,7 +13,6 @@ import {
   type DocumentSpec,
   type DocumentView,
 } from "../../model/storage/document.ts";
-import { noSteward } from "../cohorts/routing/no-steward.ts";
 import { livingCharter, lookUp } from "../requests/deployments/look-up.ts";
 import { lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort, serveDocumentReads, type MemberRead, type Part } from "./document-members.ts";
@@ -21,6 +20,7 @@ import { damagedDocument, noDocument, unavailableDocument } from "./document-mes
 import { DocumentWrites } from "./document-writes.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { indexCheck, listedCharter } from "../requests/deployments/complete-list.ts";
+import { noLeader } from "../requests/deployments/no-leader.ts";
 
 /** Each lookup can return a record of 128 KiB, and the transport drops messages when its queue is full. */
 const listConcurrency = 16;
@@ -95,9 +95,7 @@ export class Documents implements DocumentsApi {
     const living = await livingCharter(this.#ports, key);
     if (!living.ok) return living;
     const read = await this.#read(living.value, "versions");
-    return read === undefined
-      ? refused(noSteward(living.value, this.#ports.view, new Map()))
-      : ok(read.versions ?? []);
+    return read === undefined ? refused(await noLeader(this.#ports, living.value)) : ok(read.versions ?? []);
   }
 
   async #stored(key: DocumentKey): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
@@ -106,7 +104,8 @@ export class Documents implements DocumentsApi {
     const charter = found.value;
     if (charter?.deleted !== false) return refused(noDocument(key));
     const read = await this.#read(charter, "content");
-    if (read === undefined) return refused(unavailableDocument(key, voterNamesOf(this.#ports, charter)));
+    if (read === undefined)
+      return refused(unavailableDocument(key, await voterNamesOf(this.#ports, charter)));
     if (read.isDeleted) return refused(noDocument(key));
     const { document } = read;
     return document === undefined ? refused(damagedDocument(key)) : ok({ ...read, document });

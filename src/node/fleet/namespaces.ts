@@ -28,6 +28,8 @@ import { KnownEntries } from "./directory/known-entries.ts";
 import type { Membership } from "./membership/membership.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
+import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
+import { inBatches } from "./directory/forwarder.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const propagationMs = 10_000;
@@ -57,8 +59,15 @@ export interface NamespacesPorts extends PersistedRecordPorts {
 
 type Known = KnownEntries<NamespaceEntry>;
 
+/** With a partial view, a `FleetRecord` spreads and stores the entries, so that no node polls the directory. */
+export function namespacesRecord(ports: FleetRecordPorts): FleetRecord<"namespaces"> | undefined {
+  const options = { kind: "namespaces", subject: "the fleet's namespaces" } as const;
+  return ports.discovery.isPartial ? new FleetRecord(ports, options) : undefined;
+}
+
 export class Namespaces implements NamespacesApi {
   readonly #ports: NamespacesPorts;
+  readonly #fleetRecord: FleetRecord<"namespaces"> | undefined;
   readonly #record: PersistedRecord<KnownNamespaces>;
   /**
    * The namespace entries. Undefined until this or an earlier agent run has received the directory record.
@@ -73,8 +82,10 @@ export class Namespaces implements NamespacesApi {
   #cancel = (): void => {};
   #isClosed = false;
 
-  constructor(ports: NamespacesPorts) {
+  constructor(ports: NamespacesPorts, fleetRecord?: FleetRecord<"namespaces">) {
     this.#ports = ports;
+    this.#fleetRecord = fleetRecord;
+    fleetRecord?.listen(() => this.#merge(fleetRecord.entries));
     this.#record = new PersistedRecord(ports, {
       key: "known-namespaces",
       schema: knownNamespacesSchema,
@@ -91,6 +102,7 @@ export class Namespaces implements NamespacesApi {
     const { directory } = this.#ports;
     const remembered = await this.#record.read();
     if (remembered !== undefined) this.#merge(namespacesIn(remembered));
+    if (this.#fleetRecord !== undefined) await this.#fleetRecord.start();
     directory.listen(namespacesRef.key, () => {
       if (this.#known !== undefined) this.#learn(directory.heldEntries(namespacesRef));
     });
@@ -100,6 +112,7 @@ export class Namespaces implements NamespacesApi {
   close(): void {
     this.#isClosed = true;
     this.#record.close();
+    this.#fleetRecord?.close();
     this.#cancel();
   }
 
@@ -119,6 +132,7 @@ export class Namespaces implements NamespacesApi {
    */
   async has(namespace: string): Promise<boolean> {
     if (this.#knows(namespace)) return true;
+    if (this.#fleetRecord?.hasCaughtUp === true) return false;
     if (this.#known === undefined || this.#ports.clock.now() >= this.#readAt + negativeCacheMs)
       await this.#read().catch((error: unknown) => {
         if (this.#known === undefined) throw error;
@@ -169,7 +183,7 @@ export class Namespaces implements NamespacesApi {
       };
     // Do not await the publication: the entry is sent to the directory nodes before the deployment's record
     // anyway, and is stored on this node's disk.
-    this.#publish(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
+    this.#change(toggled(firstEntryOf(namespace))).catch((error: unknown) => {
       this.#ports.logger.warn("failed to record a namespace in the fleet's directory", {
         namespace,
         error: String(error),
@@ -182,15 +196,17 @@ export class Namespaces implements NamespacesApi {
     await this.#read();
     const { directory, groups } = this.#ports;
     const own = (await groups.allCreated()).map(({ charter }) => charter);
-    const views = await Promise.all(
-      (this.#known?.all ?? []).map(async ({ name, isOpen }) => {
+    const views = await inBatches(
+      { isPartial: this.#fleetRecord !== undefined },
+      this.#known?.all ?? [],
+      async ({ name, isOpen }) => {
         const { entries } = await directory.get(indexRefOf(name));
         // Merge the directory's index with the records of this node's cohorts, because either may lag: a new
         // deployment reaches the directory late, and a cohort member keeps its record for a while after a
         // deletion.
         const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
         return { name, isOpen, deployments: presentIn([...entries, ...here]) };
-      }),
+      },
     );
     // Hide closed namespaces without deployments, which behave like nonexistent ones.
     return views.filter(({ isOpen, deployments }) => isOpen || deployments > 0);
@@ -198,16 +214,23 @@ export class Namespaces implements NamespacesApi {
 
   async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
     await this.#read();
+    let confirmations: Confirmations | undefined;
     for (let attempt = 0; attempt < attemptsMax; attempt++) {
       const entry = this.#known?.get(namespace);
       if (entry === undefined) return refused(await this.#unknown(namespace));
       if (entry.isOpen === isOpen) {
         const colliding = isOpen ? [] : this.#colliding(namespace);
-        const response = { name: namespace, isOpen, changed: attempt > 0, withinMs: propagationMs };
+        const response = {
+          name: namespace,
+          isOpen,
+          changed: attempt > 0,
+          withinMs: propagationMs,
+          ...confirmations,
+        };
         return ok(colliding.length === 0 ? response : { ...response, alike: colliding });
       }
       // A concurrent change may win, so the next iteration checks the result.
-      await this.#publish(toggled(entry));
+      confirmations = await this.#change(toggled(entry));
     }
     return refused({
       code: "conflict",
@@ -241,6 +264,10 @@ export class Namespaces implements NamespacesApi {
     };
   }
 
+  async #change(entry: NamespaceEntry): Promise<Confirmations | undefined> {
+    return (await Promise.all([this.#publish(entry), this.#fleetRecord?.broadcast([entry])]))[1];
+  }
+
   async #publish(entry: NamespaceEntry): Promise<void> {
     const entered = this.#ports.directory.put(namespacesRef, entry);
     this.#learn([entry]);
@@ -263,6 +290,7 @@ export class Namespaces implements NamespacesApi {
 
   #learn(found: readonly NamespaceEntry[]): void {
     this.#merge(found);
+    if (this.#fleetRecord !== undefined) return this.#fleetRecord.merge(found);
     this.#record.saveInBackground(() => this.#known && [...this.#known.all]);
   }
 
@@ -303,10 +331,11 @@ export class Namespaces implements NamespacesApi {
     }
     const held = directory.heldEntries(namespacesRef);
     const directoryNodes = directory.directoryNodesOf(namespacesRef.key);
-    if (held.length > 0 && directoryNodes.includes(peers.self)) {
+    if ((held.length > 0 || this.#fleetRecord !== undefined) && directoryNodes.includes(peers.self)) {
       await this.#compare(held);
       return pollIntervalMs;
     }
+    if (this.#fleetRecord !== undefined) return pollIntervalMs;
     const directoryNode = directoryNodes[Number.parseInt(peers.self.slice(0, 8), 16) % directoryNodes.length];
     const news = await this.#fetchChanges(directoryNode, this.#known);
     if (news === undefined) await this.#read();

@@ -2,8 +2,6 @@
  * Namespace quotas. All quotas are in one record that is replicated to every node, so a node needs no RPC to
  * learn that a namespace has no quota.
  */
-import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
-import type { Members } from "../../core/cohort/messages.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { behindProblem, wildcardQuotaSince } from "../../model/fleet/protocol.ts";
@@ -15,18 +13,15 @@ import {
   type NamedQuota,
   type Quota,
 } from "../../model/quota/quota.ts";
-import { FleetRecord, type FleetRecordPorts } from "./directory/fleet-record.ts";
+import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
 import type { Namespaces } from "./namespaces.ts";
 
 export interface QuotasPorts extends FleetRecordPorts {
   readonly namespaces: Pick<Namespaces, "admit">;
-  readonly fleet: () => Members;
 }
 
-export interface QuotaWriteResult {
+export interface QuotaWriteResult extends Confirmations {
   readonly changed: boolean;
-  /** Names of the machines that have not confirmed the change. */
-  readonly unreachable: readonly string[];
 }
 
 export class Quotas {
@@ -75,10 +70,7 @@ export class Quotas {
     const record = this.#record;
     const problem = record.unsettled();
     if (problem !== undefined) return refused(problem);
-    const behind =
-      quota.wildcards === undefined
-        ? []
-        : outdatedNodeNames(fleetOf(this.#ports.fleet()), wildcardQuotaSince);
+    const behind = quota.wildcards === undefined ? [] : this.#ports.discovery.behind(wildcardQuotaSince);
     if (behind.length > 0) return refused(behindProblem(behind));
     await record.read();
     const known = record.get(name);
@@ -86,9 +78,9 @@ export class Quotas {
     const objection = known === undefined ? await this.#admit(name) : undefined;
     if (objection !== undefined) return refused(objection);
     const atMs = Math.max(Math.floor(this.#ports.clock.wallMs()), (known?.atMs ?? 0) + 1);
-    const unreachable = await record.broadcast([{ name, atMs, quota }]);
+    const confirmations = await record.broadcast([{ name, atMs, quota }]);
     if (isSameQuota(record.get(name)?.quota ?? {}, quota))
-      return ok({ changed: !isSameQuota(known?.quota ?? {}, quota), unreachable });
+      return ok({ changed: !isSameQuota(known?.quota ?? {}, quota), ...confirmations });
     return refused({
       code: "conflict",
       message: `the quota of ${name} was changed on another machine at the same time, and that change took precedence`,

@@ -28,13 +28,15 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/routing/steward-route.ts";
-import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
+import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-messages.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
+import { inBatches } from "../fleet/directory/forwarder.ts";
 
 export interface StoreRoutePorts extends BootstrapPorts {
   readonly view: FleetView;
@@ -79,7 +81,7 @@ export class StoreRoute {
     for (const { charter } of await groups.allCreated())
       if (isStore(charter) && isWanted(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
-    const lookups = await Promise.all([...ids].map(async (id) => this.#lookUp(id)));
+    const lookups = await inBatches(this.#ports.discovery, [...ids], async (id) => this.#lookUp(id));
     return lookups
       .flatMap(({ charter }) => (charter === undefined || charter.deleted ? [] : [charter]))
       .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
@@ -195,7 +197,7 @@ export class StoreRoute {
     charter: Charter,
     request: { readonly requestId: string; readonly change: StoreChange },
   ): Promise<Outcome<ValueWritten, Problem>> {
-    const { peers, view } = this.#ports;
+    const { peers } = this.#ports;
     let mayBeDone = false;
     const sendWrite = async (
       node: NodeId,
@@ -225,11 +227,14 @@ export class StoreRoute {
         message: `the store ${charter.namespace}/${storeKeyOf(charter).name} was deleted or moved to other nodes during the request`,
         next: "try again",
       });
-    return refused(noResponseProblem(charter, view, "write", mayBeDone));
+    return refused(
+      noResponseProblem(charter, await locatedView(this.#ports, charter.voters), "write", mayBeDone),
+    );
   }
 
   async read(charter: Charter, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
-    const { peers, clock, view } = this.#ports;
+    const { peers, clock } = this.#ports;
+    const view = await locatedView(this.#ports, charter.voters);
     const sendRead = async (node: NodeId, timeoutMs: number, ofMember = false) => {
       const request = { group: charter.group, ...selection, isStale: ofMember };
       const response = await peers.call(node, methods.readStore, request, timeoutMs).catch(failedCall);
@@ -246,7 +251,7 @@ export class StoreRoute {
       if (response.ok) return toOutcome(response.value);
     }
     const pending = isStale
-      ? this.#members(charter).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
+      ? this.#members(charter, view).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
       : [];
     const [newest] = (await Promise.all(pending))
       .flatMap((response) => (response.kind === "done" ? [response.value] : []))
@@ -258,11 +263,11 @@ export class StoreRoute {
    * Returns the nodes that may have the store's Raft log and are not known to be dead. The directory record
    * does not list learners, so a few other nodes are included if there is only one voter.
    */
-  #members({ voters }: Charter): readonly NodeId[] {
+  #members({ voters }: Charter, view: FleetView): readonly NodeId[] {
     const { alive, suspect } = this.#ports.fleet();
     const up = [...alive, ...suspect].map(({ id }) => id);
     const others = voters.length === 1 ? up.slice(0, followersMax) : [];
-    return [...new Set([this.#ports.peers.self, ...voters.filter((id) => up.includes(id)), ...others])];
+    return [...new Set([this.#ports.peers.self, ...voters.filter((id) => mayRespond(view, id)), ...others])];
   }
 }
 

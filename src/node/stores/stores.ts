@@ -27,6 +27,7 @@ import { StoreRoute, type Selection, type StoreRoutePorts } from "./store-route.
 import { noCopy, noValue, noResponseProblem, unsealable } from "./store-messages.ts";
 import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
 import { advise } from "../../model/problems/advice-text.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "recoverManually"> };
@@ -85,7 +86,7 @@ export class Stores implements StoresApi {
     this.route.write(store, { kind: "remove", key, ...conditions }, options);
 
   readonly delete: StoresApi["delete"] = async (store, { requestId }) => {
-    const { peers, view } = this.#ports;
+    const { peers } = this.#ports;
     const charter = await this.route.charterOf(store);
     if (!charter.ok) return charter;
     if (store.name === csiStoreName) {
@@ -103,7 +104,14 @@ export class Stores implements StoresApi {
       requestChange(peers, node, request, timeoutMs),
     );
     if (!response.ok)
-      return refused(noResponseProblem(charter.value, view, "write", response.error.mayBeDone));
+      return refused(
+        noResponseProblem(
+          charter.value,
+          await locatedView(this.#ports, charter.value.voters),
+          "write",
+          response.error.mayBeDone,
+        ),
+      );
     return response.value.ok ? ok({ changed: response.value.value.changed }) : response.value;
   };
 
@@ -113,7 +121,7 @@ export class Stores implements StoresApi {
     // Require a node that still has the store's values, because the directory record alone would recreate an
     // empty store (invariant V8 in docs/internals/protocols/stores.md).
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
-      return refused(noCopy(lost.value, this.#ports.view));
+      return refused(noCopy(lost.value, await locatedView(this.#ports, lost.value.voters)));
     const created = await this.route.creations.run(lost.value.deployment, async () =>
       this.#ports.recovery.recoverManually(lost.value, lostAreOff),
     );
@@ -154,7 +162,8 @@ export class Stores implements StoresApi {
   }
 
   async #viewOf(charter: Charter): Promise<StoreView> {
-    const voters = charter.voters.map((id) => nodeNameOf(this.#ports.view, id)).toSorted();
+    const view = await locatedView(this.#ports, charter.voters);
+    const voters = charter.voters.map((id) => nodeNameOf(view, id)).toSorted();
     const found = await this.route.read(charter, { withContents: false }, true);
     if (!found.ok) return { ...storeKeyOf(charter), voters };
     const { state, freshness } = found.value;

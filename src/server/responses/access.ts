@@ -26,6 +26,15 @@ const access: Checked<AccessView> = v.strictObject({
   takenBack: names("Names whose access has been revoked."),
 });
 
+export const confirmedShare = v.exactOptional(
+  v.pipe(
+    v.number(),
+    v.description(
+      "With partial views, the share of the fleet that confirmed, from 0 to 1. `unreachable` may then omit machines.",
+    ),
+  ),
+);
+
 const accessChange: Checked<AccessChange> = v.strictObject({
   name: v.string(),
   grant: v.exactOptional(
@@ -37,6 +46,7 @@ const accessChange: Checked<AccessChange> = v.strictObject({
   ),
   changed: v.pipe(v.boolean(), v.description("False if the request changed nothing.")),
   unreachable: names("Machines that have not confirmed the change. All others already enforce it."),
+  confirmedShare,
   withinMs: v.pipe(
     count,
     v.description("Time within which those machines enforce the change once they are reachable again."),

@@ -43,7 +43,7 @@ import {
 import { nodeUsageViewOf } from "../../wire/views/usage.ts";
 import { watchedDeploymentOf } from "../../wire/views/watch.ts";
 import { prerequisitesSchema, specSchema } from "../requests/request-schemas.ts";
-import { accessResponses } from "./access.ts";
+import { accessResponses, confirmedShare } from "./access.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quotas.ts";
 import { portSchema } from "../requests/template-body.ts";
 import { problemSchema } from "./deployment-problems.ts";
@@ -352,6 +352,7 @@ export const responses = {
       withinMs: described(count, "Time within which every reachable machine enforces the change."),
       ...quotaAndUse,
       unreachable: exactOptional(described(texts, "Machines that have not confirmed the quota.")),
+      confirmedShare,
     }),
   ),
   quotaOrder: quotaOrderSchema,

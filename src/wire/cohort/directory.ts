@@ -60,6 +60,7 @@ export function forwardMethodsOf<Kind extends string, Record>(
       request: record,
       response: v.object({ record, isCertain: v.boolean() }),
     },
+    isFull: { name: "directory.is-full", request: nameSchema, response: v.boolean() },
     unclaim: { name: "directory.unclaim", request: record, response: v.object({}) },
   };
 }

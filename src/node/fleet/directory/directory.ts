@@ -40,7 +40,7 @@ import {
   recordsOf,
   storeIndexRefOf,
 } from "./charter-records.ts";
-import { forward, forwarded, routeTo, type ForwarderPorts } from "./forwarder.ts";
+import { forward, forwarded, inBatches, routeTo, type ForwarderPorts } from "./forwarder.ts";
 import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";
 import { migrateRows } from "./legacy/rows.ts";
@@ -68,7 +68,9 @@ export interface DirectoryPorts extends ForwarderPorts {
  */
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
-const handOversAtOnce = 16;
+const subscribeDelayMs = 50;
+/** With a partial view, the maximum length of a list that spans all namespaces. */
+const listedMax = 25_000;
 
 /** The nodes behind a read. They decide whether an empty result proves that there is no record. */
 export interface Witnessed {
@@ -115,6 +117,7 @@ export class Directory {
   #leewayMs = 0;
   /** Set while a hand-over of misplaced records is scheduled or running. */
   #cancelHandOver: (() => void) | undefined;
+  #cancelSubscribe: (() => void) | undefined;
   #leafSet = "";
   #isClosed = false;
 
@@ -146,6 +149,7 @@ export class Directory {
   close(): void {
     this.#isClosed = true;
     this.#cancelHandOver?.();
+    this.#cancelSubscribe?.();
     this.#lane.close();
   }
 
@@ -155,8 +159,25 @@ export class Directory {
 
   leafSetChanged(leafSet: readonly MemberRecord[]): void {
     const live = leafSet.filter(isUp).map(({ id }) => id);
-    if (live.join() !== this.#leafSet) this.liveChanged(live);
+    if (live.join() === this.#leafSet) return;
     this.#leafSet = live.join();
+    this.#lane.feedWith(() => {
+      this.#subscribeToVoters();
+      return { kind: "members-changed", live };
+    });
+  }
+
+  /** A directory node recovers a cohort that has lost all voters, so it must learn of their deaths. */
+  #subscribeToVoters(): void {
+    const { discovery, clock } = this.#ports;
+    if (!discovery.isPartial || this.#isClosed) return;
+    this.#cancelSubscribe ??= clock.at(clock.now() + subscribeDelayMs, () => {
+      this.#cancelSubscribe = undefined;
+      discovery.subscribe(
+        "directory",
+        new Set(this.guarded().flatMap(({ deleted, voters }) => (deleted ? [] : voters))),
+      );
+    });
   }
 
   receive(from: NodeId, payload: Uint8Array): void {
@@ -240,6 +261,16 @@ export class Directory {
   isFull(namespace: string): boolean {
     const entries = this.heldEntries(indexRefOf(namespace));
     return entries.length >= entriesMax * 0.9 && idsIn(entries).length >= entriesMax * 0.9;
+  }
+
+  /** Runs `isFull` on a directory node of the index. Only for partial views. */
+  async queryIsFull(namespace: string): Promise<boolean> {
+    return forward(
+      this.#ports,
+      await routeTo(this.#ports, indexRefOf(namespace).key),
+      forwarded.isFull,
+      namespace,
+    );
   }
 
   async charterOf(deployment: DeploymentId): Promise<Charter | undefined> {
@@ -345,7 +376,19 @@ export class Directory {
       return found.entries;
     };
     const namespaces = namespace === undefined ? await read(namespacesRef) : [{ name: namespace }];
-    return (await Promise.all(namespaces.map(({ name }) => read(refOf(name))))).flat();
+    const { discovery } = this.#ports;
+    let count = 0;
+    const indexes = await inBatches(discovery, namespaces, async ({ name }) => {
+      const entries = await read(refOf(name));
+      count += idsIn(entries).length;
+      if (!discovery.isPartial || count <= listedMax) return entries;
+      throw new ProblemError({
+        code: "invalid-request",
+        message: `a list of all namespaces may have at most ${listedMax} entries in a fleet with partial views`,
+        next: "list one namespace at a time, with -n",
+      });
+    });
+    return indexes.flat();
   }
 
   /** Calls `listener` when the local record under `key` changes. Each key has at most one listener. */
@@ -366,13 +409,14 @@ export class Directory {
     return mergeRecords(own, (await this.#handOver(copy)) ?? record);
   }
 
-  /** Forwards a copy, and resolves with the merged entries, or to undefined if no other node took them. */
+  /** Forwards a copy, and resolves with the merged entries, or to undefined if this node is a directory node. */
   async #handOver(copy: Copy): Promise<DirectoryRecord | undefined> {
     const route = await routeTo(this.#ports, copy.record.key);
-    if (route.nodes.includes(this.#ports.peers.self)) return undefined;
-    const result = await forward(this.#ports, route, forwarded.put, copy).catch(() => undefined);
-    if (result !== undefined) this.#lane.feed({ kind: "forwarded", ...result });
-    return result?.record;
+    if (route.nodes.includes(this.#ports.peers.self) && this.directoryNodesOf(copy.record.key).length > 0)
+      return undefined;
+    const result = await forward(this.#ports, route, forwarded.put, copy);
+    this.#lane.feed({ kind: "forwarded", ...result });
+    return result.record;
   }
 
   #scheduleHandOver(): void {
@@ -386,8 +430,7 @@ export class Directory {
 
   async #handOverAll(): Promise<void> {
     const copies = this.#machine.misplaced(this.#ports.clock.now());
-    for (let at = 0; at < copies.length && !this.#isClosed; at += handOversAtOnce)
-      await Promise.allSettled(copies.slice(at, at + handOversAtOnce).map((copy) => this.#handOver(copy)));
+    await inBatches(this.#ports.discovery, copies, (copy) => this.#handOver(copy).catch(() => undefined));
     this.#cancelHandOver = undefined;
     if (copies.length > 0) this.#scheduleHandOver();
   }
@@ -399,6 +442,7 @@ export class Directory {
       throw new Error(`this node is not a directory node of the key ${ref.key}`);
     };
     peers.handle(forwarded.get, (_from, ref) => this.#getHere(checked(ref)));
+    peers.handle(forwarded.isFull, (_from, namespace) => this.isFull(namespace));
     peers.handle(forwarded.put, async (_from, { record, gone }) => {
       const done = await this.#putHere({ record: checked(record), gone });
       if (done === undefined) throw new Error("the directory record is invalid");
@@ -481,6 +525,8 @@ export class Directory {
         this.#resolve(this.#claims, effect.requestId, effect);
         return;
       case "event":
+        if (effect.event.kind === "record-changed" || effect.event.kind === "record-dropped")
+          this.#subscribeToVoters();
         if (effect.event.kind === "record-misplaced") this.#scheduleHandOver();
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
         if (effect.event.kind === "charter-deposed")

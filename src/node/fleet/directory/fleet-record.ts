@@ -3,6 +3,9 @@
  *
  * A change is broadcast to all nodes immediately. For anti-entropy, each node periodically compares its copy
  * of the record with a directory node's. Broadcasts and comparisons use direct RPCs.
+ *
+ * With a partial view, the record has no directory nodes. A broadcast is a query, and a node compares its copy
+ * with those of random members.
  */
 import * as v from "valibot";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
@@ -20,11 +23,23 @@ import type { Directory } from "./directory.ts";
 import { KnownEntries } from "./known-entries.ts";
 import { DroppedMembers, type DroppedMembersSource } from "../membership/dropped-members.ts";
 import type { Membership } from "../membership/membership.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import type { Entropy } from "../../../ports/entropy.ts";
+import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 
 export interface FleetRecordPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "putAll" | "heldEntries" | "listen">;
   readonly membership: DroppedMembersSource & Pick<Membership, "isSettled">;
+  readonly discovery: Discovery;
+  readonly entropy: Entropy;
+}
+
+export interface Confirmations {
+  /** The names of the nodes that did not confirm a durable write. A partial view names only some. */
+  readonly unreachable: readonly string[];
+  /** With a partial view, the share of the fleet that confirmed, from 0 to 1. */
+  readonly confirmedShare?: number;
 }
 
 export interface FleetRecordOptions<K extends RecordKind> {
@@ -53,6 +68,8 @@ const fastPollIntervalMs = 500;
 const initialPollsMax = 5;
 /** Timeout for each call of a broadcast. Long enough for a disk write on the receiving node. */
 const broadcastTimeoutMs = 2_000;
+/** With a partial view, the number of extra comparisons after a change. They reach the nodes that a query missed. */
+const gossipRounds = 8;
 
 const searching: Problem = {
   code: "unreachable",
@@ -71,6 +88,8 @@ export class FleetRecord<K extends RecordKind> {
   readonly #listeners: (() => void)[] = [];
   #hash: string | undefined;
   #initialPollsLeft = initialPollsMax;
+  #gossipRoundsLeft = 0;
+  #cancelGossip: (() => void) | undefined;
   #cancel = (): void => {};
   #isClosed = false;
 
@@ -85,16 +104,17 @@ export class FleetRecord<K extends RecordKind> {
     this.#disk = new PersistedRecord<readonly Entries[K][]>(ports, { key: `known-${kind}`, schema, subject });
     this.#method = copyMethodOf(kind, schema);
     ports.peers.handle(this.#method, async (_from, { hash, entries }) => {
-      this.#merge(entries);
+      this.merge(entries);
       if (entries.length > 0) await this.save();
       return hash === this.#ownHash() ? {} : { entries: this.entries };
     });
+    ports.discovery.serve(this.#method, ({ entries }) => entries !== undefined);
   }
 
   async start(): Promise<void> {
     const { directory, clock } = this.#ports;
-    this.#merge([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
-    directory.listen(this.#ref.key, () => this.#merge(directory.heldEntries(this.#ref)));
+    this.merge([...((await this.#disk.read()) ?? []), ...directory.heldEntries(this.#ref)]);
+    directory.listen(this.#ref.key, () => this.merge(directory.heldEntries(this.#ref)));
     this.#schedulePoll(clock.now());
   }
 
@@ -102,6 +122,7 @@ export class FleetRecord<K extends RecordKind> {
     this.#isClosed = true;
     this.#disk.close();
     this.#cancel();
+    this.#cancelGossip?.();
   }
 
   /** The locally known entries, sorted by name. The same array object is returned until an entry changes. */
@@ -149,13 +170,13 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Broadcasts `entries` to all nodes and merges their responses. Resolves with the names of the nodes that
-   * did not confirm a durable write. If `entries` is empty, the call only fetches the other nodes' entries.
+   * Broadcasts `entries` to all nodes and merges their responses. If `entries` is empty, the call only fetches the other nodes' entries.
    */
-  async broadcast(entries: readonly Entries[K][]): Promise<readonly string[]> {
+  async broadcast(entries: readonly Entries[K][]): Promise<Confirmations> {
     const { directory, logger } = this.#ports;
     const { kind } = this.#options;
-    this.#merge(entries);
+    this.merge(entries);
+    if (this.#ports.discovery.isPartial) return this.#query(entries);
     const names = new Set(entries.map(kinds[kind].name));
     const merged = this.entries.filter((entry) => names.has(kinds[kind].name(entry)));
     if (merged.length > 0 && this.#options.isUsed === undefined)
@@ -165,7 +186,20 @@ export class FleetRecord<K extends RecordKind> {
     const result = await queryMembers(this.#ports.membership.allKnownMembers(), ({ id }) =>
       this.#exchange(id, entries, broadcastTimeoutMs),
     );
-    return [...result.unreachable, ...this.#longLost.names()].toSorted();
+    return { unreachable: [...result.unreachable, ...this.#longLost.names()].toSorted() };
+  }
+
+  async #query(entries: readonly Entries[K][]): Promise<Confirmations> {
+    const request = { hash: this.#ownHash(), entries };
+    // Each row is a whole copy of the record, so a few must be enough.
+    const result = await this.#ports.discovery
+      .query(this.#method, request, { limit: 2, timeoutMs: broadcastTimeoutMs })
+      .catch(() => undefined);
+    await this.save();
+    if (result === undefined) return { unreachable: [], confirmedShare: 0 };
+    const { rows, unreachable, coverage, responded, silent } = result;
+    for (const { response } of rows) this.merge(response.entries ?? []);
+    return { unreachable, confirmedShare: (coverage * responded) / Math.max(1, responded + silent) };
   }
 
   /** Resolves once all known entries are on this node's disk. Rejects if the write fails. */
@@ -173,11 +207,10 @@ export class FleetRecord<K extends RecordKind> {
     await this.#disk.save(this.entries);
   }
 
-  /** Returns the directory nodes among the live nodes, the nearest first. */
+  /** Returns the directory nodes among the live nodes, the nearest first. With a partial view, returns random members. */
   #directoryNodes(): readonly NodeId[] {
-    const live = this.#ports.membership
-      .allKnownMembers()
-      .filter(({ status }) => status === "alive" || status === "suspect");
+    const live = this.#ports.membership.allKnownMembers().filter(isUp);
+    if (this.#ports.discovery.isPartial) return this.#pick(live, directoryDefaults.directoryNodes);
     return nearestIds(this.#ref.key, live.map(({ id }) => id).toSorted(), directoryDefaults.directoryNodes);
   }
 
@@ -191,7 +224,7 @@ export class FleetRecord<K extends RecordKind> {
   ): Promise<readonly Entries[K][] | undefined> {
     const request = { hash: this.#ownHash(), entries };
     const response = await this.#ports.peers.call(node, this.#method, request, timeoutMs);
-    this.#merge(response.entries ?? []);
+    this.merge(response.entries ?? []);
     return response.entries;
   }
 
@@ -203,7 +236,9 @@ export class FleetRecord<K extends RecordKind> {
     try {
       const theirs = await this.#exchange(directoryNode, [], queryTimeoutMs);
       const missing = theirs === undefined ? [] : this.#known.missingFrom(theirs);
-      if (missing.length > 0) void this.broadcast(missing);
+      if (missing.length === 0) return true;
+      if (this.#ports.discovery.isPartial) await this.#exchange(directoryNode, missing, broadcastTimeoutMs);
+      else void this.broadcast(missing);
       return true;
     } catch {
       return false;
@@ -239,11 +274,35 @@ export class FleetRecord<K extends RecordKind> {
     return this.hasCaughtUp && !isCutOff ? pollIntervalMs : fastPollIntervalMs;
   }
 
-  #merge(found: readonly Entries[K][]): void {
+  /** Adds entries without a broadcast. */
+  merge(found: readonly Entries[K][]): void {
     if (!this.#known.mergeAll(found)) return;
     this.#hash = undefined;
     this.#disk.saveInBackground(() => this.entries);
     this.#changed();
+    if (this.#ports.discovery.isPartial) this.#gossip(gossipRounds);
+  }
+
+  /** Compares with members anywhere on the ring, because a change would spread slowly among neighbours. */
+  #gossip(rounds: number): void {
+    const { clock, discovery, entropy } = this.#ports;
+    this.#gossipRoundsLeft = rounds;
+    if (rounds === 0 || this.#isClosed) return;
+    this.#cancelGossip ??= clock.at(clock.now() + fastPollIntervalMs, () => {
+      this.#cancelGossip = undefined;
+      this.#gossip(this.#gossipRoundsLeft - 1);
+      void discovery
+        .nearest(entropy.bytes(16).toHex(), directoryDefaults.directoryNodes)
+        .then((near = []) => Promise.all(this.#pick(near, 1).map((id) => this.#compare(id))));
+    });
+  }
+
+  /** Returns up to `count` of the other live members, from a random position in the list. */
+  #pick(members: readonly MemberRecord[], count: number): readonly NodeId[] {
+    const { entropy, peers } = this.#ports;
+    const ids = members.filter((one) => isUp(one) && one.id !== peers.self).map(({ id }) => id);
+    const from = Number.parseInt(entropy.bytes(2).toHex(), 16) % Math.max(1, ids.length);
+    return [...ids.slice(from), ...ids.slice(0, from)].slice(0, count);
   }
 
   #changed(): void {

@@ -7,7 +7,7 @@ import { recordKinds } from "../../../core/directory/kinds/table.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { forwardMethodsOf } from "../../../wire/cohort/directory.ts";
 import type { Frozen, Method, Peers } from "../../peers/peers.ts";
@@ -57,7 +57,7 @@ export function forward<Q extends v.GenericSchema, R extends v.GenericSchema>(
   let cancelHedge = (): void => {};
   const tryNext = (): void => {
     cancelHedge();
-    if (failures === nodes.length) return reject(unreachableDirectory());
+    if (failures === nodes.length) return reject(new ProblemError(unreachableDirectory));
     const node = untried.shift();
     if (node === undefined) return;
     cancelHedge = clock.at(clock.now() + hedgeMs + peers.leewayMs, tryNext);
@@ -73,10 +73,21 @@ export function forward<Q extends v.GenericSchema, R extends v.GenericSchema>(
   });
 }
 
-export function unreachableDirectory(): ProblemError {
-  return new ProblemError({
-    code: "unreachable",
-    message: "this node cannot reach the directory nodes that the request needs",
-    next: "run the command again in a few seconds, or use another node",
-  });
+export const unreachableDirectory: Problem = {
+  code: "unreachable",
+  message: "this node cannot reach the directory nodes that the request needs",
+  next: "run the command again in a few seconds, or use another node",
+};
+
+/** Runs `read` for all items. With a partial view each costs a lookup and a connection, so they run in batches. */
+export async function inBatches<Item, Result>(
+  { isPartial }: Pick<Discovery, "isPartial">,
+  items: readonly Item[],
+  read: (item: Item) => Promise<Result>,
+): Promise<Result[]> {
+  const size = isPartial ? 64 : Infinity;
+  const results: Result[][] = [];
+  for (let at = 0; at < items.length; at += size)
+    results.push(await Promise.all(items.slice(at, at + size).map(read)));
+  return results.flat();
 }

@@ -3,8 +3,7 @@
  * takes its place. For each name, the directory lists the deployments that have ever replicated such a volume.
  * Their nodes are asked whether they still have it.
  */
-import type { MemberRecord } from "../../../model/fleet/member.ts";
-import type { DeploymentId, NodeId } from "../../../model/ids.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
 import { commandOf, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
 import type { CopyMetadata } from "../../../model/storage/replication.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -12,11 +11,12 @@ import type { Peers } from "../../peers/peers.ts";
 import { indexRefOf } from "./charter-records.ts";
 import type { DataLocations } from "./data-locations.ts";
 import type { Directory } from "./directory.ts";
+import type { Discovery } from "../discovery/discovery.ts";
 
 export interface ImageOwnersPorts {
   readonly directory: Pick<Directory, "get" | "put">;
   readonly dataPlaces: Pick<DataLocations, "ofReplica">;
-  readonly membership: { member(id: NodeId): MemberRecord | undefined };
+  readonly discovery: Discovery;
   readonly peers: Peers;
 }
 
@@ -57,13 +57,14 @@ export class ImageOwners {
     owner: Pick<CopyMetadata, "deployment" | "namespace" | "name">,
     volume: string,
   ): Promise<string | undefined> {
-    const { dataPlaces, membership, peers } = this.#ports;
+    const { dataPlaces, discovery, peers } = this.#ports;
     const { deployment, namespace, name } = owner;
     const replica = Number(volume.split(".")[1] ?? 0);
     const call = { deployment, namespace, replica, volumes: [volume] };
     for (const { node, isGone } of await dataPlaces.ofReplica(deployment, replica)) {
       if (isGone) continue;
-      const member = membership.member(node);
+      const located = await discovery.locate(node);
+      const member = located.kind === "found" ? located.member : undefined;
       const nodeName = member?.name ?? node;
       const response =
         member?.status === "alive"

@@ -18,7 +18,6 @@
 import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
-import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { SharedVolume } from "../../../model/deployment/template.ts";
@@ -30,6 +29,10 @@ import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Directory } from "./directory.ts";
 import type { ImageOwners } from "./image-owners.ts";
+import { isUp } from "../../../model/fleet/member.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import { unreachableDirectory } from "./forwarder.ts";
+import { directoryDefaults } from "../../../core/directory/protocol.ts";
 
 export interface VolumeHomesPorts {
   readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
@@ -37,7 +40,8 @@ export interface VolumeHomesPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  readonly membership: { allKnownMembers(): readonly MemberRecord[]; readonly isSettled: boolean };
+  readonly membership: { readonly isSettled: boolean };
+  readonly discovery: Discovery;
 }
 
 const requestTimeoutMs = 300;
@@ -80,14 +84,14 @@ export class VolumeHomes {
     const { clock, membership } = this.#ports;
     if (!this.#claimed.has(volume)) {
       while (!membership.isSettled) await pause(clock, searchPauseMs);
-      if (!this.#seesMajority())
+      if (!(await this.#seesMajority(volume)))
         throw failure(volume, "another machine may have it, and too few machines are up to find out");
     }
     const claimed = await this.#claim(volume);
     const isToMake = claimed.node === this.#self && !claimed.isMade;
     const home = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
     if (home.node === this.#self) return;
-    throw new VolumeError(`${volume} is on ${this.#nameOf(home.node)}`, { code: "elsewhere", volume });
+    throw new VolumeError(`${volume} is on ${await this.#nameOf(home.node)}`, { code: "elsewhere", volume });
   }
 
   /**
@@ -134,7 +138,7 @@ export class VolumeHomes {
           return refuse("path", owners[0].reason);
         const home = await resolveHome(volume, known);
         if (home === undefined || home.node === this.#self) continue;
-        const refusal = refuse("policy", `${volume} is on ${this.#nameOf(home.node)}`);
+        const refusal = refuse("policy", `${volume} is on ${await this.#nameOf(home.node)}`);
         return home.isMade ? { ...refusal, home: home.node } : refusal;
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
@@ -148,6 +152,9 @@ export class VolumeHomes {
   async #claim(volume: SharedVolume): Promise<VolumeHome> {
     const known = await this.#known(volume);
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
+    // With partial views, both sides of a partition refill their views, so `reach` cannot pick the larger one.
+    if (this.#ports.discovery.isPartial && !(await this.#seesMajority(volume)))
+      throw new ProblemError(unreachableDirectory);
     const claim = await this.#ports.directory.claimEntry(
       refOf(volume),
       this.#here(volume, (known?.epoch ?? 0) + 1),
@@ -177,8 +184,10 @@ export class VolumeHomes {
   async #isVoid({ volume, node, isMade, isGivenUp }: VolumeHome): Promise<boolean> {
     if (isGivenUp || this.#ports.keyring.isForgotten(node)) return true;
     if (isMade || node === this.#self) return false;
-    const member = this.#ports.membership.allKnownMembers().find(({ id }) => id === node);
-    if (member === undefined || member.status === "dead" || member.status === "left") return true;
+    const { discovery } = this.#ports;
+    const located = await discovery.locate(node);
+    // With a partial view, a node that no lookup finds may be alive behind a partition.
+    if (located.kind === "found" ? !isUp(located.member) : !discovery.isPartial) return true;
     try {
       return !(await this.#ports.peers.call(node, methods.keepsVolume, { volume }, requestTimeoutMs)).isKept;
     } catch {
@@ -188,7 +197,7 @@ export class VolumeHomes {
 
   /** Builds a record that assigns the volume to this node. */
   #here(volume: SharedVolume, epoch: number): VolumeHome {
-    const alive = this.#ports.membership.allKnownMembers().filter(({ status }) => status === "alive").length;
+    const alive = this.#ports.discovery.sample().filter(({ status }) => status === "alive").length;
     return {
       volume,
       node: this.#self,
@@ -199,13 +208,17 @@ export class VolumeHomes {
     };
   }
 
-  #seesMajority(): boolean {
-    const fleet = this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
+  /** With a partial view, the witnesses of the volume's record stand for the fleet. */
+  async #seesMajority(volume: SharedVolume): Promise<boolean> {
+    const { discovery } = this.#ports;
+    const count = discovery.isPartial ? directoryDefaults.directoryNodes : Infinity;
+    const fleet = (await discovery.nearest(refOf(volume).key, count)) ?? [];
     return fleet.filter(({ status }) => status === "alive").length * 2 > fleet.length;
   }
 
-  #nameOf(node: NodeId): string {
-    return this.#ports.membership.allKnownMembers().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
+  async #nameOf(node: NodeId): Promise<string> {
+    const located = await this.#ports.discovery.locate(node);
+    return located.kind === "found" ? located.member.name : node.slice(0, 8);
   }
 }
 

@@ -26,26 +26,21 @@ import { isExpired, tokenBytes, tokenPrefix, withoutTokens } from "../../../mode
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { Entropy } from "../../../ports/entropy.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { caughtUpWithinMs, FleetRecord, type FleetRecordPorts } from "../directory/fleet-record.ts";
-
-export interface AccessPorts extends FleetRecordPorts {
-  readonly entropy: Entropy;
-}
 
 /** Maximum delay before token expiry is rechecked, because the wall clock may be adjusted in the meantime. */
 const expiryRecheckMs = 60_000;
 
 export class Access implements AccessApi {
-  readonly #ports: AccessPorts;
+  readonly #ports: FleetRecordPorts;
   readonly #record: FleetRecord<"access">;
   #grants: readonly Grant[] = [];
   #writer: string | undefined;
   readonly #listeners: (() => void)[] = [];
   #cancelExpiry = (): void => {};
 
-  constructor(ports: AccessPorts) {
+  constructor(ports: FleetRecordPorts) {
     this.#ports = ports;
     this.#record = new FleetRecord(ports, {
       kind: "access",
@@ -152,8 +147,8 @@ export class Access implements AccessApi {
     if (this.#record.get(name) === undefined) {
       // An unresponsive machine may have a grant for this name that is unknown here. In that case, record the
       // revocation anyway.
-      const silent = await this.#record.broadcast([]);
-      const mayHave = silent.length > 0;
+      const { unreachable, confirmedShare = 1 } = await this.#record.broadcast([]);
+      const mayHave = unreachable.length > 0 || confirmedShare < 1;
       if (this.#record.get(name) === undefined && !(mayHave && this.#record.entries.length < accessNamesMax))
         return refused(this.#unknown(name));
     }
@@ -174,13 +169,13 @@ export class Access implements AccessApi {
 
   async #change(name: string, value: Given | "taken-back"): Promise<Omit<AccessChange, "changed">> {
     const before = this.#grantOf(name);
-    const unreachable = await this.#record.broadcast([this.#entryWith(name, value)]);
+    const confirmations = await this.#record.broadcast([this.#entryWith(name, value)]);
     const grant = this.#grantOf(name);
     return {
       name,
       ...(grant && { grant }),
       ...(before && { before }),
-      unreachable,
+      ...confirmations,
       withinMs: caughtUpWithinMs,
     };
   }

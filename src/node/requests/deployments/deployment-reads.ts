@@ -11,21 +11,17 @@ import type { CohortView, DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { requestView } from "../../cohorts/routing/view-request.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import { memberFreshness, noSteward, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
+import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
 import { callSteward, callStewardForUser } from "../../cohorts/routing/steward-route.ts";
-import {
-  cohortView,
-  deploymentView,
-  mayRespond,
-  type FleetView,
-} from "../../cohorts/views/deployment-views.ts";
+import { cohortView, deploymentView, mayRespond } from "../../cohorts/views/deployment-views.ts";
 import type { Peers } from "../../peers/peers.ts";
+import { noLeader } from "./no-leader.ts";
+import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
-export interface DeploymentReadsPorts {
+export interface DeploymentReadsPorts extends LocatingPorts {
   readonly clock: Clock;
   readonly peers: Peers;
   readonly groups: Pick<Groups, "get">;
-  readonly view: FleetView;
 }
 
 type Subject = "deployment" | "cohort";
@@ -67,11 +63,12 @@ export class DeploymentReads {
    * once no live voter knows the Raft group.
    */
   async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
-    const { peers, view } = this.#ports;
+    const { peers } = this.#ports;
     const known = (await this.fromLeader(charter, "deployment")) ?? this.#fromMember(charter);
     if (known !== undefined) return known;
     const query = this.#query(charter, "deployment");
-    const live = charter.voters.filter((node) => mayRespond(view, node));
+    const view = await locatedView(this.#ports, charter.voters);
+    const live = charter.voters.filter((node) => mayRespond(view, node) || view.failed.includes(node));
     const responses = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
     if (responses.every(({ kind }) => kind === "unknown-group")) return undefined;
     return responses.find((response) => response.kind === "done")?.value ?? this.#withoutLeader(charter);
@@ -83,12 +80,15 @@ export class DeploymentReads {
     const fromLeader = await this.fromLeader(charter, "cohort");
     if (fromLeader !== undefined) return ok(fromLeader);
     const group = groups.get(charter.group);
-    if (group?.state === undefined) return refused(noSteward(charter, view, new Map()));
+    if (group?.state === undefined) return refused(await noLeader(this.#ports, charter));
     return ok(cohortView(group.state, group.status(), view, memberFreshness(peers.self, group.state.index)));
   }
 
-  #withoutLeader(charter: Charter): ListedDeployment {
-    return this.#fromMember(charter) ?? unknownDeployment(charter, this.#ports.peers.self, this.#ports.view);
+  async #withoutLeader(charter: Charter): Promise<ListedDeployment> {
+    return (
+      this.#fromMember(charter) ??
+      unknownDeployment(charter, this.#ports.peers.self, await locatedView(this.#ports, charter.voters))
+    );
   }
 
   #fromMember({ group }: Charter): DeploymentView | undefined {

@@ -44,7 +44,6 @@ import { restoreRequestOf, registerSavedCopies } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
 import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
-import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
@@ -70,6 +69,8 @@ import type { CsiVolumesApi } from "../volumes/with-csi.ts";
 import { deleteLost, isLost } from "./lost-deployment.ts";
 import { placementProblem } from "./placement-check.ts";
 import { verifyEvents } from "./history-requests.ts";
+import { noLeader } from "./no-leader.ts";
+import { inBatches } from "../../fleet/directory/forwarder.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -141,7 +142,7 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   #acceptanceProblem(spec: DeploymentSpec): Problem | undefined {
-    return specAcceptanceProblem(spec, this.#ports.membership.allKnownMembers());
+    return specAcceptanceProblem(spec, this.#ports.discovery);
   }
 
   async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
@@ -219,7 +220,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const { basis, requestId } = options;
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#reads.awaitLeader(charter);
-      if (!response.ok) return refused(noSteward(charter, this.#ports.view, response.error.tried));
+      if (!response.ok) return refused(await noLeader(this.#ports, charter, response.error.tried));
       const held = response.value;
       const prepared = await prepareSpec(this.#ports, declared, held, options);
       if (!prepared.ok) return prepared;
@@ -275,7 +276,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const response = await this.#reads.awaitLeader(charter);
     return response.ok
       ? response
-      : refused(noSteward(charter, this.#ports.view, response.error.tried, response.error));
+      : refused(await noLeader(this.#ports, charter, response.error.tried, response.error));
   }
 
   /** Returns the current spec from this node's cohort member, or else from the leader. */
@@ -373,7 +374,7 @@ export class DeploymentRequests implements DeploymentsApi {
   async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { charter } = lookedUp;
-    if (charter && isLost(this.#ports, charter)) return deleteLost(this.#ports, charter, options);
+    if (charter && (await isLost(this.#ports, charter))) return deleteLost(this.#ports, charter, options);
     const exists =
       charter !== undefined &&
       (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
@@ -414,7 +415,11 @@ export class DeploymentRequests implements DeploymentsApi {
     read: (charter: Charter) => Promise<ListedDeployment>,
     options?: ListOptions,
   ): Promise<readonly ListedDeployment[]> {
-    const views = await Promise.all((await livingCharters(this.#ports, namespace, options)).map(read));
+    const views = await inBatches(
+      this.#ports.discovery,
+      await livingCharters(this.#ports, namespace, options),
+      read,
+    );
     return views.filter(({ status }) => status !== "deleted").map(asDeclared);
   }
 
@@ -470,6 +475,6 @@ export class DeploymentRequests implements DeploymentsApi {
       requestChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (response.ok) return response.value;
-    return refused(noSteward(charter, this.#ports.view, response.error.tried, response.error));
+    return refused(await noLeader(this.#ports, charter, response.error.tried, response.error));
   }
 }

@@ -9,19 +9,20 @@ import { isKnown, type ListedDeployment } from "../../../model/deployment/listed
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import { noSteward } from "../../cohorts/routing/no-steward.ts";
 import { runsView } from "../../cohorts/views/run-views.ts";
 import { callSteward } from "../../cohorts/routing/steward-route.ts";
-import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
+import { nodeNameOf } from "../../cohorts/views/deployment-views.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { Peers } from "../../peers/peers.ts";
+import { noLeader } from "./no-leader.ts";
+import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
-type Ports = Omit<Parameters<typeof callSteward>[0], "groups"> & {
-  readonly peers: Peers;
-  readonly groups: Pick<Groups, "get">;
-  readonly view: FleetView;
-  readonly seal: FileSeal;
-};
+type Ports = Omit<Parameters<typeof callSteward>[0], "groups"> &
+  LocatingPorts & {
+    readonly peers: Peers;
+    readonly groups: Pick<Groups, "get">;
+    readonly seal: FileSeal;
+  };
 
 const deadlineMs = 2_000;
 
@@ -31,8 +32,8 @@ export async function runsOf(
   charter: Charter,
   known: ListedDeployment,
 ): Promise<Outcome<RunsView, Problem>> {
-  const { peers, groups, view, seal, clock } = ports;
-  if (!isKnown(known)) return refused(noSteward(charter, view, new Map()));
+  const { peers, groups, seal, clock } = ports;
+  if (!isKnown(known)) return refused(await noLeader(ports, charter));
   if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(charter)));
   const response = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
     peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
@@ -41,7 +42,9 @@ export async function runsOf(
     ),
   );
   const job = response.ok ? response.value : groups.get(charter.group)?.state?.job;
-  if (job === undefined) return refused(noSteward(charter, view, new Map()));
+  if (job === undefined) return refused(await noLeader(ports, charter));
+  const nodes = job.runs.flatMap((run) => run.nodes);
+  const view = await locatedView(ports, [...new Set(nodes)]);
   return ok(
     runsView(
       job,

@@ -6,6 +6,7 @@ import { lookUp } from "./look-up.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
 import type { ListOptions } from "../../../api/deployments.ts";
 import { indexCheck, listedCharter } from "./complete-list.ts";
+import { inBatches } from "../../fleet/directory/forwarder.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;
@@ -23,8 +24,8 @@ export async function livingCharters(
   );
   for (const { charter } of await ports.groups.allCreated())
     if (namespace === undefined || charter.namespace === namespace) ids.add(charter.deployment);
-  const charters = await Promise.all(
-    [...ids].map(async (id) => (complete ? listedCharter(ports, id) : (await lookUp(ports, id)).charter)),
+  const charters = await inBatches(ports.discovery, [...ids], async (id) =>
+    complete ? listedCharter(ports, id) : (await lookUp(ports, id)).charter,
   );
   return charters
     .filter(

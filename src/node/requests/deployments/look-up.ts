@@ -21,7 +21,7 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
 export interface LookUpPorts {
   readonly groups: Pick<Groups, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
-  readonly discovery: Pick<Discovery, "sample">;
+  readonly discovery: Pick<Discovery, "sample" | "isPartial">;
 }
 
 /**

@@ -7,23 +7,29 @@ import { unknownReachProblem } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import type { FleetView } from "../../cohorts/views/deployment-views.ts";
+import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
+import type { Keyring } from "../../identity/keyring.ts";
 
-interface LostDeploymentPorts {
+interface LostDeploymentPorts extends LocatingPorts {
   readonly directory: Pick<Directory, "publish">;
   readonly groups: Pick<Groups, "get">;
-  readonly view: Pick<FleetView, "member">;
+  readonly keyring: Pick<Keyring, "isForgotten">;
   readonly isSearching: () => boolean;
 }
 
 /**
  * Returns whether the record has no spec, and no voter is a member of the fleet. A dead voter still counts as
- * a member, because it may run an exclusive replica behind a partition.
+ * a member, because it may run an exclusive replica behind a partition. With a partial view, so does a voter that no lookup finds.
  */
-export function isLost({ groups, view, isSearching }: LostDeploymentPorts, charter: Charter): boolean {
+export async function isLost(ports: LostDeploymentPorts, charter: Charter): Promise<boolean> {
+  const { groups, isSearching, discovery, keyring } = ports;
   if (charter.deleted || charter.declaration !== undefined || isSearching()) return false;
   if (groups.get(charter.group)?.state !== undefined) return false;
-  return charter.voters.every((id) => (view.member(id)?.status ?? "left") === "left");
+  const view = await locatedView(ports, charter.voters);
+  const ifUnknown = discovery.isPartial ? "dead" : "left";
+  return charter.voters.every(
+    (id) => keyring.isForgotten(id) || (view.member(id)?.status ?? ifUnknown) === "left",
+  );
 }
 
 /** Publishes the tombstone that the cohort's leader would have published. */

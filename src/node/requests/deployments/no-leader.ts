@@ -1,0 +1,19 @@
+/** The error for a request to which no leader responded. */
+import type { Charter } from "../../../model/cohort/charter.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { isolatedNote } from "../../bootstrap/recovery-messages.ts";
+import type { RouteFailure } from "../../cohorts/routing/steward-route.ts";
+import { noSteward } from "../../cohorts/routing/no-steward.ts";
+import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
+
+export async function noLeader(
+  ports: LocatingPorts,
+  charter: Charter,
+  tried: RouteFailure["tried"] = new Map(),
+  failure?: RouteFailure,
+): Promise<Problem> {
+  const problem = noSteward(charter, await locatedView(ports, charter.voters), tried, failure);
+  return ports.discovery.isIsolated
+    ? { ...problem, message: `${problem.message}; ${isolatedNote}` }
+    : problem;
+}
