@@ -80,7 +80,10 @@ export class Subscriptions {
       const subscription = this.#open(id);
       for (const update of message.updates)
         if (update.kind === "alive" && update.record.id === id) this.#admit(update.record, now);
-      if (!message.isReply && needsPing(this.#parts.view.get(id))) this.#parts.view.probeNow(id);
+      const member = this.#parts.view.get(id);
+      // Over a broken link, the reply reaches a member that counts as dead only once a probe has found a relay.
+      if (!message.isReply && (needsPing(member) || member?.record.status === "dead"))
+        this.#parts.view.probeNow(id);
       const intervalMs = Math.max(message.intervalMs, this.#intervalMs());
       subscription.expiresAt = message.isWanted ? now + EXPIRY_INTERVALS * intervalMs : -Infinity;
       subscription.digest = message.digest;

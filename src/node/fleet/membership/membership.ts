@@ -44,7 +44,7 @@ import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
 import { OwnRecord } from "./own-record.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
-import { Turn, type Work } from "../../turn/turn.ts";
+import { Turn } from "../../turn/turn.ts";
 
 export const pushPullMethod = "membership.push-pull";
 /** The channel for datagrams that travel as posts. */
@@ -130,7 +130,7 @@ export class Membership {
   #isJoining = false;
   #isResumed = false;
   #hasMet = false;
-  #leftWaiters: (() => void)[] = [];
+  readonly #leftWaiters: (() => void)[] = [];
   #cancelWarning = (): void => {};
 
   constructor(ports: MembershipPorts, options: MemberOptions) {
@@ -145,7 +145,9 @@ export class Membership {
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.#newcomer = new Newcomer({
       ...ports,
-      others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
+      // With a partial view, directory records come only from the leaf set.
+      others: () =>
+        (this.#isPartial ? this.leafSet() : this.allKnownMembers()).filter(({ id }) => id !== options.id),
     });
     this.former = new FormerAddresses({
       ...ports,
@@ -158,7 +160,7 @@ export class Membership {
       {
         machine: this.#machine,
         timeout: { kind: "timeout" },
-        work: (effect) => this.#work(effect),
+        work: (effect) => ({ kind: "do", run: () => this.#runEffect(effect) }),
       },
     );
     const feed = (input: MembershipInput): void => this.#lane.feed(input);
@@ -356,8 +358,7 @@ export class Membership {
   }
 
   /**
-   * Returns one member's gossip record. Cheaper than `member`, because it does not disambiguate duplicate
-   * names.
+   * Returns one member's gossip record. Unlike `member`, does not disambiguate duplicate names.
    */
   record(id: NodeId): MemberRecord | undefined {
     return this.outdated.counted(this.#machine.member(id));
@@ -431,30 +432,22 @@ export class Membership {
     return encode(ours);
   }
 
-  #work(effect: MembershipEffect): Work {
-    return { kind: "do", run: () => this.#runEffect(effect) };
-  }
-
   #runEffect(effect: MembershipEffect): void {
     switch (effect.kind) {
       case "send":
-        this.#send(effect.to, effect.member, effect.message);
-        return;
+        return this.#send(effect.to, effect.member, effect.message);
       case "push-pull":
-        void this.#pushPull(effect.to, effect.member, effect.state);
-        return;
+        return void this.#pushPull(effect.to, effect.member, effect.state);
       case "push-pull-reply":
         this.#replies.get(effect.requestId)?.(effect.state);
         this.#replies.delete(effect.requestId);
         return;
       case "stream-probe":
-        void this.#probe(effect.member, effect.addresses, effect.timeoutMs);
-        return;
+        return void this.#probe(effect.member, effect.addresses, effect.timeoutMs);
       case "locate":
         return void this.subscribed.locate(effect.id);
       case "event":
-        this.#publish(effect.event);
-        return;
+        return this.#publish(effect.event);
     }
   }
 
@@ -532,10 +525,7 @@ export class Membership {
       this.#met.delete(id);
       this.#forget(id);
     }
-    if (event.kind === "self-left") {
-      for (const resolve of this.#leftWaiters) resolve();
-      this.#leftWaiters = [];
-    }
+    if (event.kind === "self-left") for (const resolve of this.#leftWaiters.splice(0)) resolve();
     for (const listener of this.#listeners) listener(event);
   }
 
