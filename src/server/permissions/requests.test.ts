@@ -98,6 +98,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
   const spec = specIn(namespace);
   const reference = `${namespace}-app`;
   return {
+    "GET /v1/nodes/page": { query: `namespace=${namespace}` },
     "PUT /v1/nodes": { body: { node: "absent", availability: "open" } },
     "DELETE /v1/nodes": { query: "node=absent" },
     "POST /v1/nodes/labels": { body: { node: "absent" } },
