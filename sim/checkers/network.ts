@@ -6,6 +6,8 @@
  *   node has exactly the deployment's ready replicas and its allow list. A service with a published port or
  *   an alias exists on every node. All nodes agree on the open namespaces and the private deployments.
  *   Clients wait only for a deployment that may sleep.
+ *   With a partial view, a service and its `private` must exist on the nodes with a replica. A node reaches the
+ *   replicas of its services, and the nodes of those replicas reach that node.
  */
 import { callersOf } from "../../src/model/deployment/programs.ts";
 import { endpointsOf } from "../../src/core/cohort/endpoints.ts";
@@ -43,9 +45,9 @@ export class NetworkChecker {
 function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly string[] {
   if (agent === undefined || life.isStopped || routes.services.size === 0) return [];
   const dead = new Map(
-    agent.fleet
-      .nodes()
-      .flatMap(({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : [])),
+    (agent.discovery.isPartial ? agent.discovery.sample() : agent.fleet.nodes()).flatMap(
+      ({ id, name: other, status }) => (status === "dead" ? [[id, other] as const] : []),
+    ),
   );
   // Skip services that have had no endpoint update since the agent started. Such services keep the routes
   // that the previous agent process installed.
@@ -80,13 +82,16 @@ export function networkDifference(
     blocks.set(block, name);
   }
   const open = new Map(world.live.map(({ name, routes }) => [routes.openNamespaces.join(), name]));
-  const hidden = names
+  const privates = names
     .flatMap((name) => ledger.activeCohort(name) ?? [])
-    .filter(({ spec }) => spec.private === true)
-    .map(({ spec }) => deploymentName(spec))
-    .toSorted()
-    .join();
+    .filter(({ spec }) => spec.private === true);
+  const isPartial = world.options.viewSize !== undefined;
   for (const { name, routes } of world.live) {
+    const hidden = privates
+      .filter(({ deployment }) => !isPartial || routes.services.has(deployment))
+      .map(({ spec }) => deploymentName(spec))
+      .toSorted()
+      .join();
     const advertised = routes.privateDeployments.join();
     if (advertised !== hidden)
       return `${name} has the private deployments [${advertised}], expected [${hidden}]`;
@@ -103,20 +108,27 @@ export function networkDifference(
 
 function peersDifference(world: World, { id, name, routes }: SimulatedNode): string | undefined {
   const peers = new Map(routes.peers.map((peer) => [peer.node, peer]));
+  const routesTo = (from: SimulatedNode["routes"], to: string): boolean =>
+    from.services.values().some(({ replicas }) => replicas.some(({ node }) => node === to));
   for (const other of world.live) {
     if (other.id === id) continue;
     const peer = peers.get(other.id);
+    const isNeeded =
+      world.options.viewSize === undefined || routesTo(routes, other.id) || routesTo(other.routes, id);
+    if (peer === undefined && !isNeeded) continue;
+    peers.delete(other.id);
     if (peer === undefined) return `${name} does not reach ${other.name}`;
     if (peer.block !== other.routes.place?.block)
       return `${name} has the wrong block ${peer.block} for ${other.name}`;
   }
-  return peers.size === world.live.length - 1 ? undefined : `${name} has peers that do not exist`;
+  return peers.size === 0 ? undefined : `${name} has peers that do not exist`;
 }
 
 interface Wanted {
   readonly replicas: readonly string[];
   readonly allow: string;
-  readonly isForAll: boolean;
+  /** The nodes that must have the service. */
+  readonly nodes: ReadonlySet<string>;
   readonly clientsWait: boolean;
 }
 
@@ -137,11 +149,13 @@ function servedBy(world: World, state: CohortState | undefined): readonly (reado
     (state.spec.programs ?? state.spec.aliasMaps) !== undefined;
   const allow = callersOf(state.spec)?.join() ?? "";
   const { clientsWait = false } = endpointsOf(state);
-  return [[state.deployment, { replicas: replicas.toSorted(), allow, isForAll, clientsWait }]];
+  const holders = [...state.promises.values()].filter(isRunning).map(({ node }) => node);
+  const nodes = new Set(world.options.viewSize !== undefined ? holders : isForAll ? live : []);
+  return [[state.deployment, { replicas: replicas.toSorted(), allow, nodes, clientsWait }]];
 }
 
 function servicesDifference(
-  { name, routes }: SimulatedNode,
+  { id, name, routes }: SimulatedNode,
   wanted: ReadonlyMap<string, Wanted>,
 ): string | undefined {
   const textOf = ({ replica, node, ipv4 }: OverlayReplica): string => `${replica} ${node} ${ipv4}`;
@@ -159,7 +173,7 @@ function servicesDifference(
     if (clientsWait !== deployment.clientsWait && !mayHaveExpired)
       return `${name} has clientsWait ${clientsWait} for ${service.name}, expected ${deployment.clientsWait}`;
   }
-  for (const [deployment, { isForAll }] of wanted)
-    if (isForAll && !routes.services.has(deployment)) return `${name} has no route to ${deployment}`;
+  for (const [deployment, { nodes }] of wanted)
+    if (nodes.has(id) && !routes.services.has(deployment)) return `${name} has no route to ${deployment}`;
   return undefined;
 }

@@ -9,7 +9,7 @@ import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
-import { freeOf } from "../core/placement/promise-table.ts";
+import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/cohort/charter.ts";
 import { relaysSince, reportedProblemsSince } from "../model/fleet/protocol.ts";
@@ -171,7 +171,10 @@ export class Modules {
     });
     this.reporter = this.#createReporter(charterOf);
     const known = { groups, charterOf, membership: this.membership };
-    this.following = new Following({ ...ports, ...known, peers }, { self: options.id, seed: seed() });
+    this.following = new Following(
+      { ...ports, ...known, peers, directory },
+      { self: options.id, seed: seed() },
+    );
     const recordPorts = { ...ports, ...known, peers, directory };
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
@@ -340,6 +343,7 @@ export class Modules {
         csiRefusal: (terms) => this.csi.refuseAward(terms),
         postponed: (terms) => this.moving.fence.postponed(terms),
         sharesPorts: () => this.network?.block !== undefined,
+        ...(this.ports.discovery.isPartial && { promisesMax: smallBlockPromisesMax }),
         namesAt: async () => this.network?.dnsServerAddress(),
         nodeAddress: () => {
           const hosts = machineHosts(this.ports.transport.addresses());
@@ -434,6 +438,7 @@ export class Modules {
     const parts = {
       ...{ membership, following, promiseTable, namespaces, peers },
       gossip: this.metaGossip,
+      directory: this.directory,
       setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
       deploymentsOf: async (namespace: string) =>
         (await this.directory.get(indexRefOf(namespace))).entries.flatMap(({ id, isPresent }) =>

@@ -3,6 +3,7 @@ import { addressFamilies, type AddressFamily } from "../../model/network/endpoin
 import type { Clock } from "../../ports/clock.ts";
 import { MemoryClients, MemoryHolds } from "./memory-holds.ts";
 import type { MemoryRoutes } from "./memory-overlay.ts";
+import { formatIpv4, parseIpv4Range } from "../../model/network/ipv4-range.ts";
 import { portsConflict, placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type PortSpec } from "../../model/deployment/spec.ts";
 import {
@@ -132,8 +133,8 @@ export class MemoryFabric implements Fabric {
     const { endpoint, host } = attachment;
     const { place } = this.#routes;
     if (endpoint.network !== undefined || place === undefined) return endpoint;
-    const [, second = "", third = ""] = place.block.split(".");
-    const ipv4 = `10.${second}.${Number(third) + ((host >> 8) & 1)}.${host & 255}`;
+    const { base = 0, size = 1 } = parseIpv4Range(place.block) ?? {};
+    const ipv4 = formatIpv4(base + (host % size));
     return (attachment.endpoint = { ...endpoint, ipv4, network: { ipv4 } });
   }
 

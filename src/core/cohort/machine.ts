@@ -337,7 +337,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         term: steward.term,
         voters,
         asOf: state.index,
-        ...omitUndefined({ place, sleep }),
+        ...omitUndefined({ place, sleep, private: state.spec.private }),
         ...(before.length === 0 ? {} : { groupsBefore: before }),
       },
       config: this.#config,

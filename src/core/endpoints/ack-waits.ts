@@ -36,7 +36,7 @@ export class AckWaits {
   }
 
   add(wait: Wait): void {
-    this.#waits.add(wait);
+    this.#waits.add({ ...wait, until: Math.max(wait.until, this.#begun.get(wait.group) ?? 0) });
   }
 
   caughtUp(group: GroupId, node: NodeId): void {

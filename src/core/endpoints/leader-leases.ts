@@ -37,6 +37,10 @@ export class StewardLeases {
     if (steward !== undefined) steward.receivedAt = now;
   }
 
+  nodes(): Iterable<NodeId> {
+    return this.#all.keys();
+  }
+
   deploymentsOf(node: NodeId): readonly DeploymentId[] {
     return [...(this.#all.get(node)?.deployments ?? [])];
   }

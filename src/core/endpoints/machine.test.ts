@@ -4,7 +4,7 @@ import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
 import { EndpointChangeLog } from "./change-log.ts";
 import { EndpointsMachine } from "./machine.ts";
-import { endpointsDefaults } from "./options.ts";
+import { endpointsDefaults, partialViewDefaults } from "./options.ts";
 import {
   fullUpdateOf,
   type EndpointsEffect,
@@ -146,4 +146,16 @@ test("a new epoch is published even with unchanged replicas, because subscribers
   expect(ledger.update({ ...before, endpoints: { ...before.endpoints, index: 6 } })).toBe(false);
   expect(ledger.update({ ...before, endpoints: { ...before.endpoints, index: 7, epoch: 3 } })).toBe(true);
   expect(ledger.since(5).about).toMatchObject({ epoch: 3, index: 7 });
+});
+
+test("a leader with 1,000 followers refuses another one, but accepts a node with a replica", () => {
+  const machine = new EndpointsMachine({ self, rng: createRng(1) }, partialViewDefaults);
+  const listing = listingAt(1, [{ replica: 0, node: "holder" }]);
+  machine.step({ kind: "leading", listings: [{ ...listing, isNewlyCreated: true }] }, 0);
+  const message = { kind: "ask", versions: [{ group, index: 0 }] } as const;
+  const ask = (from: string) => machine.step({ kind: "message", from, message }, 0).map(({ kind }) => kind);
+  for (let count = 0; count < 1_000; count++) expect(ask(`node ${count}`)).toEqual(["peers", "send"]);
+  expect(ask("late")).toEqual(["refer", "full"]);
+  expect(ask("late")).toEqual(["refer"]);
+  expect(ask("holder")).toEqual(["peers", "send"]);
 });

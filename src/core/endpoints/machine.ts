@@ -34,10 +34,13 @@ export interface Followed {
 export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect> {
   readonly #publisher: Publisher;
   readonly #follower: Subscriber;
+  /** Undefined with a full view. */
+  #peers: ReadonlySet<NodeId> | undefined;
 
   constructor({ self, rng }: { readonly self: NodeId; readonly rng: Rng }, options: EndpointsOptions) {
     this.#publisher = new Publisher(self, options);
     this.#follower = new Subscriber(self, rng, options);
+    if (options.isPartial) this.#peers = new Set();
   }
 
   /**
@@ -61,7 +64,13 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
 
   step(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {
     const effects = this.#handle(input, now);
-    return [...effects, ...this.#publisher.advance(now), ...this.#follower.advance(now)];
+    const all = [...effects, ...this.#publisher.advance(now), ...this.#follower.advance(now)];
+    // Skip acks, because each change causes an ack from every subscriber.
+    if (this.#peers === undefined || (input.kind === "message" && input.message.kind === "took")) return all;
+    const nodes = new Set([...this.#publisher.followers(), ...this.#follower.leaders()]);
+    if (nodes.symmetricDifference(this.#peers).size === 0) return all;
+    this.#peers = nodes;
+    return [{ kind: "peers", nodes }, ...all];
   }
 
   #handle(input: EndpointsInput, now: Instant): readonly EndpointsEffect[] {

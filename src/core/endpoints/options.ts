@@ -27,6 +27,10 @@ export interface EndpointsOptions {
   readonly queryTimeoutMs: number;
   /** Maximum backoff between failed searches. */
   readonly searchMaxMs: number;
+  /** With a partial view, nodes subscribe only on demand, and a node outside `members` may be alive. */
+  readonly isPartial?: true;
+  /** Maximum number of a deployment's subscribers that have none of its ready replicas. */
+  readonly followersMax?: number;
 }
 
 export const endpointsDefaults: EndpointsOptions = {
@@ -41,4 +45,10 @@ export const endpointsDefaults: EndpointsOptions = {
   patienceMs: 1_500,
   queryTimeoutMs: 250,
   searchMaxMs: 10_000,
+};
+
+/** A new leader's announcement reaches only its view. Other subscribers must find it within `succeedMs`. */
+export const partialViewDefaults: EndpointsOptions = {
+  ...endpointsDefaults,
+  ...{ isPartial: true, followersMax: 1_000, succeedMs: 5_000, patienceMs: 500, searchMaxMs: 2_000 },
 };

@@ -111,7 +111,7 @@ export type EndpointsInput =
   | { readonly kind: "taken"; readonly debt: PendingAck }
   /**
    * Waits until all subscribers have acked. The effect `settled` follows with the same `wait` number, no
-   * later than `until`.
+   * later than `until`, unless a new leader still waits for its predecessor's subscribers.
    */
   | { readonly kind: "settle"; readonly wait: number; readonly group: GroupId; readonly until: Instant }
   | { readonly kind: "timeout" };
@@ -123,6 +123,10 @@ export interface PendingAck extends Version {
 
 export type EndpointsEffect =
   | { readonly kind: "send"; readonly to: readonly NodeId[]; readonly message: EndpointsMessage }
+  /** With a partial view: keep these leaders and subscribers in `members`. */
+  | { readonly kind: "peers"; readonly nodes: ReadonlySet<NodeId> }
+  /** The group has refused its first subscriber because of `followersMax`. */
+  | { readonly kind: "full"; readonly group: GroupId }
   /** Look up the deployment's directory record. The driver responds with `found`. */
   | { readonly kind: "find"; readonly deployment: DeploymentId }
   /** Send a `hearsay` message to `to`, with the state of this group's local Raft member if one exists. */

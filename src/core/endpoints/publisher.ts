@@ -26,6 +26,7 @@ interface PublishedCohort {
    * Nodes that subscribed explicitly. They stay subscribed when the deployment is not broadcast to all nodes.
    */
   readonly asked: Set<NodeId>;
+  hasRefused?: true;
 }
 
 type Input<Kind extends EndpointsInput["kind"]> = Extract<EndpointsInput, { readonly kind: Kind }>;
@@ -66,6 +67,10 @@ export class Publisher {
     );
   }
 
+  followers(): readonly NodeId[] {
+    return [...this.#leads.values()].flatMap(({ followers }) => [...followers.keys()]);
+  }
+
   membersChanged(nodes: ReadonlySet<NodeId>): void {
     const before = this.#nodes;
     this.#nodes = nodes;
@@ -73,7 +78,7 @@ export class Publisher {
     for (const node of nodes) if (!before.has(node)) this.#newNodes.add(node);
     if (this.#newNodes.size === 0) return;
     for (const [group, lead] of this.#leads)
-      if (isPublic(lead)) for (const node of this.#newNodes) this.#subscribe(node, group, lead);
+      if (this.#isPublic(lead)) for (const node of this.#newNodes) this.#subscribe(node, group, lead);
   }
 
   leading({ listings }: Input<"leading">, now: Instant): void {
@@ -94,7 +99,7 @@ export class Publisher {
     this.#leads.set(group, lead);
     // The previous leader's subscribers need time to resubscribe.
     if (!isNewlyCreated) this.#ackWaits.begin(group, now + this.#options.succeedMs);
-    if (isPublic(lead)) this.#subscribeAll(group, lead);
+    if (this.#isPublic(lead)) this.#subscribeAll(group, lead);
     else {
       this.#unannounced.add(group);
       this.#announceAt ??= now + this.#options.announceMs;
@@ -127,7 +132,11 @@ export class Publisher {
       const lead = this.#leads.get(group);
       // An index newer than any seen here came from a newer leader, so refer the subscriber onward.
       if (lead?.ledger.hasSeen(index) !== true) effects.push({ kind: "refer", to: from, group });
-      else if (this.#nodes.has(from)) {
+      else if (this.#isFullFor(from, lead)) {
+        effects.push({ kind: "refer", to: from, group });
+        if (!lead.hasRefused) effects.push({ kind: "full", group });
+        lead.hasRefused = true;
+      } else if (this.#options.isPartial ?? this.#nodes.has(from)) {
         lead.asked.add(from);
         lead.followers.set(from, index);
         this.#retransmits.add(from, group);
@@ -141,7 +150,7 @@ export class Publisher {
       const lead = this.#leads.get(group);
       if (lead === undefined) continue;
       lead.asked.delete(from);
-      if (!isPublic(lead)) this.#drop(from, group, lead);
+      if (!this.#isPublic(lead)) this.#drop(from, group, lead);
       // The node subscribes to another lineage and does not route to this cohort's replicas, so its
       // unsubscribe counts as an ack.
       else this.receiveAck(from, [{ group, index: lead.ledger.index }]);
@@ -157,7 +166,8 @@ export class Publisher {
       if (index < lead.ledger.index) continue;
       this.#ackWaits.caughtUp(group, from);
       const isOver = lead.ledger.listing.isOver;
-      if (isPublic(lead) || (lead.asked.has(from) && !isOver)) this.#retransmits.acknowledged(from, group);
+      if (this.#isPublic(lead) || (lead.asked.has(from) && !isOver))
+        this.#retransmits.acknowledged(from, group);
       // The node has acked the last update that it needs.
       else this.#drop(from, group, lead);
     }
@@ -198,6 +208,8 @@ export class Publisher {
     this.#checkAt ??= this.#leads.size > 0 ? now + this.#options.checkMs : undefined;
     const isDue = this.#checkAt !== undefined && this.#checkAt <= now;
     if (isDue) this.#checkAt = this.#leads.size > 0 ? now + this.#options.checkMs : undefined;
+    if (isDue && this.#options.isPartial)
+      for (const node of this.followers()) if (!this.#nodes.has(node)) this.#forget(node);
     const to = isDue ? this.#nodes : this.#newNodes;
     if (this.#leads.size > 0 && to.size > 0) this.#sendVersions(to, effects);
     this.#newNodes.clear();
@@ -207,7 +219,7 @@ export class Publisher {
     const common: Version[] = [];
     const own = new Map<NodeId, GroupId[]>([...to].map((node) => [node, []]));
     for (const [group, lead] of this.#leads) {
-      if (isPublic(lead)) common.push(...this.#versionOf(group));
+      if (this.#isPublic(lead)) common.push(...this.#versionOf(group));
       else for (const node of lead.followers.keys()) own.get(node)?.push(group);
     }
     own.delete(this.#self);
@@ -254,7 +266,7 @@ export class Publisher {
   }
 
   #subscribeAll(group: GroupId, lead: PublishedCohort): void {
-    if (isPublic(lead)) for (const node of this.#nodes) this.#subscribe(node, group, lead);
+    if (this.#isPublic(lead)) for (const node of this.#nodes) this.#subscribe(node, group, lead);
   }
 
   /** Subscribes a node that has not requested a subscription. */
@@ -276,11 +288,18 @@ export class Publisher {
       asked.delete(node);
     }
   }
-}
 
-/** Returns true if every node must subscribe to the cohort's endpoints. */
-function isPublic({ ledger: { listing } }: PublishedCohort): boolean {
-  return !listing.isOver && isFollowedByAllNodes(listing.endpoints);
+  /** Returns true if every node must subscribe to the cohort's endpoints. */
+  #isPublic({ ledger: { listing } }: PublishedCohort): boolean {
+    return !this.#options.isPartial && !listing.isOver && isFollowedByAllNodes(listing.endpoints);
+  }
+
+  #isFullFor(node: NodeId, { followers, ledger }: PublishedCohort): boolean {
+    const { followersMax = Infinity } = this.#options;
+    if (followers.size < followersMax || followers.has(node)) return false;
+    const holders = new Set(ledger.listing.endpoints.replicas.map((replica) => replica.node));
+    return !holders.has(node) && new Set(followers.keys()).difference(holders).size >= followersMax;
+  }
 }
 
 function splitIntoMessages(pieces: readonly ListingUpdate[]): readonly (readonly ListingUpdate[])[] {

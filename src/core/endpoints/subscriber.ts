@@ -58,6 +58,10 @@ export class Subscriber {
     return this.#watches;
   }
 
+  leaders(): Iterable<NodeId> {
+    return this.#stewards.nodes();
+  }
+
   deadline(): Instant {
     return Math.min(this.#searches.deadline(), this.#stewards.deadline());
   }
@@ -72,7 +76,7 @@ export class Subscriber {
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
     watch.isWanted = false;
-    if (isNeeded(watch)) return;
+    if (isNeeded(watch, this.#options)) return;
     const { publisher, listing } = watch;
     if (publisher !== undefined && listing !== undefined)
       this.#send(publisher, { kind: "leave", groups: [listing.endpoints.group] });
@@ -81,7 +85,10 @@ export class Subscriber {
 
   membersChanged(nodes: readonly LiveNode[], now: Instant): void {
     this.#nodes = new Set(nodes.map(({ id }) => id));
-    const newNodes = [...this.#nodes].filter((node) => node !== this.#self && !this.#greeted.has(node));
+    // With a partial view, a leader enters the view after the subscription, which `hello` would cancel.
+    const newNodes = [...(this.#options.isPartial ? [] : this.#nodes)].filter(
+      (node) => node !== this.#self && !this.#greeted.has(node),
+    );
     for (const node of newNodes) this.#greeted.add(node);
     if (newNodes.length > 0) this.#effects.push({ kind: "send", to: newNodes, message: { kind: "hello" } });
     for (const node of this.#stewards.membersChanged(nodes, now)) this.#loseAll(node, now);
@@ -110,7 +117,8 @@ export class Subscriber {
       watch.listing = reading.listing;
       this.#setPublisher(watch, from, now);
       if (piece.isOver) this.#end(watch, now);
-      if (isNeeded(watch) || before !== undefined) this.#changed(watch, { to: from, group, index });
+      if (isNeeded(watch, this.#options) || before !== undefined)
+        this.#changed(watch, { to: from, group, index });
       else replies.took.push({ group, index });
       const wasForAll = before !== undefined && isFollowedByAllNodes(before.endpoints);
       // The deployment is not broadcast to all nodes any more, so this node must subscribe explicitly.
@@ -118,9 +126,9 @@ export class Subscriber {
         replies.ask.push({ group, index: 0 });
       // Unsubscribe now only if there are no routes to remove. Otherwise the ack ends the subscription, and
       // that ack is sent only after the routes are gone.
-      if (!isNeeded(watch) && before === undefined) replies.leave.push(group);
+      if (!isNeeded(watch, this.#options) && before === undefined) replies.leave.push(group);
     }
-    if (!isNeeded(watch)) this.#close(watch);
+    if (!isNeeded(watch, this.#options)) this.#close(watch);
   }
 
   leads(from: NodeId, { versions, isAll }: Message<"leads">, now: Instant): void {
@@ -202,7 +210,10 @@ export class Subscriber {
   /** Runs the timers that are due, and returns all pending effects. */
   advance(now: Instant): readonly EndpointsEffect[] {
     for (const node of this.#stewards.expired(now)) this.#loseAll(node, now);
-    for (const step of this.#searches.advance(now, (node) => this.#nodes.has(node))) {
+    for (const step of this.#searches.advance(
+      now,
+      (node) => this.#options.isPartial ?? this.#nodes.has(node),
+    )) {
       const watch = this.#watches.get(step.deployment);
       if (watch === undefined) continue;
       if (step.kind === "find") this.#effects.push(step);

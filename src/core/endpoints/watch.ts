@@ -5,6 +5,7 @@
 import { compareRanks, type Rank } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
+import type { EndpointsOptions } from "./options.ts";
 import { isFollowedByAllNodes, type Listing, type ListingUpdate } from "./protocol.ts";
 
 export interface Watch {
@@ -72,7 +73,8 @@ export function rankOfListing({ endpoints: { epoch, group }, founder, first, isO
 }
 
 /** Returns true if this node needs the deployment's endpoints. */
-export function isNeeded({ isWanted, listing }: Watch): boolean {
+export function isNeeded({ isWanted, listing }: Watch, { isPartial }: EndpointsOptions): boolean {
+  if (isPartial) return isWanted;
   return isWanted || (listing !== undefined && !listing.isOver && isFollowedByAllNodes(listing.endpoints));
 }
 

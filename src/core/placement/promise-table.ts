@@ -51,6 +51,8 @@ export interface PromiseTableSummary {
    * can share this node.
    */
   readonly sharesPorts: boolean;
+  /** Replaces `promisesMax` on a node with a small address block. */
+  readonly promisesMax?: number;
   /** Host ports that are used by processes outside the promise table. */
   readonly takenPorts: readonly TakenPort[];
   /** Whether the node's disk has space for another replica's files. */
@@ -76,6 +78,8 @@ export interface PromiseTableSummary {
 
 /** Maximum number of promises on one node, regardless of its size. */
 export const promisesMax = 500;
+/** The maximum with a partial view, where a node has 64 addresses and reserves some for itself. */
+export const smallBlockPromisesMax = 50;
 
 /**
  * Returns the capacity minus all reservations, except capacity that is kept for `promise`. Never negative.

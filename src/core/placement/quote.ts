@@ -171,7 +171,7 @@ function unableRefusal({ node, unable }: PromiseTableSummary, deployment: Deploy
 }
 
 function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): number {
-  let slots = promisesMax - table.lines.length;
+  let slots = (table.promisesMax ?? promisesMax) - table.lines.length;
   slots = Math.min(slots, mostPerNode(need.place, need.name ?? "") - heldOf(table, need));
   slots = Math.min(slots, countFitting(free, need.resources));
   const isForwarded = table.sharesPorts || need.ports.every((port) => !isFixed(port.published));
@@ -195,7 +195,7 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
   if (port !== undefined) return port;
   const short = resourceRefusal(node, free, need.resources);
   if (short !== undefined) return short;
-  if (table.lines.length >= promisesMax)
+  if (table.lines.length >= (table.promisesMax ?? promisesMax))
     return {
       node,
       reason: "busy",

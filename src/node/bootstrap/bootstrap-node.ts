@@ -16,6 +16,7 @@ import type { Charter, CharterDeclaration } from "../../model/cohort/charter.ts"
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
+import { isUnreliable } from "../../model/fleet/outages.ts";
 import { historyChainSince, isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -271,7 +272,7 @@ class BootstrapNode {
     const { place, sleep } = state.spec;
     const cohort = {
       ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
-      ...omitUndefined({ place, sleep }),
+      ...omitUndefined({ place, sleep, private: state.spec.private }),
     };
     for (const [node, promises] of firstAwards(state))
       peers.call(node, methods.award, { cohort, promises }, bootstrapTimeoutMs).catch((error: unknown) => {

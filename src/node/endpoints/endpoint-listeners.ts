@@ -52,6 +52,10 @@ export class EndpointListeners {
     this.#last.add(listener);
   }
 
+  isBusy(deployment: DeploymentId): boolean {
+    return this.#busy.has(deployment);
+  }
+
   changed(deployment: DeploymentId, pendingAcks: readonly PendingAck[]): void {
     const busy = this.#busy.get(deployment);
     if (busy !== undefined) {

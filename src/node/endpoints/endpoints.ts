@@ -2,15 +2,15 @@
  * Tracking of the endpoints (ready replicas) of deployments, for the components of this node that route
  * connections: DNS, load balancing and ingress routes.
  *
- * A node follows a deployment by subscribing to the endpoints at the deployment's leader. Every node follows
- * the deployments that publish ports. Other deployments are followed only on request.
+ * A node follows a deployment by subscribing to the endpoints at the deployment's leader. With a full view,
+ * every node follows the deployments that publish ports. Other deployments are followed only on request.
  */
 import { endpointsOf } from "../../core/cohort/endpoints.ts";
 import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { EndpointsMachine, type Followed } from "../../core/endpoints/machine.ts";
-import { endpointsDefaults } from "../../core/endpoints/options.ts";
+import { endpointsDefaults, partialViewDefaults } from "../../core/endpoints/options.ts";
 import {
   fullUpdateOf,
   type EndpointsEffect,
@@ -19,7 +19,6 @@ import {
   type Listing,
 } from "../../core/endpoints/protocol.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -28,11 +27,14 @@ import type { Store } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
 import { followingMessageSchema } from "../../wire/network/endpoint-updates.ts";
 import type { Group } from "../cohorts/group.ts";
+import type { Directory, Witnessed } from "../fleet/directory/directory.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import { Turn, type Work } from "../turn/turn.ts";
 import { AwaitedDeployments } from "./awaited-deployments.ts";
 import { EndpointListeners, type FollowingListener } from "./endpoint-listeners.ts";
+import { IndexWriter } from "./index-writer.ts";
 
 export type { Followed };
 
@@ -41,13 +43,14 @@ export const followingChannel = "following";
 export interface FollowingPorts {
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
   readonly store: Store;
   readonly peers: Peers;
   readonly groups: {
     get(group: GroupId): Group | undefined;
     of(deployment: DeploymentId): Group | undefined;
   };
-  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+  readonly directory: Pick<Directory, "put" | "lookUp">;
   /** `isSettled` is false while this node is still looking for the fleet's other nodes after a start. */
   readonly membership: { readonly isSettled: boolean };
 }
@@ -59,6 +62,7 @@ export class Following {
   readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
   readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
+  readonly #indexes: IndexWriter | undefined;
   /** For each deployment, the number of `follow` calls minus the number of `unfollow` calls. */
   readonly #followerCounts = new Map<DeploymentId, number>();
   /** The cohorts that this node leads, each with the state that was last published. */
@@ -69,15 +73,18 @@ export class Following {
    */
   readonly #dirty = new Set<GroupId>();
   readonly #waits = new Map<number, () => void>();
-  #isDoubted: (deployment: DeploymentId) => boolean = () => false;
+  #isDoubted: (deployment: DeploymentId, read: Witnessed) => boolean = () => false;
+  #bootIds: ReadonlyMap<NodeId, number | undefined> = new Map();
   #nextWait = 1;
   #isClosed = false;
 
   constructor(ports: FollowingPorts, { self, seed }: { readonly self: NodeId; readonly seed: number }) {
-    const { clock } = ports;
+    const { clock, discovery } = ports;
     this.#ports = ports;
     this.#self = self;
-    this.#machine = new EndpointsMachine({ self, rng: createRng(seed) }, endpointsDefaults);
+    if (discovery.isPartial) this.#indexes = new IndexWriter(ports.directory);
+    const options = discovery.isPartial ? partialViewDefaults : endpointsDefaults;
+    this.#machine = new EndpointsMachine({ self, rng: createRng(seed) }, options);
     // This state machine persists nothing, so it has its own turn and need not wait for disk commits.
     const turn = new Turn(ports);
     this.#lane = new MachineLane<EndpointsInput, EndpointsEffect>(
@@ -116,6 +123,11 @@ export class Following {
     return this.#machine.all();
   }
 
+  /** Returns true while the tunnels to the deployment's current replicas may still be opening. */
+  isConnecting(deployment: DeploymentId): boolean {
+    return this.#ports.discovery.isPartial && this.#listeners.isBusy(deployment);
+  }
+
   /** Adds a listener, and returns a function that removes it. */
   listen(listener: FollowingListener): () => void {
     return this.#listeners.listen(listener);
@@ -133,7 +145,7 @@ export class Following {
    * Sets a predicate for deployments that may exist even though no directory record was found. Their lookup
    * is retried.
    */
-  doubtAbsenceOf(isDoubted: (deployment: DeploymentId) => boolean): void {
+  doubtAbsenceOf(isDoubted: (deployment: DeploymentId, read: Witnessed) => boolean): void {
     this.#isDoubted = isDoubted;
   }
 
@@ -160,6 +172,7 @@ export class Following {
   stepped(group: Group): void {
     const { id, state, isCurrentSteward, steward } = group;
     this.#awaited.stepped(group);
+    this.#indexes?.stepped(group);
     const published = this.#leading.get(id);
     if (isCurrentSteward && state !== undefined) {
       if (published === state) return;
@@ -186,11 +199,17 @@ export class Following {
   fleetChanged({ alive, suspect }: Members): void {
     const known = [
       ...alive.map((node) => ({ ...node, isSuspect: false })),
-      ...suspect.map((node) => ({ ...node, isSuspect: true })),
+      ...suspect.map((node) => ({ ...node, isSuspect: true, life: undefined })),
     ];
     const isPart = known.some(({ id }) => id === this.#self);
     const nodes = isPart ? known.map(({ id, isSuspect }) => ({ id, isSuspect })) : [];
     this.#lane.feed({ kind: "members", nodes });
+    if (!this.#ports.discovery.isPartial) return;
+    // A restarted leader has lost its subscribers, and its successor's announcement may not reach this node.
+    const before = this.#bootIds;
+    this.#bootIds = new Map(known.map((one) => [one.id, one.life ?? before.get(one.id)]));
+    for (const [id, life] of this.#bootIds)
+      if ((before.get(id) ?? life) !== life) this.#deliver(id, { kind: "leads", versions: [], isAll: true });
   }
 
   /** Handles a message from a peer. Throws WireError if the payload is malformed. */
@@ -217,6 +236,13 @@ export class Following {
     switch (effect.kind) {
       case "send":
         return this.#send(effect.to, effect.message);
+      case "peers":
+        return this.#ports.discovery.subscribe("endpoints", effect.nodes);
+      case "full":
+        return this.#ports.logger.warn("too many machines follow a deployment; further machines must poll", {
+          group: effect.group,
+          limit: `${partialViewDefaults.followersMax}`,
+        });
       case "find":
         return void this.#find(effect.deployment);
       case "refer":
@@ -240,15 +266,16 @@ export class Following {
   }
 
   async #find(deployment: DeploymentId): Promise<void> {
-    const { charterOf, groups, membership } = this.#ports;
-    const published = await charterOf(deployment).catch(() => "unknown" as const);
+    const { directory, groups, membership } = this.#ports;
+    const failed = { charter: "unknown", respondents: [] } as const;
+    const { charter: published, ...read } = await directory.lookUp(deployment).catch(() => failed);
     // In a fleet of two, the nodes that had the directory record and the voters may all be dead. If the
     // deployment has routes for programs such as the ingress, fall back to the copy of the record in this
     // node's cohort member.
     const own = groups.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
     const charter = typeof published === "object" ? published : (named?.charter ?? published);
-    const isCertain = charter !== undefined || (membership.isSettled && !this.#isDoubted(deployment));
+    const isCertain = charter !== undefined || (membership.isSettled && !this.#isDoubted(deployment, read));
     this.#lane.feed({ kind: "found", deployment, charter: isCertain ? charter : "unknown" });
     if (typeof charter !== "object" || charter.deleted || charter.group !== named?.id) return;
     if (this.current(deployment)?.endpoints === undefined) this.#refer(this.#self, charter.group);

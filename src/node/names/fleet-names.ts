@@ -174,7 +174,7 @@ export class FleetNames {
     const isBranch =
       labels.length === 1
         ? await this.#directory.hasNamespace(last)
-        : this.#directory.hasAliasBelow(last, labels.slice(0, -1).join("."));
+        : await this.#directory.hasAliasBelow(last, labels.slice(0, -1).join("."));
     return { kind: isBranch ? "branch" : "no-such-name" };
   }
 

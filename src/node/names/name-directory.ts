@@ -85,7 +85,7 @@ export interface NameDirectory {
   /** Returns the alias maps whose name resolves to this address. */
   aliasesAt(address: string): readonly NamedAlias[];
   /** Returns whether an alias in the namespace ends with a dot followed by `ending`. */
-  hasAliasBelow(namespace: string, ending: string): boolean;
+  hasAliasBelow(namespace: string, ending: string): boolean | Promise<boolean>;
   /**
    * Returns whether the namespace has a deployment, or had one within the last day. Returns false if this
    * node has never received the fleet's list of namespaces.

@@ -5,6 +5,7 @@
 import type { Instant } from "../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../model/ids.ts";
 import { replicaAddress } from "../../model/network/address.ts";
+import type { DeploymentEndpoints } from "../../model/network/endpoints.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
 import { formatHostPort, type HostPort } from "../../model/network/host-port.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
@@ -61,6 +62,19 @@ export class OwnReplicas {
   get publishedPorts(): ReadonlyMap<DeploymentId, readonly HostPort[]> {
     const groups = Map.groupBy(this.#seenPorts.values(), ({ deployment }) => deployment);
     return new Map([...groups].map(([deployment, seen]) => [deployment, seen.map(({ place }) => place)]));
+  }
+
+  /** Returns the deployments that are private according to a promise that is newer than their endpoints. */
+  privateDeployments(
+    endpointsOf: (id: DeploymentId) => DeploymentEndpoints | undefined,
+  ): readonly DeploymentName[] {
+    return [...this.#promiseTable.entries()].flatMap(({ terms, cohort, report }) => {
+      const { epoch = 0, index = 0 } = endpointsOf(terms.deployment) ?? {};
+      const isNewer = (cohort.epoch - epoch || (cohort.asOf ?? 0) - index) > 0;
+      return cohort.private && isNewer && report.phase !== "stopped"
+        ? [`${terms.namespace}/${terms.name}`]
+        : [];
+    });
   }
 
   isReady(deployment: DeploymentId, replica: number): boolean {

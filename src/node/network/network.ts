@@ -27,6 +27,7 @@ import type {
 } from "../../ports/overlay.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
@@ -35,6 +36,8 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { ResolvedDeployments } from "./dns/resolved-deployments.ts";
 import { formatBlock } from "./blocks/address-blocks.ts";
 import { FollowedNames } from "./dns/followed-names.ts";
+import { AliasIndex } from "./dns/alias-index.ts";
+import { holdersOf, Tunnels } from "./peers/tunnels.ts";
 import { HostAddresses } from "./peers/host-addresses.ts";
 import { KnownBlocks } from "./blocks/known-blocks.ts";
 import { AliasTable } from "./services/alias-table.ts";
@@ -52,13 +55,14 @@ import { NatTraversal, type NatTraversalPorts } from "./nat/nat-traversal.ts";
 import { StartupCleanup } from "./startup-cleanup.ts";
 import type { MachineNetwork } from "./machine-network.ts";
 
-export interface NetworkPorts extends Omit<OverlayMembershipPorts, "syncRules">, NatTraversalPorts {
+export interface NetworkPorts
+  extends Omit<OverlayMembershipPorts, "syncRules" | "checked">, NatTraversalPorts {
+  readonly discovery: Discovery;
   readonly machineNetwork: MachineNetwork;
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
-  readonly membership: NatTraversalPorts["membership"] &
-    Pick<Membership, "allKnownMembers" | "isCutOff" | "cachedMembersDeadAt">;
-  readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow">;
+  readonly membership: NatTraversalPorts["membership"] & Pick<Membership, "isCutOff" | "cachedMembersDeadAt">;
+  readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting">;
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly runtime: ListenedFamiliesPorts["runtime"];
@@ -82,6 +86,9 @@ const firstContactPollMs = 250;
 export class Network {
   readonly names: FollowedNames;
   readonly nat: NatTraversal;
+  /** Both are undefined with a full view. */
+  readonly tunnels: Tunnels | undefined;
+  readonly #aliasIndex: AliasIndex | undefined;
   readonly #ports: NetworkPorts;
   readonly #options: NetworkOptions;
   readonly #nameService: NameService;
@@ -138,7 +145,10 @@ export class Network {
     this.#cleanup = new StartupCleanup(ports);
     this.#passes = new ReconcileLoop({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
     this.#openNamespaces = new OpenNamespaces(ports);
-    this.#own = new OverlayMembership({ ...ports, syncRules: () => this.#syncRules() }, options);
+    this.#own = new OverlayMembership(
+      { ...ports, syncRules: () => this.#syncRules(), checked: () => this.fleetChanged() },
+      options,
+    );
     this.#replicas = new OwnReplicas(ports.promiseTable, fleetPrefix);
     this.#listened = new ListenedFamilies(ports);
     this.#surroundings = new HostNetworkMonitor(
@@ -172,22 +182,33 @@ export class Network {
         clientWaits: this.#clientWaits,
         published: this.#published,
         isReached: (node) => node === id || this.#peers.has(node),
-        isCutOff: (node) => this.#unresponsive.has(node) || ports.membership.isCutOff(node),
+        isCutOff: (node) =>
+          this.#unresponsive.has(node) ||
+          ports.membership.isCutOff(node) ||
+          this.tunnels?.opening.has(node) === true,
         blockOf: (node) => (node === id ? this.#own.block : this.#peers.blockOf(node)),
         isReadyHere: (deployment, replica) => this.#replicas.isReady(deployment, replica),
         isEverywhere: (deployment) => this.#replicas.isEverywhere(deployment),
       },
       { self: id, fleetPrefix },
     );
-    this.#resolved = new ResolvedDeployments({
-      ...ports,
-      hasReplicas: () => this.#replicas.deployments.size > 0,
-      swept: () => this.#sweep(),
-    });
+    const hasReplicas = (): boolean => this.#replicas.deployments.size > 0;
+    this.#resolved = new ResolvedDeployments({ ...ports, hasReplicas, swept: () => this.#sweep() });
+    if (ports.discovery.isPartial) {
+      this.#aliasIndex = new AliasIndex({ ...ports, hasReplicas, resolved: this.#resolved });
+      this.tunnels = new Tunnels({
+        ...ports,
+        isConfigured: (node) => this.#syncedPeers.some((peer) => peer.node === node),
+        opened: (node) => {
+          this.#services.markNodes(new Set([node]));
+          return this.#passes.changed();
+        },
+      });
+    }
     this.names = new FollowedNames({
       ...ports,
       reach: this.#reach,
-      aliases,
+      ...{ aliases, aliasIndex: this.#aliasIndex, tunnels: this.tunnels },
       resolved: this.#resolved,
       services: this.#services,
       // A replica may be running before this node has learned of its namespace.
@@ -234,6 +255,7 @@ export class Network {
   open(): void {
     this.#surroundings.start();
     this.#passes.open();
+    this.#aliasIndex?.poll();
   }
 
   /** Resolves once no more calls to the overlay are in flight. */
@@ -246,6 +268,7 @@ export class Network {
     this.#blocks.close();
     this.#reach.close();
     this.#resolved.close();
+    this.#aliasIndex?.close();
     this.#clientWaits.close();
     await this.#passes.close();
   }
@@ -257,7 +280,7 @@ export class Network {
   }
 
   fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "member-given-up") this.#seen.delete(event.id);
+    if (event.kind === "member-given-up" || event.kind === "member-out-of-view") this.#seen.delete(event.id);
     if ("member" in event) {
       const { id } = event.member;
       const facts = networkFingerprint(event.member);
@@ -297,10 +320,7 @@ export class Network {
   overlaps(): readonly Advised[] {
     const { block } = this.#own;
     const own = block === undefined ? [] : [{ id: this.#options.id, block }];
-    return this.#surroundings.problems(this.#ports.membership.allKnownMembers(), [
-      ...own,
-      ...this.#peers.claims,
-    ]);
+    return this.#surroundings.problems(this.#ports.discovery.sample(), [...own, ...this.#peers.claims]);
   }
 
   /**
@@ -309,6 +329,8 @@ export class Network {
    */
   async dnsServerAddress(): Promise<string | undefined> {
     await this.#resumed.promise;
+    // The `private` of a new promise must be in force before the replica starts.
+    if (this.#ports.discovery.isPartial) await this.#passes.changed().then(() => this.#syncRules());
     return this.#nameService.address();
   }
 
@@ -369,8 +391,16 @@ export class Network {
     if (endpoints === undefined && !isFresh) return Promise.resolve();
     this.#reach.update(followed);
     this.#services.set(deployment, endpoints);
-    this.#services.mark(this.#published.set(deployment, endpoints));
-    return this.#passes.changed();
+    this.#publish(deployment);
+    const applied = this.#passes.changed();
+    return this.tunnels?.open(holdersOf(endpoints)).then(() => applied) ?? applied;
+  }
+
+  /** Updates a deployment's published ports. With a partial view, only nodes with a replica open them. */
+  #publish(deployment: DeploymentId): void {
+    const isOpen = !this.#ports.discovery.isPartial || this.#replicas.deployments.has(deployment);
+    const endpoints = isOpen ? this.#services.endpoints(deployment) : undefined;
+    this.#services.mark([deployment, ...this.#published.set(deployment, endpoints)]);
   }
 
   /**
@@ -378,6 +408,7 @@ export class Network {
    * no local replica for a while.
    */
   #sweep(): void {
+    this.tunnels?.sweep(this.#services.known().flatMap((id) => holdersOf(this.#services.endpoints(id))));
     this.promiseTableChanged();
     for (const deployment of this.#services.known())
       if (this.#ports.following.current(deployment) === undefined)
@@ -414,23 +445,30 @@ export class Network {
 
   async #syncRules(): Promise<void> {
     await this.#openNamespaces.sync();
-    await this.#reach.sync();
+    const { isPartial } = this.#ports.discovery;
+    await this.#reach.sync(
+      isPartial ? this.#replicas.privateDeployments((id) => this.#services.endpoints(id)) : [],
+    );
   }
 
   #readTable(): void {
     this.#isTableDirty = false;
-    this.#services.mark(this.#replicas.refresh(this.#ports.clock.now()));
+    const { clock, discovery, following } = this.#ports;
+    const before = discovery.isPartial ? this.#replicas.deployments : undefined;
+    this.#services.mark(this.#replicas.refresh(clock.now()));
+    for (const deployment of before?.symmetricDifference(this.#replicas.deployments) ?? []) {
+      following[before?.has(deployment) === true ? "unfollow" : "follow"](deployment);
+      this.#publish(deployment);
+    }
     this.#listened.promiseTableChanged();
     this.#services.mark(this.#published.runHere(this.#replicas.publishedPorts));
   }
 
   async #syncFleet(): Promise<void> {
-    const { clock, membership, namespaces, gossip } = this.#ports;
+    const { clock, membership, namespaces, gossip, discovery } = this.#ports;
     const { id } = this.#options;
     this.#isFleetDirty = false;
-    const members = membership
-      .allKnownMembers()
-      .map((member): MemberRecord => withEffectiveStatus(member, id));
+    const members = discovery.sample().map((member): MemberRecord => withEffectiveStatus(member, id));
     // `isSettled` is false until this node has contacted its fleet or has stopped waiting for contact. While
     // it is false, the list of the fleet's members is incomplete.
     const isMembershipSettled = membership.isSettled;
@@ -446,7 +484,8 @@ export class Network {
     if (isMembershipSettled)
       this.#own.evaluate({
         others: this.#peers.claims,
-        constraints: this.#surroundings.blockConstraints(members),
+        // A partial view changes all the time, and must not move the block.
+        constraints: this.#surroundings.blockConstraints(discovery.isPartial ? [] : members),
       });
     if (this.#own.block !== block) update();
     this.#surroundings.gossipOverlaps(this.#peers.claims);
@@ -455,10 +494,10 @@ export class Network {
     this.#otherBlocks = otherBlocks;
     if (isMembershipSettled) {
       gossip.setBlock(this.#own.block);
-      this.#problem = "the fleet has no free address block left";
+      if (!this.#own.isPending) this.#problem = "the fleet has no free address block left";
     }
     if (this.#own.block === undefined) {
-      if (isMembershipSettled) this.#nameService.refrain();
+      if (isMembershipSettled && !this.#own.isPending) this.#nameService.refrain();
       return;
     }
     try {

@@ -201,6 +201,7 @@ export class PromiseTableDriver {
       preemptedFor: this.#reservations.preemptedBy(lines),
       takenPorts,
       sharesPorts: this.#ports.sharesPorts(),
+      ...omitUndefined({ promisesMax: this.#ports.promisesMax }),
       isClosed: this.#ports.isClosed(),
       hasDisk: this.#ports.store.hasFreeSpace(),
       isUnreliable: this.outages.isUnreliable,

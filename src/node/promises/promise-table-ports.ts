@@ -43,6 +43,7 @@ export interface PromiseTableDriverPorts
   readonly hasEditor: (namespace: string) => boolean;
   /** Returns whether published ports are load-balanced across all replicas of a deployment. */
   readonly sharesPorts: () => boolean;
+  readonly promisesMax?: number;
   /** Returns whether the node is cordoned. */
   readonly isClosed: () => boolean;
   readonly runtimes: Pick<OwnRuntimes, "current" | "refresh">;

@@ -1,21 +1,21 @@
 /**
  * Discovery of leaderless deployments that have a route for a program such as the ingress. Leaders announce
  * such deployments to every node. Without a leader there is no announcement, but the replicas keep running,
- * so a node that started later must search for them.
+ * so a node that started later must search for them. Only a fleet with full views needs this search.
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Following } from "../endpoints/endpoints.ts";
 import { listDeploymentNames } from "./queries.ts";
 
 export interface StewardlessPorts {
   readonly groups: Pick<Groups, "all">;
   readonly directory: Pick<Directory, "get" | "lookUp">;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Pick<Discovery, "sample">;
   readonly following: Pick<Following, "current">;
 }
 
@@ -29,7 +29,7 @@ export async function* unannouncedDeployments(
   ports: StewardlessPorts,
   program: DeploymentName,
 ): AsyncGenerator<DeploymentName> {
-  const { groups, directory, membership, following } = ports;
+  const { groups, directory, discovery, following } = ports;
   const isUnannounced = (name: DeploymentName): boolean =>
     following.current(idOfName(name))?.endpoints === undefined;
   const isNamed = ({ programs }: DeploymentSpec): boolean => programs?.[program] !== undefined;
@@ -38,7 +38,7 @@ export async function* unannouncedDeployments(
       yield deploymentName(state.spec);
   // Skip the expensive lookup of each deployment if all machines are up, because in that case every cohort
   // has a leader.
-  if (!membership.allKnownMembers().some(({ status }) => status === "dead" || status === "suspect")) return;
+  if (!discovery.sample().some(({ status }) => status === "dead" || status === "suspect")) return;
   const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {

@@ -14,13 +14,15 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { ackTimeoutMs, type RouteReplica } from "../../model/watch/route.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { watchBeatMs, type WatchLine } from "../../model/watch/stream.ts";
-import type { Clock } from "../../ports/clock.ts";
+import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
+import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
 import type { Followed, Following } from "../endpoints/endpoints.ts";
+import { indexPollMs, programIndexOf } from "../endpoints/index-writer.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
 import { Notifier } from "./notifier.ts";
 import { digestOf } from "./cohort-status.ts";
@@ -45,10 +47,10 @@ export interface RoutesPorts extends StewardlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Discovery;
-  readonly membership: Pick<Membership, "members" | "allKnownMembers" | "isSettled">;
+  readonly membership: Pick<Membership, "isSettled">;
   readonly following: Pick<
     Following,
-    "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf"
+    "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
   >;
   readonly fleetPrefix: string;
 }
@@ -62,7 +64,8 @@ interface Reader {
   readonly names: Map<DeploymentId, DeploymentName>;
   /**
    * Deployments that the client knew when it connected (`have`), and leaderless deployments. The node follows
-   * each of these deployments until it has received current endpoints for it.
+   * each of these deployments until it has received current endpoints for it. With a partial view, the node
+   * follows a deployment for as long as it has a route.
    */
   readonly subscribed: Set<DeploymentId>;
   /** Leaderless deployments whose routes have not been sent to the client yet. */
@@ -85,7 +88,7 @@ export class Routes {
     // unlikely to match a stream of this run.
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
     ports.following.listenLast((followed) => this.#changed(followed));
-    ports.following.doubtAbsenceOf((deployment) => this.#isAbsenceUncertain(deployment));
+    ports.following.doubtAbsenceOf((deployment, read) => this.#isAbsenceUncertain(deployment, read));
   }
 
   get size(): number {
@@ -148,11 +151,12 @@ export class Routes {
    * Returns true if a client has the deployment's route, and too many of the deployment's witnesses are down
    * to conclude that the deployment was deleted.
    */
-  #isAbsenceUncertain(deployment: DeploymentId): boolean {
-    const { membership } = this.#ports;
+  #isAbsenceUncertain(deployment: DeploymentId, read: Witnessed): boolean {
+    const { discovery } = this.#ports;
     if (![...this.#readers.values()].some(({ subscribed }) => subscribed.has(deployment))) return false;
-    const alive = membership.members().flatMap(({ id, status }) => (status === "alive" ? [id] : []));
-    return missingDirectoryNodes(this.#ports.discovery, deployment, { respondents: alive }).length > 0;
+    const alive = discovery.sample().flatMap(({ id, status }) => (status === "alive" ? [id] : []));
+    const evidence = discovery.isPartial ? read : { respondents: alive };
+    return missingDirectoryNodes(discovery, deployment, evidence).length > 0;
   }
 
   #updateAllRoutes(readers: readonly Reader[]): void {
@@ -178,7 +182,10 @@ export class Routes {
    */
   #updateRoute(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
     const { deployment, endpoints, isFresh } = followed;
-    if (isFresh && reader.subscribed.delete(deployment)) this.#ports.following.unfollow(deployment);
+    const { discovery, following } = this.#ports;
+    if (following.isConnecting(deployment)) return undefined;
+    const isKept = discovery.isPartial && endpoints?.programs?.[reader.program] !== undefined;
+    if (isFresh && !isKept && reader.subscribed.delete(deployment)) following.unfollow(deployment);
     // The deployment's state is unknown, so the client keeps its current route.
     if (endpoints === undefined && !isFresh) return undefined;
     reader.awaited.delete(deployment);
@@ -223,7 +230,7 @@ export class Routes {
   }
 
   #machines(): Machines {
-    const members = this.#ports.membership.allKnownMembers();
+    const members = this.#ports.discovery.sample();
     return new Map(members.map((member) => [member.id, { name: member.name, isUp: isUp(member) }]));
   }
 
@@ -250,14 +257,14 @@ export class Routes {
    * their routes are queued for the client, or after `discoveryTimeoutMs`.
    */
   #discoverLeaderless(reader: Reader, left: AbortSignal): () => boolean {
-    const { clock, following } = this.#ports;
+    const { clock, following, discovery, directory } = this.#ports;
     const endAt = clock.now() + discoveryTimeoutMs;
     let isOver = false;
     // Recompute the routes, because a node that is only known from the member cache, and has not been reached
     // since this agent started, counts as dead by now.
     this.#updateAllRoutes([reader]);
-    void (async () => {
-      for await (const name of unannouncedDeployments(this.#ports, reader.program)) {
+    const follow = async (names: AsyncIterable<DeploymentName> | Iterable<DeploymentName>): Promise<void> => {
+      for await (const name of names) {
         if (left.aborted) return;
         const deployment = idOfName(name);
         if (reader.subscribed.has(deployment)) continue;
@@ -270,7 +277,14 @@ export class Routes {
       }
       isOver = true;
       reader.notifier.notify();
-    })();
+    };
+    const pollIndex = async (): Promise<void> => {
+      for (; !left.aborted; await pause(clock, indexPollMs, left)) {
+        const read = await directory.get(programIndexOf(reader.program)).catch(() => undefined);
+        if (read !== undefined) await follow(read.entries.flatMap(({ names = [] }) => names));
+      }
+    };
+    void (discovery.isPartial ? pollIndex() : follow(unannouncedDeployments(this.#ports, reader.program)));
     return () => clock.now() >= endAt || (isOver && reader.awaited.size === 0);
   }
 

@@ -13,7 +13,7 @@ import { outagesSchema } from "../schemas/outages.ts";
 const addressSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(280));
 const statusSchema = v.picklist(memberStatuses);
 
-export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 - 1));
+export const blockSchema = v.pipe(countSchema, v.maxValue(2 ** 23 + 2 ** 26 - 1));
 
 /**
  * A node's WireGuard public key. Only the length is checked here: the overlay network validates the key

@@ -343,6 +343,7 @@ export const methods = {
     response: namespacesResponseSchema,
   },
   wireguardEndpoints,
+  tunnel: { name: "node.tunnel", request: emptySchema, response: emptySchema },
   packet: { name: "node.packet", request: packetTraceRequestSchema, response: packetStepsSchema },
   volumes: { name: "node.volumes", request: emptySchema, response: jsonResponseSchema },
   usesCsiVolume: {

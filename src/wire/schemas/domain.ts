@@ -177,6 +177,7 @@ export const cohortRefSchema = v.object({
   asOf: v.exactOptional(countSchema),
   place: v.exactOptional(placeSchema),
   sleep: v.exactOptional(sleepSchema),
+  private: reachEntries.private,
   groupsBefore: v.exactOptional(v.pipe(v.array(groupIdSchema), v.maxLength(64))),
 });
 

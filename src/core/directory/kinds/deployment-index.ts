@@ -1,9 +1,10 @@
 /**
  * The directory record kind that lists the deployments of one namespace, keyed by a hash of the namespace.
+ * With a partial view, further records list the deployments that have aliases, or routes for a program.
  */
 import * as v from "valibot";
 import type { DeploymentId } from "../../../model/ids.ts";
-import { countSchema, idSchema, nameSchema } from "../../../wire/schemas/scalars.ts";
+import { countSchema, idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
 export interface IndexEntry {
@@ -16,6 +17,8 @@ export interface IndexEntry {
   readonly lineage: string;
   /** False once the deployment is deleted. */
   readonly isPresent: boolean;
+  /** In an alias index, the deployment's aliases. In a program's index, its `NAMESPACE/NAME`. */
+  readonly names?: readonly string[];
 }
 
 export const deploymentIndex: Kind<IndexEntry> = {
@@ -26,6 +29,7 @@ export const deploymentIndex: Kind<IndexEntry> = {
     version: countSchema,
     lineage: v.pipe(v.string(), v.maxLength(32)),
     isPresent: v.boolean(),
+    names: reachEntries.aliases,
   }),
   name: ({ name }) => name,
   /**
@@ -38,10 +42,11 @@ export const deploymentIndex: Kind<IndexEntry> = {
       compareText(b.lineage, a.lineage) ||
       a.version - b.version ||
       Number(b.isPresent) - Number(a.isPresent) ||
-      compareText(b.id, a.id);
+      compareText(b.id, a.id) ||
+      compareText(JSON.stringify([a.names]), JSON.stringify([b.names]));
     return order >= 0 ? a : b;
   },
-  text: ({ name, id, epoch, version, lineage, isPresent }) =>
-    JSON.stringify([name, id, epoch, version, lineage, isPresent]),
+  text: ({ name, id, epoch, version, lineage, isPresent, names = [] }) =>
+    JSON.stringify([name, id, epoch, version, lineage, isPresent, ...names]),
   isTombstone: ({ isPresent }) => !isPresent,
 };

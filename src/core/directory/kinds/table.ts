@@ -1,6 +1,7 @@
 /** The record kinds that the directory stores. CONTRIBUTING.md explains how to add one. */
 import type * as v from "valibot";
 import { access } from "./access.ts";
+import { addressBlock } from "./address-block.ts";
 import { charter } from "./charter.ts";
 import { dataPlaces } from "./data-locations.ts";
 import { deploymentIndex } from "./deployment-index.ts";
@@ -19,6 +20,7 @@ const table = {
   access,
   quotas,
   "loaded-images": loadedImages,
+  "address-block": addressBlock,
 };
 
 export type RecordKind = keyof typeof table;

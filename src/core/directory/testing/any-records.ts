@@ -31,9 +31,18 @@ const anyEntry: { readonly [K in RecordKind]: (key: string) => fc.Arbitrary<Entr
       })),
   index: () =>
     fc.record(
-      { name, id, epoch: small, version: small, lineage: fc.constantFrom("a", "b"), isPresent: fc.boolean() },
-      plain,
+      {
+        name,
+        id,
+        epoch: small,
+        version: small,
+        lineage: fc.constantFrom("a", "b"),
+        isPresent: fc.boolean(),
+        names: fc.array(name, { minLength: 1, maxLength: 2 }),
+      },
+      { ...plain, requiredKeys: ["name", "id", "epoch", "version", "lineage", "isPresent"] },
     ),
+  "address-block": () => fc.record({ node: id, epoch: small, sinceMs: small, untilMs: small }, plain),
   namespaces: () => fc.record({ name, isOpen: fc.boolean(), reopenings: small }, plain),
   "data-places": () =>
     fc.record(

@@ -270,7 +270,7 @@ export class SimulatedFleet {
       else if (effect.kind === "find") this.#find(node, effect.deployment);
       else if (effect.kind === "refer") this.#refer(node, effect.to, effect.group);
       else if (effect.kind === "settled") this.settled.set(effect.wait, effect.late);
-      else this.#take(node, effect);
+      else if (effect.kind === "changed") this.#take(node, effect);
     }
   }
 

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import type { Ipv4Range } from "../../../model/network/ipv4-range.ts";
 import { usualBlocks } from "../../../model/fleet/member.ts";
-import { blockOf, formatBlock, chooseBlock, defaultRange } from "./address-blocks.ts";
+import { isInBlock, formatBlock, chooseBlock, defaultRange } from "./address-blocks.ts";
 
 const node = "00000000000000000000000000000000";
 const none = (): boolean => false;
@@ -29,6 +29,8 @@ test("a block is 512 addresses of 10.208.0.0/12", () => {
     "10.209.0.0/23",
     "10.223.254.0/23",
   ]);
+  const blockOf = (ipv4: string) =>
+    [...Array(2 * usualBlocks).keys()].find((block) => isInBlock(ipv4, block));
   expect(["10.208.1.255", "10.209.0.1", "10.223.255.9", "10.224.0.1", "fd00::1"].map(blockOf)).toEqual([
     0,
     128,
@@ -54,7 +56,7 @@ test("a custom range has its own blocks, even if it starts below the default ran
   expect(allOf([], range(172, 20, 0, 1_024)).map(formatBlock)).toEqual(["172.20.0.0/23", "172.20.2.0/23"]);
   const wide = allOf([], range(10, 192, 0, 2 ** 21));
   expect(wide).toHaveLength(2 * usualBlocks - 2 * 128);
-  expect(wide.map((block) => blockOf(formatBlock(block).replace("/23", "")))).toEqual([...wide]);
+  expect(wide.filter((block) => isInBlock(formatBlock(block).replace("/23", ""), block))).toEqual([...wide]);
 });
 
 test("different nodes start at different blocks", () => {

@@ -1,6 +1,7 @@
 /**
  * IPv4 address blocks for replicas. Each node owns one block of 512 addresses. Gossip and storage identify a
  * block by its index. Index 0 is 10.208.0.0/23, and indexes wrap around at the end of the IPv4 address space.
+ * With a partial view, a block has 64 addresses. The indexes of these blocks follow those of the large ones.
  */
 import type { NodeId } from "../../../model/ids.ts";
 import {
@@ -13,6 +14,8 @@ import {
 import { usualBlocks } from "../../../model/fleet/member.ts";
 
 export const blockSize = 512;
+export const smallBlockSize = 64;
+const firstSmallBlock = 2 ** 32 / blockSize;
 
 /** 10.208.0.0/12, the default range from which a node chooses its block. */
 export const defaultRange: Ipv4Range = { base: 10 * 2 ** 24 + 208 * 2 ** 16, size: usualBlocks * blockSize };
@@ -27,6 +30,8 @@ export const reservedRanges = [210, 223].map((second): Ipv4Range => ({
 }));
 
 export function rangeOf(block: number): Ipv4Range {
+  if (block >= firstSmallBlock)
+    return { base: (block - firstSmallBlock) * smallBlockSize, size: smallBlockSize };
   return { base: (defaultRange.base + block * blockSize) >>> 0, size: blockSize };
 }
 
@@ -35,13 +40,13 @@ export function formatBlock(block: number): string {
   return formatIpv4Range(rangeOf(block));
 }
 
-/** Returns the block that contains the address, or undefined if it is not an IPv4 address. */
-export function blockOf(ipv4: string): number | undefined {
-  const address = parseIpv4(ipv4);
-  return address === undefined ? undefined : blockAt(address);
+export function isInBlock(ipv4: string, block: number | undefined): boolean {
+  const base = parseIpv4(ipv4);
+  return base !== undefined && block !== undefined && contains(rangeOf(block), { base, size: 1 });
 }
 
-function blockAt(address: number): number {
+function blockAt(address: number, size: number): number {
+  if (size === smallBlockSize) return firstSmallBlock + address / size;
   return Math.floor(((address - defaultRange.base) >>> 0) / blockSize);
 }
 
@@ -67,13 +72,14 @@ export function chooseBlock(
   node: NodeId,
   isClaimed: (block: number) => boolean,
   constraints: BlockConstraints,
+  size = blockSize,
 ): number | undefined {
-  const [first, count] = [blockAt(constraints.range.base), constraints.range.size / blockSize];
+  const count = constraints.range.size / size;
   const start = Number.parseInt(node.slice(-8), 16);
   // `count` is a power of two, so an odd stride visits every block.
   const stride = (Number.parseInt(node.slice(-16, -8), 16) % count) | 1;
   for (let step = 0; step < count; step += 1) {
-    const block = (first + ((start + step * stride) % count)) % (2 ** 32 / blockSize);
+    const block = blockAt(constraints.range.base + ((start + step * stride) % count) * size, size);
     if (!isClaimed(block) && fits(block, constraints)) return block;
   }
   return undefined;

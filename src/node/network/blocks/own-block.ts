@@ -9,18 +9,24 @@ import type { NodeId } from "../../../model/ids.ts";
 import { blockSchema, wireguardSchema } from "../../../wire/membership/messages.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 import { BlockClaim, type ClaimContext } from "./block-claim.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { BlockLease, type BlockLeasePorts } from "./block-lease.ts";
 import { formatBlock, fits } from "./address-blocks.ts";
 
 const recordSchema = v.object({ block: blockSchema, key: v.exactOptional(wireguardSchema) });
 
+export interface OwnBlockPorts extends PersistedRecordPorts, Omit<BlockLeasePorts, "clock"> {
+  readonly discovery: Pick<Discovery, "isPartial">;
+}
+
 export class OwnBlock {
-  readonly #ports: PersistedRecordPorts;
+  readonly #ports: OwnBlockPorts;
   readonly #record: PersistedRecord<v.InferOutput<typeof recordSchema>>;
   readonly #self: NodeId;
-  #claim: BlockClaim;
+  #claim: BlockClaim | BlockLease;
   #key: string | undefined;
 
-  constructor(ports: PersistedRecordPorts, self: NodeId) {
+  constructor(ports: OwnBlockPorts, self: NodeId) {
     this.#ports = ports;
     this.#record = new PersistedRecord(ports, {
       key: "block",
@@ -28,7 +34,17 @@ export class OwnBlock {
       subject: "this node's address block",
     });
     this.#self = self;
-    this.#claim = new BlockClaim(self, undefined, ports.clock.now());
+    this.#claim = this.#claimOf(undefined);
+  }
+
+  #claimOf(block: number | undefined): BlockClaim | BlockLease {
+    if (this.#ports.discovery.isPartial) return new BlockLease(this.#ports, this.#self, block);
+    return new BlockClaim(this.#self, block, this.#ports.clock.now());
+  }
+
+  /** True until the directory has granted or refused a first lease. */
+  get isPending(): boolean {
+    return this.#claim instanceof BlockLease && this.#claim.isPending;
   }
 
   /** Restores the block and key of the previous agent run. */
@@ -36,7 +52,7 @@ export class OwnBlock {
     const stored = await this.#record.read();
     if (stored === undefined) return;
     this.#key = stored.key;
-    this.#claim = new BlockClaim(this.#self, stored.block, this.#ports.clock.now());
+    this.#claim = this.#claimOf(stored.block);
   }
 
   close(): void {

@@ -13,6 +13,8 @@ import type { Following } from "../../endpoints/endpoints.ts";
 import type { NameDirectory, NamedAlias, NamedDeployment } from "../../names/name-directory.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 import type { ResolvedDeployments } from "./resolved-deployments.ts";
+import type { AliasIndex } from "./alias-index.ts";
+import { holdersOf, type Tunnels } from "../peers/tunnels.ts";
 import type { KnownReach } from "../services/known-reach.ts";
 import type { OwnResolvers } from "../local-replicas.ts";
 import { ResolverAccess, type ResolverAccessPorts } from "./resolver-access.ts";
@@ -27,10 +29,13 @@ const findTimeoutMs = 2_000;
 
 export interface FollowedNamesPorts {
   readonly clock: Clock;
-  readonly following: Pick<Following, "current" | "listen">;
+  readonly following: Pick<Following, "current" | "listen" | "isConnecting">;
   readonly resolved: Pick<ResolvedDeployments, "request">;
   readonly reach: Pick<KnownReach, "aliased" | "mapped" | "hasAliasBelow">;
   readonly aliases: Pick<AliasTable, "get" | "at">;
+  /** Both are undefined with a full view. */
+  readonly aliasIndex: Pick<AliasIndex, "find"> | undefined;
+  readonly tunnels: Pick<Tunnels, "open"> | undefined;
   readonly namespaces: Pick<Namespaces, "has" | "isInUse">;
   readonly networks: NameDirectory["networks"];
   readonly services: Pick<ServiceTable, "get" | "endpoints" | "all">;
@@ -84,13 +89,21 @@ export class FollowedNames implements NameDirectory {
     return own === undefined ? [] : this.#resolverAccess.reachable(own.client, own.addresses);
   }
 
-  async find(namespace: string, name: string): Promise<NamedDeployment | undefined> {
+  find(namespace: string, name: string): Promise<NamedDeployment | undefined> {
+    return this.#find(namespace, deploymentIdOf(namespace, name), name);
+  }
+
+  async #find(
+    namespace: string,
+    deployment: DeploymentId,
+    name: string,
+  ): Promise<NamedDeployment | undefined> {
     const { following, resolved, namespaces } = this.#ports;
-    const deployment = deploymentIdOf(namespace, name);
     // The cached entry is stale if the deployment is no longer followed.
     const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
     if (known === undefined && !(await namespaces.has(namespace))) return undefined;
-    if (known === undefined) return this.#follow(deployment, `${namespace}/${name}`);
+    if (known === undefined || following.isConnecting(deployment))
+      return this.#follow(deployment, `${namespace}/${name}`);
     resolved.request(deployment);
     return known;
   }
@@ -100,7 +113,7 @@ export class FollowedNames implements NameDirectory {
    * not to exist. `title` names the deployment in the error message.
    */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
-    const { following, resolved, untilApplied, clock } = this.#ports;
+    const { following, resolved, untilApplied, clock, tunnels } = this.#ports;
     resolved.request(deployment);
     const timeoutError = (): Error => new Error(`timed out looking up ${title}`);
     const beginning = this.#ports.beginning();
@@ -111,12 +124,24 @@ export class FollowedNames implements NameDirectory {
     };
     if (!isKnown())
       await withTimeout(clock, findTimeoutMs, this.#whenKnown(deployment, isKnown), timeoutError);
+    if (tunnels !== undefined) await tunnels.open(holdersOf(following.current(deployment)?.endpoints));
     await untilApplied();
     return this.#named(deployment);
   }
 
+  /** Follows the deployments that the index lists for an alias. Returns false if a lookup failed. */
+  async #followIndexed(namespace: string, alias: string): Promise<boolean> {
+    const { aliasIndex, namespaces } = this.#ports;
+    if (!(await namespaces.has(namespace))) return true;
+    const ids = await aliasIndex?.find(namespace, (name) => name === alias).catch(() => undefined);
+    const found = await Promise.allSettled((ids ?? []).map((id) => this.#find(namespace, id, alias)));
+    return ids !== undefined && found.every(({ status }) => status === "fulfilled");
+  }
+
   async findAliased(namespace: string, alias: string): Promise<readonly NamedDeployment[]> {
+    const isComplete = this.#ports.aliasIndex === undefined || (await this.#followIndexed(namespace, alias));
     const names = this.#ports.reach.aliased(namespace, alias);
+    if (names.length === 0 && !isComplete) throw new Error(`cannot look up the alias ${namespace}/${alias}`);
     const found = await Promise.allSettled(names.map((name) => this.find(namespace, name)));
     const deployments = found.flatMap((one) => (one.status === "fulfilled" ? (one.value ?? []) : []));
     const failed = found.find((one) => one.status === "rejected");
@@ -127,7 +152,8 @@ export class FollowedNames implements NameDirectory {
   }
 
   async findAliasMap(namespace: string, alias: string): Promise<NamedAlias | undefined> {
-    const { aliases, reach, untilApplied } = this.#ports;
+    const { aliases, reach, untilApplied, aliasIndex } = this.#ports;
+    if (aliasIndex !== undefined) await this.#followIndexed(namespace, alias);
     const known = aliases.get(namespace, alias);
     const names = reach.mapped(namespace, alias);
     if (known !== undefined || names.length === 0) return known;
@@ -144,8 +170,11 @@ export class FollowedNames implements NameDirectory {
     return this.#ports.aliases.at(address);
   }
 
-  hasAliasBelow(namespace: string, ending: string): boolean {
-    return this.#ports.reach.hasAliasBelow(namespace, ending);
+  async hasAliasBelow(namespace: string, ending: string): Promise<boolean> {
+    const { reach, aliasIndex } = this.#ports;
+    const index = aliasIndex && (await this.hasNamespace(namespace)) ? aliasIndex : undefined;
+    const ids = await index?.find(namespace, (name) => name.endsWith(`.${ending}`)).catch(() => []);
+    return ids?.[0] !== undefined || reach.hasAliasBelow(namespace, ending);
   }
 
   hasNamespace(namespace: string): Promise<boolean> {

@@ -52,6 +52,10 @@ export class ResolvedDeployments {
     this.#record.close();
   }
 
+  get all(): ReadonlyMap<DeploymentId, Instant> {
+    return this.#resolvedAt;
+  }
+
   /** Records a lookup, and starts following the deployment if necessary. */
   request(deployment: DeploymentId): void {
     const { clock, following } = this.#ports;

@@ -8,10 +8,9 @@ import type { MetaGossip } from "../../fleet/membership/meta-gossip.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
 import type { ClaimContext } from "../blocks/block-claim.ts";
 import { formatBlock } from "../blocks/address-blocks.ts";
-import type { PersistedRecordPorts } from "../../turn/persisted-record.ts";
-import { OwnBlock } from "../blocks/own-block.ts";
+import { OwnBlock, type OwnBlockPorts } from "../blocks/own-block.ts";
 
-export interface OverlayMembershipPorts extends PersistedRecordPorts {
+export interface OverlayMembershipPorts extends OwnBlockPorts {
   readonly overlay: Pick<Overlay, "join" | "view">;
   /** Sends the access rules to the overlay. */
   readonly syncRules: () => Promise<void>;
@@ -59,6 +58,10 @@ export class OverlayMembership {
   /** The time at which to re-evaluate the claim even if nothing changes. */
   get deadline(): OwnBlock["deadline"] {
     return this.#own.deadline;
+  }
+
+  get isPending(): boolean {
+    return this.#own.isPending;
   }
 
   evaluate(context: ClaimContext): void {

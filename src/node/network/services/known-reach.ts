@@ -114,11 +114,12 @@ export class KnownReach {
     this.#record.saveInBackground(() => [...this.#known.values()]);
   }
 
-  /** Sends the list of private deployments to the overlay if it has changed. */
-  async sync(): Promise<void> {
-    const names = [...this.#known.values()].flatMap((one) =>
+  /** Sends the list of private deployments to the overlay if it has changed. `awarded` adds to the list. */
+  async sync(awarded: readonly string[] = []): Promise<void> {
+    const listed = [...this.#known.values()].flatMap((one) =>
       one.private === true ? [deploymentName(one)] : [],
     );
+    const names = [...new Set([...listed, ...awarded])];
     const text = names.toSorted().join();
     if (text === this.#synced) return;
     await this.#ports.overlay.setPrivateDeployments(names.toSorted());

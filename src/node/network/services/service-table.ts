@@ -9,7 +9,7 @@ import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay, OverlayReplica, OverlayService, ServicePlace } from "../../../ports/overlay.ts";
 import type { ClientWaits } from "../../endpoints/client-waits.ts";
-import { blockOf } from "../blocks/address-blocks.ts";
+import { isInBlock } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
 import type { AliasTable } from "./alias-table.ts";
 
@@ -173,7 +173,7 @@ export class ServiceTable {
     deployment: DeploymentId,
     { replica, node, network }: ReplicaEndpoint,
   ): readonly OverlayReplica[] {
-    if (network === undefined || this.#ports.blockOf(node) !== blockOf(network.ipv4)) return [];
+    if (network === undefined || !isInBlock(network.ipv4, this.#ports.blockOf(node))) return [];
     return [
       { replica, node, ipv6: replicaAddress(this.#fleetPrefix, deployment, replica), ipv4: network.ipv4 },
     ];
@@ -195,7 +195,7 @@ export class ServiceTable {
     const { isReached, isReadyHere, blockOf: blockOfNode } = this.#ports;
     if (network === undefined || !isReached(node)) return undefined;
     if (node === this.#self && !isReadyHere(deployment, replica)) return undefined;
-    if (blockOfNode(node) !== blockOf(network.ipv4)) {
+    if (!isInBlock(network.ipv4, blockOfNode(node))) {
       this.#outsideBlock.add(deployment);
       if (this.#isReassigned(network.ipv4)) return undefined;
     }
@@ -214,9 +214,8 @@ export class ServiceTable {
    */
   #isReassigned(ipv4: string): boolean {
     const { blockOf: blockOfNode } = this.#ports;
-    const block = blockOf(ipv4);
     return [...this.#known.values()].some(({ replicas }) =>
-      replicas.some((other) => other.network?.ipv4 === ipv4 && blockOfNode(other.node) === block),
+      replicas.some((other) => other.network?.ipv4 === ipv4 && isInBlock(ipv4, blockOfNode(other.node))),
     );
   }
 }

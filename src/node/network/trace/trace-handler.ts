@@ -10,7 +10,7 @@ import type { Network } from "../network.ts";
 
 export interface TraceHandlerPorts {
   /** Undefined if this node is not part of the overlay network. */
-  readonly network: Pick<Network, "names" | "trace" | "problem"> | undefined;
+  readonly network: Pick<Network, "names" | "trace" | "problem" | "tunnels"> | undefined;
   readonly fabric: Pick<Fabric, "list">;
   readonly peers: Peers;
 }
@@ -28,6 +28,7 @@ export function serveTraceRequests(ports: TraceHandlerPorts): void {
       request.part === "arriving" ? request.to : request.part === "tunnel" ? undefined : request.from;
     if (own !== undefined && at(own) === undefined)
       return [failedStep("the replica is no longer on this node")];
+    if (request.part === "leaving") await network.tunnels?.open([request.to.node]);
     const traceRequest = await traceRequestOf(request, at, network);
     return traceRequest === undefined
       ? [failedStep("the deployment's endpoints are unknown")]

@@ -10,7 +10,7 @@ import { nodeAddress } from "../../../model/network/address.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
+import { isCalled } from "../../../model/fleet/member-filter.ts";
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import {
   stepAdvice,
@@ -35,14 +35,15 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { PacketTarget } from "../../../ports/overlay.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { isRunning, noReplica } from "../../containers/chosen-container.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
+import { findMember } from "../../fleet/node-settings/run-on-node.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { areMutuallyOpen } from "../services/open-namespaces.ts";
 import type { NamedAlias, NameDirectory } from "../../names/name-directory.ts";
 
 export interface TracesPorts {
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Discovery;
   readonly peers: Peers;
   /** Undefined if this node is not part of the overlay network. */
   readonly network: { readonly names: Pick<NameDirectory, "findAliasMap"> } | undefined;
@@ -54,6 +55,7 @@ export interface TracesPorts {
 interface End {
   readonly name: string;
   readonly node: NodeId;
+  readonly nodeName: string;
   /** Undefined if the end is the node itself. */
   readonly replica: ReplicaView | undefined;
 }
@@ -108,7 +110,7 @@ export class Traces {
       receivers.value.slice(0, pathsMax).map(async (receiver) => {
         const steps = await this.#steps(first, sender.value.deployment, receiver);
         const passes = steps.every((step) => step.passes);
-        return { to: receiver.end.name, nodeName: this.#nameOf(receiver.end.node), passes, steps };
+        return { to: receiver.end.name, nodeName: receiver.end.nodeName, passes, steps };
       }),
     );
     return ok({ from: first.name, to, paths, others: Math.max(0, receivers.value.length - pathsMax) });
@@ -121,7 +123,7 @@ export class Traces {
   ): Promise<readonly TraceStepView[]> {
     const { open } = this.#ports.namespaces;
     const { aliasStep, port, end } = receiver;
-    const start = aliasStep === undefined ? [] : [{ nodeName: this.#nameOf(sender.node), ...aliasStep }];
+    const start = aliasStep === undefined ? [] : [{ nodeName: sender.nodeName, ...aliasStep }];
     if (aliasStep?.passes === false) return start;
     // A one-off run has the network access of the deployment that it was started from.
     const caller = deployment && {
@@ -201,7 +203,9 @@ export class Traces {
       });
     const found = await this.#ports.inspect({ namespace: labelOf(inNamespace), name: labelOf(name) });
     if (found.ok) return endsOf(found.value, isSingle ? Number(parts.at(-1)) : undefined);
-    const [node] = nodesNamed(this.#members(), text);
+    const member = await findMember(this.#ports.discovery, text);
+    if (!member.ok && member.error.code === "unreachable") return member;
+    const node = member.ok && isCalled(member.value, text) ? member.value : undefined;
     if (node === undefined)
       return parts.length > 1 || found.error.code !== "not-found"
         ? found
@@ -210,7 +214,10 @@ export class Traces {
             message: `there is no deployment ${inNamespace}/${name}, and no node ${name}`,
             ...advise`${{ kind: "list-deployments" }} lists the deployments, ${{ kind: "list-nodes" }} the nodes`,
           });
-    return ok({ ends: [{ name: node.name, node: node.id, replica: undefined }], isSingle: true });
+    return ok({
+      ends: [{ name: node.name, node: node.id, nodeName: node.name, replica: undefined }],
+      isSingle: true,
+    });
   }
 
   async #follow(
@@ -223,12 +230,12 @@ export class Traces {
     const { namespace = "", name = "" } = deployment ?? {};
     const ofDeployment = deployment === undefined ? {} : { deployment: { namespace, name } };
     const leaving = { part: "leaving", ...from, to, ...ofDeployment, isNamed: !isSingle } as const;
-    const steps = [...(await this.#query(sender.node, leaving))];
+    const steps = [...(await this.#query(sender, leaving))];
     const last = steps.at(-1);
     if (last?.passes === false && this.#isDead(receiver.node))
       return [
         ...steps.slice(0, -1),
-        { ...last, detail: `${this.#nameOf(receiver.node)} is dead`, ...stepAdvice(deadNodeHint) },
+        { ...last, detail: `${receiver.nodeName} is dead`, ...stepAdvice(deadNodeHint) },
       ];
     if (last?.passes === false)
       return last.at === "tunnel"
@@ -236,7 +243,7 @@ export class Traces {
         : steps;
     if (receiver.replica !== undefined) {
       const arriving = { part: "arriving", to: receiver.replica.address, ...portField } as const;
-      const found = await this.#query(receiver.node, arriving);
+      const found = await this.#query(receiver, arriving);
       // Replicas keep running without their agent, so an unresponsive agent is not a failure. The end-to-end
       // packet below decides the result.
       steps.push(...found.map((step) => (step.at === "agent" ? { ...step, passes: true } : step)));
@@ -244,7 +251,7 @@ export class Traces {
     if (steps.some(({ passes }) => !passes)) return steps;
     // A sleeping replica gets an echo request. A connection would wake the replica, and might time out first.
     const whole = { part: "whole", ...from, to, ...(isAsleep(receiver) ? {} : portField) } as const;
-    return [...steps, ...(await this.#query(sender.node, whole))];
+    return [...steps, ...(await this.#query(sender, whole))];
   }
 
   /**
@@ -258,11 +265,11 @@ export class Traces {
     leaving: TraceCall,
   ): Promise<readonly TraceStepView[]> {
     const [[receiverStep]] = await Promise.all([
-      this.#query(receiver.node, { part: "tunnel", from: sender.node }),
-      this.#query(sender.node, leaving),
+      this.#query(receiver, { part: "tunnel", from: sender.node }),
+      this.#query(sender, leaving),
     ]);
     if (receiverStep?.at !== "tunnel") {
-      const unknown = `${this.#nameOf(receiver.node)} did not report whether packets arrive`;
+      const unknown = `${receiver.nodeName} did not report whether packets arrive`;
       return [{ ...noReplyStep, detail: `${noReplyStep.detail}; ${unknown}` }];
     }
     const { nodeName, advice } = receiverStep;
@@ -279,8 +286,7 @@ export class Traces {
    * Asks a node to check its segment of the path, and returns the results as trace steps. If the node does
    * not respond, returns a failed `agent` step.
    */
-  async #query(node: NodeId, request: TraceCall): Promise<readonly TraceStepView[]> {
-    const nodeName = this.#nameOf(node);
+  async #query({ node, nodeName }: End, request: TraceCall): Promise<readonly TraceStepView[]> {
     const lost = (detail: string, advised: Advised): readonly TraceStepView[] => [
       { nodeName, at: "agent", passes: false, detail, ...stepAdvice(advised) },
     ];
@@ -301,16 +307,8 @@ export class Traces {
     return ipv4 === undefined ? { node, ipv6 } : { node, ipv6, ipv4 };
   }
 
-  #members(): readonly MemberRecord[] {
-    return this.#ports.membership.allKnownMembers().filter(({ status }) => status !== "left");
-  }
-
   #isDead(node: NodeId): boolean {
-    return this.#members().some(({ id, status }) => id === node && status === "dead");
-  }
-
-  #nameOf(node: NodeId): string {
-    return this.#members().find(({ id }) => id === node)?.name ?? node.slice(0, 8);
+    return this.#ports.discovery.known(node)?.status === "dead";
   }
 }
 
@@ -351,7 +349,12 @@ function endsOf(view: DeploymentView, wanted: number | undefined): Outcome<Ends,
   if (running.length === 0) return refused(noReplica(view, wanted));
   const ends = running
     .toSorted((a, b) => a.replica - b.replica)
-    .map((replica) => ({ name: `${deploymentName(view)}/${replica.replica}`, node: replica.node, replica }));
+    .map((replica) => ({
+      name: `${deploymentName(view)}/${replica.replica}`,
+      node: replica.node,
+      nodeName: replica.nodeName,
+      replica,
+    }));
   return ok({ ends, deployment: view, isSingle: wanted !== undefined });
 }
 

@@ -3,6 +3,7 @@ import type { TraceRequest, NetworkApi } from "../../../api/network.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { noOverlayTaint } from "../../../model/fleet/labels-and-taints.ts";
+import { formatUnreached, requireComplete } from "../../../model/fleet/listing.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type {
   AbsentPortView,
@@ -25,7 +26,6 @@ import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { nodeNetworkViewSchema } from "../../../wire/views/network.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
-import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { resolveName } from "./resolve-name.ts";
 import type { Network } from "../../network/network.ts";
@@ -36,7 +36,7 @@ export interface NetworkRequestsPorts extends TracesPorts {
   /** Undefined if this machine is not part of the fleet network. */
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
-  readonly membership: Pick<Membership, "allKnownMembers" | "record" | "remembered" | "through">;
+  readonly membership: Pick<Membership, "record" | "remembered" | "through">;
   readonly following: Pick<Following, "current">;
   readonly peers: Peers;
 }
@@ -59,6 +59,7 @@ export class NetworkRequests implements NetworkApi {
     this.#self = self;
     this.#traces = new Traces(ports, self);
     serveTraceRequests(ports);
+    ports.discovery.serve(methods.network);
     ports.peers.handle(methods.network, async () => ({ json: JSON.stringify(await this.#own()) }));
   }
 
@@ -66,19 +67,16 @@ export class NetworkRequests implements NetworkApi {
     // Only this node measures round trips for this request. The other nodes report their last results,
     // because all-to-all probing would be costly in a large fleet.
     await this.#ports.network?.measure();
-    const { membership, peers, namespaces } = this.#ports;
+    const { discovery, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
-    const { responses, unreachable } = await queryMembers(
-      membership.allKnownMembers(),
-      async ({ id, name, addresses, meta }) => {
-        const address =
-          addresses[0] === undefined || meta.relays !== undefined ? {} : { address: addresses[0] };
-        if (id === this.#self.id) return { ...(await this.#own()), nodeName: name, ...address };
-        const { json } = await peers.call(id, methods.network, {}, queryTimeoutMs);
-        return { ...jsonAs(nodeNetworkViewSchema, json), nodeName: name, ...address };
-      },
-    );
+    const { rows, unreachable, isTruncated, coverage } = await discovery.query(methods.network, {});
+    requireComplete({ isTruncated }, "request the view of a single node");
+    const responses = rows.map(({ member: { name, addresses, meta }, response }) => ({
+      ...jsonAs(nodeNetworkViewSchema, response.json),
+      nodeName: name,
+      ...(addresses[0] === undefined || meta.relays !== undefined ? {} : { address: addresses[0] }),
+    }));
     const paths = (await this.#ports.network?.overlayView())?.paths ?? [];
     const trips = new Map(paths.map(({ node, roundTripMs }) => [node, roundTripMs]));
     const nodes = responses.map((one) => {
@@ -89,10 +87,10 @@ export class NetworkRequests implements NetworkApi {
       const unresponsivePeers = one.silent?.filter(({ node }) => node !== this.#self.id) ?? [];
       return { ...one, roundTripMs, silent: unresponsivePeers };
     });
-    const absentPorts = this.#absentPorts(nodes);
+    const absentPorts = coverage < 1 ? [] : this.#absentPorts(nodes);
     return {
       nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
-      unreachable,
+      unreachable: coverage < 1 ? [...unreachable, formatUnreached(coverage)] : unreachable,
       ...(absentPorts.length === 0 ? {} : { absentPorts }),
       ...open,
     };
@@ -176,7 +174,11 @@ export class NetworkRequests implements NetworkApi {
   }
 
   #unresponsivePeers(paths: readonly OverlayPath[]): readonly UnresponsivePeerView[] {
-    const unresponsivePeers = paths.filter(({ roundTripMs }) => roundTripMs === undefined);
+    // A member at the edge of a partial view may not have this node in its own view.
+    const isUsed = (node: NodeId): boolean => this.#ports.network?.tunnels?.has(node) ?? true;
+    const unresponsivePeers = paths.filter(
+      ({ node, roundTripMs }) => roundTripMs === undefined && isUsed(node),
+    );
     if (unresponsivePeers.length === 0) return [];
     const { membership } = this.#ports;
     return unresponsivePeers.flatMap(({ node, address, port, isHeard }) => {
@@ -189,8 +191,8 @@ export class NetworkRequests implements NetworkApi {
 
   /** Returns a problem message for each machine that this agent reaches only through a relay. */
   #relayProblems(): readonly string[] {
-    const { membership } = this.#ports;
-    return membership.allKnownMembers().flatMap(({ id, name }) => {
+    const { membership, discovery } = this.#ports;
+    return discovery.sample().flatMap(({ id, name }) => {
       const relay = membership.through(id);
       return relay === undefined
         ? []

@@ -9,7 +9,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { DnsRecord } from "../../../wire/network/dns-message.ts";
-import type { Membership } from "../../fleet/membership/membership.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
 import type { Following } from "../../endpoints/endpoints.ts";
 import { FleetNames } from "../../names/fleet-names.ts";
@@ -22,7 +22,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
-  readonly membership: Pick<Membership, "allKnownMembers">;
+  readonly discovery: Pick<Discovery, "sample">;
   readonly following: Pick<Following, "current">;
   readonly namespaces: Pick<Namespaces, "open">;
 }
@@ -86,13 +86,13 @@ export async function resolveName(
 }
 
 function deploymentView(
-  { following, membership, namespaces }: NameRequestsPorts,
+  { following, discovery, namespaces }: NameRequestsPorts,
   { namespace, name, replicas }: Pick<NamedDeployment, "namespace" | "name" | "replicas">,
   from: string,
 ): Pick<NameView, "callers" | "callerPorts" | "replicas"> {
   const endpoints = following.current(deploymentIdOf(namespace, name))?.endpoints;
   if (endpoints === undefined) return { replicas: [] };
-  const nodes = new Map<NodeId, string>(membership.allKnownMembers().map((one) => [one.id, one.name]));
+  const nodes = new Map<NodeId, string>(discovery.sample().map((one) => [one.id, one.name]));
   const listed = [...endpoints.replicas, ...(endpoints.unready ?? [])];
   const nodeOf = new Map(listed.map(({ replica, node }) => [replica, nodes.get(node) ?? node]));
   return {

@@ -1,0 +1,43 @@
+/** The directory indexes through which nodes with a partial view find aliases and a program's routes. */
+import type { RecordRef } from "../../core/directory/record.ts";
+import { lineageOf } from "../../model/cohort/charter.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import type { Group } from "../cohorts/group.ts";
+import { indexRefOf } from "../fleet/directory/charter-records.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
+
+export const indexPollMs = 2_000;
+export const aliasIndexOf = (namespace: string): RecordRef<"index"> => indexRefOf(`aliases ${namespace}`);
+export const programIndexOf = (program: string): RecordRef<"index"> => indexRefOf(`program ${program}`);
+
+export class IndexWriter {
+  readonly #directory: Pick<Directory, "put">;
+  /** Every member tracks the indexes' keys, so that a new leader can complete its predecessor's removal. */
+  readonly #seen = new WeakMap<Group, { readonly version: string; readonly keys: readonly string[] }>();
+
+  constructor(directory: Pick<Directory, "put">) {
+    this.#directory = directory;
+  }
+
+  stepped(group: Group): void {
+    const { state, isCurrentSteward } = group;
+    if (state === undefined) return;
+    const { spec, status, epoch, deployment: id } = state;
+    const version = `${isCurrentSteward} ${status} ${epoch} ${state.specVersion}`;
+    const before = this.#seen.get(group);
+    if (before?.version === version) return;
+    const aliases = [...(spec.aliases ?? []), ...(spec.aliasMaps ?? []).map(({ name }) => name)];
+    const programs = Object.keys(spec.programs ?? {});
+    const listed = new Map(programs.map((program) => [programIndexOf(program).key, [deploymentName(spec)]]));
+    if (aliases.length > 0) listed.set(aliasIndexOf(spec.namespace).key, aliases);
+    const keys = [...new Set([...listed.keys(), ...(before?.keys ?? [])])].slice(0, 64);
+    this.#seen.set(group, { version, keys });
+    const order = { name: id, id, epoch, lineage: lineageOf(state), version: state.index };
+    for (const key of isCurrentSteward ? keys : []) {
+      const names = status === "active" ? listed.get(key) : undefined;
+      const entry = { ...order, isPresent: names !== undefined, ...(names && { names }) };
+      // The directory keeps retrying a put, even after the put has timed out.
+      this.#directory.put({ kind: "index", key }, entry).catch(() => {});
+    }
+  }
+}
