@@ -1,7 +1,8 @@
 /** The directory indexes through which nodes with a partial view find aliases and a program's routes. */
 import type { RecordRef } from "../../core/directory/record.ts";
 import { lineageOf } from "../../model/cohort/charter.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
+import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { Group } from "../cohorts/group.ts";
 import { indexRefOf } from "../fleet/directory/charter-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
@@ -9,6 +10,21 @@ import type { Directory } from "../fleet/directory/directory.ts";
 export const indexPollMs = 2_000;
 export const aliasIndexOf = (namespace: string): RecordRef<"index"> => indexRefOf(`aliases ${namespace}`);
 export const programIndexOf = (program: string): RecordRef<"index"> => indexRefOf(`program ${program}`);
+
+/** Returns an error if the deployment would be added to the full index of a program. */
+export async function fullIndexProblem(
+  directory: Pick<Directory, "get" | "queryIsFull">,
+  spec: DeploymentSpec,
+): Promise<Problem | undefined> {
+  for (const program of Object.keys(spec.programs ?? {})) {
+    if (!(await directory.queryIsFull(`program ${program}`).catch(() => false))) continue;
+    const { entries } = await directory.get(programIndexOf(program));
+    if (entries.some(({ names }) => names?.[0] === deploymentName(spec))) continue;
+    const message = `${program} has reached its limit of routes for 9,000 deployments; nothing was changed`;
+    return { code: "conflict", message, next: "remove the routes of unused deployments" };
+  }
+  return undefined;
+}
 
 export class IndexWriter {
   readonly #directory: Pick<Directory, "put">;

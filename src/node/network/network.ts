@@ -234,12 +234,13 @@ export class Network {
    */
   async start(): Promise<void> {
     const { following, namespaces, overlay } = this.#ports;
-    this.#cleanup.start();
     // Restore the taint before the block is gossiped, so that no record lacks it.
     await this.nat.start();
     await this.#own.start();
     if (this.#own.block === undefined) this.#resumed.resolve();
-    this.#peers.remember(await this.#blocks.read());
+    const blocks = await this.#blocks.read();
+    this.#peers.remember(blocks);
+    this.#cleanup.start([...blocks.keys()]);
     overlay.watchPaths(() => void this.#pathsChanged());
     namespaces.listen(() => void this.#passes.changed());
     this.#stopListening = following.listen((followed) => this.#followedChanged(followed));

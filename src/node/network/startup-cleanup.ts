@@ -1,11 +1,14 @@
 /** Allows the overlay to remove the leftovers of the previous agent run, once the desired state is known. */
 import type { Instant } from "../../core/machine.ts";
+import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Overlay } from "../../ports/overlay.ts";
 import type { Following } from "../endpoints/endpoints.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export interface StartupCleanupPorts {
   readonly clock: Clock;
+  readonly discovery: Pick<Discovery, "subscribe">;
   readonly overlay: Pick<Overlay, "settled">;
   readonly following: Pick<Following, "all">;
 }
@@ -31,7 +34,9 @@ export class StartupCleanup {
     this.#ports = ports;
   }
 
-  start(): void {
+  /** Keeps the previous run's peers in the view until the cleanup, so that a restart closes no tunnel. */
+  start(peers: readonly NodeId[]): void {
+    this.#ports.discovery.subscribe("former peers", peers);
     this.#startedAt = this.#ports.clock.now();
   }
 
@@ -46,6 +51,7 @@ export class StartupCleanup {
     const isFresh = (): boolean => this.#ports.following.all().every((followed) => followed.isFresh);
     if (forMs < settleMaxMs && !(forMs >= settleMs && isFresh())) return;
     await this.#ports.overlay.settled();
+    this.#ports.discovery.subscribe("former peers", []);
     this.#isDone = true;
   }
 }

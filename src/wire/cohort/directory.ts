@@ -1,6 +1,6 @@
 /** Schemas of directory messages. The schemas of the records are in the directory's table of record kinds. */
 import * as v from "valibot";
-import { countSchema, idSchema, nameSchema } from "../schemas/scalars.ts";
+import { countSchema, idSchema, nameSchema, textSchema } from "../schemas/scalars.ts";
 
 export const namespaceEntrySchema = v.object({
   name: nameSchema,
@@ -60,7 +60,7 @@ export function forwardMethodsOf<Kind extends string, Record>(
       request: record,
       response: v.object({ record, isCertain: v.boolean() }),
     },
-    isFull: { name: "directory.is-full", request: nameSchema, response: v.boolean() },
+    isFull: { name: "directory.is-full", request: textSchema, response: v.boolean() },
     unclaim: { name: "directory.unclaim", request: record, response: v.object({}) },
   };
 }

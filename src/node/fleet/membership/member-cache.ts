@@ -56,6 +56,8 @@ export class MemberCache {
       zone,
       metricsListen,
       meta.runtimeBits,
+      // With a partial view, a restarted agent keeps its tunnels open with the cached records.
+      meta.farBlock && [meta.farBlock, meta.wireguard],
     ]);
     if (this.#written.get(id) === durableFields) return;
     this.#written.set(id, durableFields);

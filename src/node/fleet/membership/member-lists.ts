@@ -38,7 +38,7 @@ export function memberLists({
     );
   const cachedOnly = (status: "suspect" | "dead" | undefined): MemberRecord[] =>
     [...remembered.values()]
-      .filter(({ id }) => machine.member(id) === undefined && machine.covers(id))
+      .filter(({ id }) => machine.member(id) === undefined && (machine.covers(id) || machine.isPending(id)))
       .flatMap((member) => (status === undefined ? [] : { ...member, status }));
   return {
     members: list(() => withUniqueNames(outdated.allCounted(machine.members()))),
@@ -46,9 +46,10 @@ export function memberLists({
       withUniqueNames([...outdated.allCounted(machine.members()), ...cachedOnly(rememberedStatus())]),
     ),
     leafSet: list(() =>
-      [...machine.leafSet(), ...cachedOnly(rememberedStatus() && "dead")].sort((a, b) =>
-        a.id < b.id ? -1 : 1,
-      ),
+      [
+        ...machine.leafSet(),
+        ...cachedOnly(rememberedStatus() && "dead").filter(({ id }) => machine.covers(id)),
+      ].sort((a, b) => (a.id < b.id ? -1 : 1)),
     ),
   };
 }

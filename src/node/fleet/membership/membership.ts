@@ -414,7 +414,7 @@ export class Membership {
     if (!this.#isPartial || this.#machine.member(id) !== undefined)
       this.#lastDatagramAt.set(id, this.#ports.clock.now());
     // The cached member runs, although it may never enter the view again.
-    else this.#remembered.delete(id);
+    else if (!this.subscribed.all.has(id)) this.#remembered.delete(id);
     const from = source ?? message.from.address;
     this.#lane.feed({ kind: "datagram", from, message: this.outdated.message(message) });
   }

@@ -54,6 +54,7 @@ import { pause } from "../../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
 import { resolveTags, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
+import { fullIndexProblem } from "../../endpoints/index-writer.ts";
 import { requestOffers } from "../../bootstrap/request-offers.ts";
 import {
   isKnown,
@@ -134,6 +135,8 @@ export class DeploymentRequests implements DeploymentsApi {
     const spec = await withNodeCount(this.#ports, declared);
     const unfit = this.#acceptanceProblem(spec);
     if (unfit !== undefined) return refused(unfit);
+    const full = this.#ports.discovery.isPartial && (await fullIndexProblem(this.#ports.directory, spec));
+    if (full) return refused(full);
     const sourced = await withSource(this.#ports, this, spec, options);
     const withCopies = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
     if (!withCopies.ok) return withCopies;
