@@ -281,8 +281,9 @@ export class Network {
   }
 
   fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "member-given-up" || event.kind === "member-out-of-view") this.#seen.delete(event.id);
-    if ("member" in event) {
+    if (event.kind === "member-given-up") this.#seen.delete(event.id);
+    if (event.kind === "member-out-of-view") this.#seen.delete(event.member.id);
+    else if ("member" in event) {
       const { id } = event.member;
       const facts = networkFingerprint(event.member);
       // Ignore updates that change only other fields, such as free capacity, which changes constantly.
