@@ -22,7 +22,7 @@ beforeAll(async () => {
   await world.run(14_000);
   subscriber = world.node(2);
   member = strangerOf(subscriber);
-}, 60_000);
+});
 afterAll(closeWorld);
 
 test("each node has exactly its ten neighbours in its view and on disk", () => {

@@ -24,7 +24,7 @@ import { RelayTransport } from "./peers/relay-transport.ts";
 import { indexRefOf } from "./fleet/directory/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
-import { memoize } from "./fleet/membership/memoize.ts";
+import { currentSnapshot } from "./fleet/membership/current-snapshot.ts";
 import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
@@ -36,7 +36,7 @@ import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
-import { fleetSnapshot, gossipedMeta, withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
+import { gossipedMeta, withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
 import { Following } from "./endpoints/endpoints.ts";
 import type { AgentOptions } from "./options.ts";
@@ -120,6 +120,7 @@ export class Modules {
   readonly #subscriptions: CohortSubscriptions;
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
+  #snapshot: (() => Members) | undefined;
   readonly routing: PartialDiscovery["routing"] | undefined;
 
   constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
@@ -240,32 +241,14 @@ export class Modules {
   }
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
-  readonly fleetSnapshot: () => Members = memoize(
-    () => {
-      const { membership, condition, ports } = this;
-      const own = [condition.requested, condition.labelsAndTaints.current, ports.keyring.forgotten.length];
-      return [membership.members(), membership.eventCount, membership.subscribed.all, ...own];
-    },
-    () => this.#buildSnapshot(),
-  );
-
-  #buildSnapshot(): Members {
-    const { requested: condition, labelsAndTaints } = this.condition;
-    const { forgotten } = this.ports.keyring;
-    const lastSeenMs = (id: string): number | undefined => this.membership.deaths.of(id).heardMs;
-    const localState = {
+  fleetSnapshot(): Members {
+    this.#snapshot ??= currentSnapshot(this.membership, this.ports.discovery, () => ({
       self: this.#options.id,
-      condition,
-      labelsAndTaints: labelsAndTaints.current,
-      forgotten,
-      lastSeenMs,
-      pending: this.membership.subscribed.pending(),
-    };
-    const { discovery } = this.ports;
-    const partial = discovery.isPartial
-      ? { behind: (version: number) => discovery.behind(version) }
-      : undefined;
-    return { ...fleetSnapshot(this.membership.members(), localState), partial };
+      condition: this.condition.requested,
+      labelsAndTaints: this.condition.labelsAndTaints.current,
+      forgotten: this.ports.keyring.forgotten,
+    }));
+    return this.#snapshot();
   }
 
   #isSupportedByAll(version: number): boolean {

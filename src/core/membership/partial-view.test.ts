@@ -1,6 +1,6 @@
 /** Simulations of leaf sets (L1) and subscriptions (L6). No routing table helps the nodes here. */
 import { describe, expect, test } from "bun:test";
-import { rounds, seeds } from "../../../test/rounds.ts";
+import { seeds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
 import { shuffled } from "../rng.ts";
 import { lan, SimulatedFleet, type SimulatedNode } from "./testing/simulated-fleet.ts";
@@ -161,7 +161,6 @@ test.each([10, 48])(
     times.sort((a, b) => a - b);
     expect(times[times.length >> 1]).toBeLessThan(2_000);
   },
-  rounds(5_000, 60_000),
 );
 
 describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {

@@ -1,0 +1,28 @@
+/** The snapshot of the fleet that cohorts receive. The snapshot is rebuilt only after a change. */
+import type { Members } from "../../../core/cohort/messages.ts";
+import type { Discovery } from "../discovery/discovery.ts";
+import { fleetSnapshot, type OwnState } from "./fleet-state.ts";
+import type { Membership } from "./membership.ts";
+import { memoize } from "./memoize.ts";
+
+export function currentSnapshot(
+  membership: Membership,
+  discovery: Discovery,
+  own: () => OwnState,
+): () => Members {
+  const partial = discovery.isPartial
+    ? { behind: (version: number) => discovery.behind(version) }
+    : undefined;
+  const lastSeenMs = (id: string): number | undefined => membership.deaths.of(id).heardMs;
+  return memoize(
+    () => {
+      const { condition, labelsAndTaints, forgotten } = own();
+      const { eventCount, subscribed } = membership;
+      return [membership.members(), eventCount, subscribed.all, condition, labelsAndTaints, forgotten.length];
+    },
+    () => {
+      const pending = membership.subscribed.pending();
+      return { ...fleetSnapshot(membership.members(), { ...own(), lastSeenMs, pending }), partial };
+    },
+  );
+}
