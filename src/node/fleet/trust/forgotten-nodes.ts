@@ -10,14 +10,14 @@ import { idPattern, type NodeId } from "../../../model/ids.ts";
 import { isKnownTo, sharedChain, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { keyChainIdOf, rotationCountOf } from "../../../wire/membership/key-chain.ts";
 import { findMember } from "../node-settings/run-on-node.ts";
 import { nodeToForget } from "./node-to-forget.ts";
-import { PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
+import { partialAgreementTtlMs, PartialRotation, type PartialRotationPorts } from "./partial-rotation.ts";
 
 export interface ForgottenNodesPorts extends PartialRotationPorts {
   /**
@@ -96,7 +96,12 @@ export class ForgottenNodes {
     const forgotten = { id, name, atMs: clock.wallMs() };
     const changed = keyring.isForgotten(id) ? ok([]) : await this.#rotateKeys(forgotten, options.force);
     if (!changed.ok) return changed;
-    return ok({ node: id, name, untold: changed.value, ...(await giveUp(id, options)) });
+    // The keys have changed, so a refused listing of all deployments must not look like a refused command.
+    const data = await giveUp(id, options).catch((error: unknown) => {
+      if (this.#partial === undefined || !(error instanceof ProblemError)) throw error;
+      return { waiting: [], notes: [`deployments may still wait for data on ${name}: ${error.message}`] };
+    });
+    return ok({ node: id, name, untold: changed.value, ...data });
   }
 
   /** Rotates the keys. Resolves with the names of the members that have not received the new keys yet. */
@@ -202,7 +207,10 @@ export class ForgottenNodes {
     if (mark === keyring.mark) this.#partial?.prepare();
     const isOther = this.#agreed !== undefined && this.#agreed.by !== from;
     if (mark !== keyring.mark || (isOther && clock.now() < (this.#agreed?.untilMs ?? 0))) return false;
-    this.#agreed = { by: from, untilMs: clock.now() + agreementTtlMs };
+    this.#agreed = {
+      by: from,
+      untilMs: clock.now() + (this.#partial ? partialAgreementTtlMs : agreementTtlMs),
+    };
     return true;
   }
 

@@ -25,6 +25,8 @@ export interface PartialRotationPorts extends PersistedRecordPorts {
 
 /** The number of distant members to which each node sends new keys. Its neighbours fetch them. */
 const fanout = 3;
+/** The query may take half of this time. The other half lets the keys reach a majority. */
+export const partialAgreementTtlMs = 60_000;
 const sendTimeoutMs = 5_000;
 const sampleMs = 30_000;
 /** A partition drops the other side from its ring, so a majority refers to the largest recent census. */
@@ -83,10 +85,11 @@ export class PartialRotation {
 
   /** Returns the number of members that agree. */
   async requestAgreement(isOver: boolean): Promise<number> {
-    const { discovery, keyring, peers } = this.#ports;
+    const { discovery, keyring, peers, clock } = this.#ports;
+    const lateAt = clock.now() + partialAgreementTtlMs / 2;
     const request = { ...omitUndefined({ mark: keyring.mark }), isOver, by: peers.self };
     const { responded, rows, isTruncated } = await discovery.query(methods.agreeOnKeys, request);
-    return isTruncated ? 0 : responded - rows.length;
+    return isTruncated || clock.now() > lateAt ? 0 : responded - rows.length;
   }
 
   /** Records the allowlist for the next key change. */
