@@ -33,7 +33,7 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly transport: NatTransport;
   readonly peers: Pick<Peers, "handle">;
   readonly membership: Pick<Membership, "record" | "listen" | "own" | "through">;
-  readonly discovery: Pick<Discovery, "subscribe">;
+  readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   /** Returns the names of the members whose release has no relays. */
   readonly behind: () => readonly string[];
@@ -166,6 +166,8 @@ export class Reachability {
     if (event.kind === "member-joined" || event.kind === "member-updated")
       this.reachable.update(event.member);
     else if (event.kind === "member-left") this.reachable.remove(event.member.id);
+    else if (event.kind === "member-given-up" && this.#ports.discovery.isPartial)
+      this.reachable.leftView(event.id);
     else if (event.kind === "member-given-up") this.reachable.remove(event.id);
     else if (event.kind === "member-forgotten") this.#ports.transport.forget(event.member.id);
     else if (event.kind === "member-out-of-view") {
