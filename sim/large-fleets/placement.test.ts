@@ -50,7 +50,7 @@ test("the only node with a label gets the replica, and a label that no node has 
   expect(world.clock.now() - from).toBeLessThan(5_000);
 });
 
-test("a leader moves a replica to a named stranger, with or without an update", async () => {
+test.if(isLong)("a leader moves a replica to a named stranger, with or without an update", async () => {
   for (const version of [0, 1]) {
     const target = strangerOf(leaderOf("rare"));
     await apply(api(), specOf("rare", { ...on(target), template: templateOf("web", version) }));
@@ -58,7 +58,7 @@ test("a leader moves a replica to a named stranger, with or without an update", 
   }
 });
 
-test("affinity, a preference and a shared volume each lead a leader to a stranger", async () => {
+test.if(isLong)("affinity, a preference and a shared volume each lead a leader to a stranger", async () => {
   const mounts = [
     { kind: "volume", volume: "files", target: "/files", readOnly: false, shared: true },
   ] as const;
@@ -78,22 +78,25 @@ test("affinity, a preference and a shared volume each lead a leader to a strange
   }
 });
 
-test("a leader preempts only when no stranger has capacity, and then reports the real shortage", async () => {
-  const urgent = (replicas: number) =>
-    specOf("urgent", { ...big, replicas, place: { on: ["pool"], priority: "high" } });
-  await apply(api(), urgent(0));
-  const full = leaderOf("urgent");
-  const free = strangerOf(full);
-  await label([full, free], "pool");
-  await apply(api(), specOf("filler", { ...big, replicas: 2, ...on(full) }));
-  await apply(api(), urgent(1));
-  await runsOn("urgent", [free]);
-  await apply(api(), urgent(5), 4);
-  await world.run(3_000);
-  const { unplaced } = await inspect(strangerOf(full), "urgent");
-  expect(unplaced.join()).toMatch(/2 nodes: not enough .*other nodes: searched without success/);
-  await remove("filler", "urgent");
-});
+test.if(isLong)(
+  "a leader preempts only when no stranger has capacity, and then reports the real shortage",
+  async () => {
+    const urgent = (replicas: number) =>
+      specOf("urgent", { ...big, replicas, place: { on: ["pool"], priority: "high" } });
+    await apply(api(), urgent(0));
+    const full = leaderOf("urgent");
+    const free = strangerOf(full);
+    await label([full, free], "pool");
+    await apply(api(), specOf("filler", { ...big, replicas: 2, ...on(full) }));
+    await apply(api(), urgent(1));
+    await runsOn("urgent", [free]);
+    await apply(api(), urgent(5), 4);
+    await world.run(3_000);
+    const { unplaced } = await inspect(strangerOf(full), "urgent");
+    expect(unplaced.join()).toMatch(/2 nodes: not enough .*other nodes: searched without success/);
+    await remove("filler", "urgent");
+  },
+);
 
 test("everywhere runs on matching strangers, and the quota counts them", async () => {
   const nodes = strangersOf(api()).slice(0, 3);
@@ -117,7 +120,7 @@ test("everywhere is refused if more machines match than a result can list", asyn
   expect(await settled(declared).catch(String)).toContain("more than 1000 machines");
 });
 
-test("two deployments publish the same port on different machines", async () => {
+test.if(isLong)("two deployments publish the same port on different machines", async () => {
   const template = templateOf("shop", 0);
   await apply(api(), specOf("shop", { template, ...on(api()) }));
   await apply(api(), specOf("other-shop", { template, ...on(strangerOf(api())) }));
@@ -128,22 +131,31 @@ test("two deployments publish the same port on different machines", async () => 
   expect(JSON.stringify(await settled(third))).toContain("8080");
 });
 
-test("a job runs on a stranger", async () => {
+test.if(isLong)("a job runs on a stranger", async () => {
   const target = strangerOf(api());
   await apply(api(), specOf("job", { template: templateOf("job", 1), job: jobDefaults, ...on(target) }));
   await runsOn("job", [target]);
   await remove("job");
 });
 
-test("scaling up spreads replicas beyond the leader's view, where they stay", async () => {
-  await apply(api(), specOf("wide"));
-  await apply(api(), specOf("wide", { replicas: 26 }));
-  expect(new Set(holdersOf("wide")).size).toBe(26);
-  expect(holdersOf("wide").some((node) => areFarApart(node, leaderOf("wide")))).toBe(true);
-  if (!isLong) return;
-  await world.run(400_000);
-  const before = holdersOf("wide");
-  await apply(defined(before[0], "a node"), specOf("other", { replicas: 0 }));
-  await world.run(160_000);
-  await runsOn("wide", before, 0);
-}, 600_000);
+test.if(isLong)(
+  "scaling up spreads replicas beyond the leader's view, where they stay",
+  async () => {
+    await remove("rare", "anchor0", "anchor1", "anchor2", "shop", "other-shop");
+    await apply(api(), specOf("wide"));
+    await apply(api(), specOf("wide", { replicas: 26 }));
+    expect(new Set(holdersOf("wide")).size).toBe(26);
+    expect(holdersOf("wide").some((node) => areFarApart(node, leaderOf("wide")))).toBe(true);
+    const before = holdersOf("wide");
+    // The death of a bystander changes the leaf sets.
+    world.powerOff(
+      defined(
+        world.live.find((node) => !world.running().some((one) => one.node === node)),
+        "an idle node",
+      ),
+    );
+    await world.run(160_000);
+    await runsOn("wide", before, 0);
+  },
+  600_000,
+);

@@ -10,7 +10,7 @@ import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { CsiError, type CsiDriver, type CsiDriverInfo } from "../../src/ports/csi.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { lanLink, World, type SimulatedNode, type WorldOptions } from "../world/world.ts";
 
 export const db = { namespace: "default", name: "db" };
 
@@ -47,7 +47,7 @@ export class CsiFleet {
   #requests = 0;
 
   /** `zones` are the topologies of the nodes. */
-  constructor(seed: number, zones?: readonly string[]) {
+  constructor(seed: number, zones?: readonly string[], more: Partial<WorldOptions> = {}) {
     const csi = (node: SimulatedNode): MemoryCsiOptions => this.#optionsOf(node, zones?.[node.index - 1]);
     this.world = new World({
       seed,
@@ -56,6 +56,7 @@ export class CsiFleet {
       runtimeFailures: 0,
       log: logDefaults,
       doubles: { csi },
+      ...more,
     });
   }
 

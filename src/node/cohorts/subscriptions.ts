@@ -8,9 +8,13 @@ import { pause, type Clock } from "../../ports/clock.ts";
 import { findNodes, isUseful, listEligible, notSearched, type FindNodesPorts } from "./find-nodes.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Group, SearchEffect } from "./group.ts";
+import { holdersMax } from "../../core/cohort/options.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import type { Logger } from "../../ports/logger.ts";
 
 interface SubscriptionPorts extends FindNodesPorts {
   readonly clock: Clock;
+  readonly logger: Logger;
   readonly fleet: () => Members;
 }
 
@@ -43,7 +47,7 @@ export class CohortSubscriptions {
 
   async search(group: Group, effect: SearchEffect): Promise<void> {
     if (effect.kind === "end-search") return this.#keep(group, []);
-    const { discovery, clock, fleet } = this.#ports;
+    const { discovery, clock, fleet, logger } = this.#ports;
     const { request, home } = effect;
     const { place, runtime } = request;
     const find = () =>
@@ -52,6 +56,11 @@ export class CohortSubscriptions {
       home === undefined ? await find().catch(() => notSearched) : { rows: [{ id: home }], coverage: 1 };
     if (!group.isSteward) return;
     const ids = rows.map(({ id }) => id);
+    if (ids.length >= holdersMax)
+      logger.warn(
+        `everywhere has reached the limit of ${holdersMax} machines; further machines get no replica`,
+        { deployment: deploymentName(group.charter) },
+      );
     if (coverage > 0) this.#keep(group, ids);
     const hasArrived = (): boolean =>
       new Set(ids).isSubsetOf(new Set(discovery.sample().map(({ id }) => id)));

@@ -8,7 +8,7 @@ import { advise } from "../../model/problems/advice-text.ts";
 import { joined } from "../../format/counting.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { byField } from "../../model/cohort/event.ts";
-import type { NodeId } from "../../model/ids.ts";
+import { shortId, type NodeId } from "../../model/ids.ts";
 import { nodesNamed, type MemberRecord } from "../../model/fleet/member.ts";
 import {
   formatVolumeName,
@@ -36,6 +36,7 @@ import { planMove, type Plan } from "./planning.ts";
 import { candidatesFor, offerTimeoutMs, compareOffers, offersOf, type TargetPorts } from "./targets.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
+import { locatedView } from "../cohorts/views/located-view.ts";
 
 export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly ledger: LedgerLane;
@@ -101,7 +102,14 @@ export class MoveRequests implements MovesApi {
       selection,
     );
     const rest = coverage < 1 || isTruncated ? ["a part of the fleet"] : [];
-    return { moves: rows.flatMap(({ response }) => response.moves), unreachable: [...unreachable, ...rest] };
+    const found = rows.flatMap(({ response }) => response.moves);
+    // A source with a partial view knows the target's name only during the move.
+    const unnamed = new Set(found.flatMap(({ to, toName }) => (toName === shortId(to) ? to : [])));
+    const view = await locatedView(this.#ports, [...unnamed]);
+    const moves = found.map((move) =>
+      unnamed.has(move.to) ? { ...move, toName: nodeNameOf(view, move.to) } : move,
+    );
+    return { moves, unreachable: [...unreachable, ...rest] };
   }
 
   async #callSource(
@@ -169,7 +177,7 @@ export class MoveRequests implements MovesApi {
       0,
     );
     const id = entropy.bytes(8).toHex();
-    const move = await this.#chooseTarget(
+    const { move, toName } = await this.#chooseTarget(
       { id, from: peers.self, cargo: moveSet, ...byField(by) },
       { plan, bytes, wanted },
     );
@@ -177,7 +185,7 @@ export class MoveRequests implements MovesApi {
     departures.undertakings.set(id, { request, plan, bytes });
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
-    if (departure !== undefined) return this.#ports.viewOf(departure);
+    if (departure !== undefined) return { ...this.#ports.viewOf(departure), toName };
     // A concurrent request started another move of these volumes first. The target node needs no
     // notification: it polls this node for the move, finds no such move, and cancels its reservation.
     departures.undertakings.delete(id);
@@ -242,7 +250,7 @@ export class MoveRequests implements MovesApi {
       bytes,
       wanted,
     }: { readonly plan: Plan; readonly bytes: number | undefined; readonly wanted: MemberRecord | undefined },
-  ): Promise<Move> {
+  ): Promise<{ readonly move: Move; readonly toName: string }> {
     const { peers } = this.#ports;
     const open = (wanted === undefined ? await candidatesFor(this.#ports, plan) : [])
       .filter(
@@ -266,7 +274,7 @@ export class MoveRequests implements MovesApi {
       const { refusal } = await peers
         .call(id, methods.expectMove, { move, ...omitUndefined({ bytes }) }, offerTimeoutMs)
         .catch((error: unknown) => ({ refusal: errorMessage(error) }));
-      if (refusal === undefined) return move;
+      if (refusal === undefined) return { move, toName: name };
       reasons.push(`${name}: ${refusal}`);
     }
     throw new ProblemError({

@@ -19,8 +19,9 @@ import type { Peers } from "../peers/peers.ts";
 import type { NotifyCohortsPorts } from "./notify-cohorts.ts";
 import { assertMovable, refuseUnnamedData, type PlanningPorts } from "./planning.ts";
 import { offerTimeoutMs } from "./targets.ts";
+import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
 
-export interface PrimaryMovesPorts extends PlanningPorts, NotifyCohortsPorts {
+export interface PrimaryMovesPorts extends LocatingPorts, PlanningPorts, NotifyCohortsPorts {
   readonly peers: Peers;
   readonly entropy: Entropy;
 }
@@ -48,7 +49,7 @@ export class PrimaryMoves {
     request: MoveRequest & MoveRequester,
     wanted: NodeId | undefined,
   ): Promise<MoveView> {
-    const { peers, view, entropy } = this.#ports;
+    const { peers, entropy } = this.#ports;
     const { namespace, name, spec, homes = [] } = deployment;
     assertMovable(deployment, request);
     const replica = request.replica ?? (homes.length === 1 ? homes[0]?.replica : undefined);
@@ -63,6 +64,7 @@ export class PrimaryMoves {
       await refuseUnnamedData(this.#ports, [
         { deployment: deployment.id, namespace, name, slots: [replica] },
       ]);
+    const view = await locatedView(this.#ports, [to]);
     const move: MoveView = {
       id: entropy.bytes(8).toHex(),
       namespace,

@@ -48,8 +48,7 @@ export class Primary {
     this.#machine = new PrimaryMachine({ ...options, self: ports.peers.self }, ports.clock.now());
     this.#grownBytes = options.sizeBytes;
     const { generation, adopted } = options;
-    if (adopted?.peer !== undefined)
-      this.#link = new Link(ports, copies, { terms, node: adopted.peer, generation });
+    if (adopted?.peer !== undefined) this.#linkTo(adopted.peer, generation);
     this.#feed({ kind: "timeout" });
   }
 
@@ -76,6 +75,7 @@ export class Primary {
     this.stop();
     await this.#interruptions;
     const isClosed = areEqual && (await this.#link?.close()) === true;
+    this.#keepInView([]);
     await this.#copies
       .locked(this.#id, () => this.#copies.update(this.#id, isClosed ? { state: "closed" } : {}))
       .catch((error: unknown) => this.#logger.warn("failed to close a copy", { error: errorMessage(error) }));
@@ -135,11 +135,20 @@ export class Primary {
 
   async #run(task: Task): Promise<void> {
     if (task.kind === "unlink") return this.#unlink(task.generation);
-    if (task.kind === "inspect")
-      this.#link = new Link(this.#ports, this.#copies, { terms: this.terms, ...task });
+    if (task.kind === "inspect") this.#linkTo(task.node, task.generation);
     const link = defined(this.#link, "the link");
     if (task.kind === "prepare") return link.prepare(task.prefersOverlay);
     return task.kind === "link" ? link.connect() : link[task.kind]();
+  }
+
+  #linkTo(node: string, generation: Generation): void {
+    this.#link = new Link(this.#ports, this.#copies, { terms: this.terms, node, generation });
+    this.#keepInView([node]);
+  }
+
+  /** The link may use the overlay, which reaches only the members in the view. */
+  #keepInView(nodes: readonly string[]): void {
+    this.#ports.discovery.subscribe(`link/${this.terms.deployment}/${this.terms.replica}`, nodes);
   }
 
   /** Stores the generation first, so that the disk shows which copy went on alone even if the log is lost. */
@@ -181,6 +190,7 @@ export class Primary {
     this.#failure = `its replicated volume failed: ${cause}`;
     this.#logger.warn("a replicated volume failed; stopping the replica", { cause });
     this.stop();
+    this.#keepInView([]);
     // The supervisor repeats the abort if this one fails.
     this.#interruptions = Promise.allSettled([this.#interruptions, disks.abort(this.#id)]);
     if (isDiskFault) diskFailed(cause);

@@ -16,6 +16,7 @@ import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export interface ReplicationPorts extends MounterHost {
   readonly disks: ReplicatedDisks;
@@ -25,6 +26,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly imageOwners: ImageOwners;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
+  readonly discovery: Pick<Discovery, "subscribe">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly entropy: Entropy;

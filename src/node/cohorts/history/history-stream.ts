@@ -16,7 +16,8 @@ import type { Group } from "../group.ts";
 import type { Groups } from "../groups.ts";
 import { MessageStream } from "../../peers/message-stream.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { mayRespond, type FleetView } from "../views/deployment-views.ts";
+import { mayRespond } from "../views/deployment-views.ts";
+import { locatedView, type LocatingPorts } from "../views/located-view.ts";
 
 /**
  * Yields the local member's stored events, then live events until the member stops or the consumer lags too
@@ -46,12 +47,11 @@ function lastOf(events: readonly HistoryEvent[], count = Infinity): readonly His
   return events.slice(Math.max(0, events.length - count));
 }
 
-export interface HistoryPorts {
+export interface HistoryPorts extends LocatingPorts {
   readonly clock: Clock;
   readonly groups: Groups;
   readonly peers: Peers;
   readonly logger: Logger;
-  readonly view: FleetView;
   /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
   readonly charter: () => Promise<Charter | undefined>;
 }
@@ -141,7 +141,7 @@ async function* followMembers(
 }
 
 async function openMember(
-  { groups, peers, logger, view }: HistoryPorts,
+  { groups, peers, logger, view, discovery }: HistoryPorts,
   charter: Charter,
   query: HistoryQuery,
 ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
@@ -152,7 +152,7 @@ async function openMember(
   const { first, again } = openTimeoutsMs;
   const tries = [first, again].flatMap((timeoutMs) => charter.voters.map((voter) => ({ voter, timeoutMs })));
   for (const { voter, timeoutMs } of tries) {
-    if (timeoutMs === again && !mayRespond(view, voter)) continue;
+    if (timeoutMs === again && !mayRespond(await locatedView({ view, discovery }, [voter]), voter)) continue;
     try {
       const duplex = await peers.open(voter, eventsMethod, header, timeoutMs);
       query.signal.addEventListener("abort", () => duplex.abort(), { once: true });

@@ -34,7 +34,13 @@ const peerRefreshMs = 5_000;
 
 export interface PeerMonitorPorts {
   readonly clock: Clock;
-  readonly groups: { all(): readonly { readonly peers: Pick<GroupPeers, "ids" | "watched"> }[] };
+  readonly groups: {
+    all(): readonly {
+      readonly peers: Pick<GroupPeers, "ids" | "watched">;
+      readonly steward?: NodeId | undefined;
+    }[];
+  };
+  readonly discovery?: { readonly isPartial: boolean };
   readonly membership: Pick<Membership, "record" | "lastDatagramAt">;
   readonly sendKeepalive: (to: NodeId) => void;
 }
@@ -97,9 +103,20 @@ export class PeerMonitor {
   }
 
   #refreshPeers(): void {
-    const { clock, groups } = this.#ports;
+    const { clock, groups, discovery } = this.#ports;
     this.#refreshAt = clock.now() + peerRefreshMs;
-    const ids = new Set(groups.all().flatMap(({ peers }) => peers.ids));
+    // With partial views, nearly every peer costs keepalives, so a follower monitors only its leader.
+    const isPartial = discovery?.isPartial === true;
+    const ids = new Set(
+      groups
+        .all()
+        .flatMap(({ peers, steward = this.#self }) =>
+          isPartial && steward !== this.#self ? steward : peers.ids,
+        ),
+    );
+    if (isPartial)
+      for (const table of [this.#postedAt, this.#probeMissedAt, this.#sentAt, this.#bootIds])
+        for (const id of table.keys()) if (!ids.has(id)) table.delete(id);
     ids.delete(this.#self);
     this.#peers = ids;
   }
