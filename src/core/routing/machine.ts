@@ -14,6 +14,7 @@ import type {
   Neighbourhood,
   RoutingEffect,
   RoutingInput,
+  Saved,
 } from "./protocol.ts";
 import { coverageOf, Queries } from "./queries.ts";
 import { RoutingTable } from "./table.ts";
@@ -40,6 +41,7 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
   readonly #queries: Queries;
   /** The targets with a lookup in flight. */
   readonly #filling = new Set<string>();
+  #saved: Saved;
   #isRepairDue = false;
   #cancelCensus = (): void => {};
 
@@ -50,6 +52,7 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
     this.#exchanges = new Exchanges(view, options.rng.int(2 ** 31), (contact) => this.#replace(contact));
     this.#router = { self: view.self().id, table: this.table, exchanges: this.#exchanges };
     this.isolation = new Isolation(this.#router);
+    this.#saved = { versionInUse: this.census.versionInUse, landmarks: this.isolation.landmarks };
     this.#queries = new Queries(this.#router, (members, last) => {
       this.#acceptCensus(last);
       return this.census.tally(members);
@@ -57,11 +60,12 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
   }
 
   step(input: RoutingInput, now: Instant): readonly RoutingEffect[] {
-    const [version, landmarks] = [this.census.versionInUse, this.isolation.landmarks];
+    const { versionInUse: version, landmarks } = this.#saved;
     this.#exchanges.now = now;
     this.#apply(input);
     const saved = { versionInUse: this.census.versionInUse, landmarks: this.isolation.landmarks };
-    if (saved.versionInUse !== version || saved.landmarks !== landmarks) this.#emit({ kind: "save", saved });
+    if (saved.versionInUse !== version || saved.landmarks !== landmarks)
+      this.#emit({ kind: "save", saved: (this.#saved = saved) });
     return this.#exchanges.effects.splice(0);
   }
 
