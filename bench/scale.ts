@@ -16,7 +16,7 @@ import { shuffled } from "../src/core/rng.ts";
 import { assert } from "../src/model/assert.ts";
 
 const viewSize = 48;
-const warmUpMs = 2_500;
+const warmUpMs = 700;
 const lookups = 2_000;
 const subscribersEach = 20;
 
@@ -83,7 +83,7 @@ function deathsOf(fleet: CoreFleet, count: number): number[] {
     for (const node of subscribers) fleet.feedMembership(node, { kind: "subscribe", ids: [id] });
     unaware.set(id, subscribers);
   }
-  fleet.run(1_000);
+  fleet.run(warmUpMs);
   const [cutAt, seconds] = [fleet.clock.now(), new Array<number>()];
   for (const victim of victims) victim.isUp = false;
   fleet.onEvent = (node, event) => {
@@ -105,7 +105,7 @@ function measure(size: number) {
   for (const [index, node] of fleet.nodes.entries())
     fleet.presubscribe(node, fleet.node(index + Math.floor(size / 3)));
   fleet.run(warmUpMs);
-  const seconds = size <= 1_000 ? 57 : 3;
+  const seconds = size <= 1_000 ? 30 : 3;
   const rates = trafficOf(fleet, seconds);
   const views = fleet.nodes.map(
     ({ membership, routing }) =>
@@ -133,8 +133,8 @@ ${size} nodes (${((user + system) / 1e6).toFixed(0)} CPU s, ${(process.memoryUsa
 }
 
 console.log(`Simulated: the membership and routing cores of every node, view size ${viewSize}, delays of 0.2 to 0.8 ms, no loss.
-Given at the start, not learned: leaf sets, routing tables, the previous census, and the record of the one member
-that each node subscribes to. Bytes are encoded sizes plus ${overheadBytes} for each message; TLS handshakes are not counted.`);
+Given at the start, not learned: leaf sets, round-trip times, routing tables, the previous census, and the record of
+the one member that each node subscribes to. Bytes are encoded sizes plus ${overheadBytes} for each message; TLS handshakes are not counted.`);
 const rows = sizes.map(measure);
 
 console.log(

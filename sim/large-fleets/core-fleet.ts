@@ -57,7 +57,7 @@ export class CoreNode {
   readonly membership: MembershipMachine;
   readonly routing: RoutingMachine;
   isUp = true;
-  hasMet = false;
+  isFounder = false;
   /** Only nodes on the same side of a partition reach each other. */
   side = 0;
   saved: Saved | undefined;
@@ -75,8 +75,9 @@ export class CoreNode {
     const view = {
       self: () => contact,
       leafSet: () => membership.leafSet(),
-      isSettled: () => this.hasMet,
-      leewayMs: () => membership.leewayMs(),
+      isSettled: () => this.isFounder || membership.hasConverged,
+      // All simulated links are short.
+      leewayMs: () => 0,
     };
     this.routing = new RoutingMachine(view, { viewSize, pingIntervalMs, rng });
   }
@@ -118,7 +119,7 @@ export class CoreFleet {
 
   /** Starts a node that knows only the address of `seed`, or creates a fleet. */
   join(node: CoreNode, seed: CoreNode): void {
-    node.hasMet = node === seed;
+    node.isFounder = node === seed;
     this.feedMembership(node, { kind: "start" });
     if (node !== seed) this.feedMembership(node, { kind: "join", addresses: seed.contact.addresses });
     this.feedRouting(node, { kind: "start", saved: node.saved });
@@ -134,7 +135,7 @@ export class CoreFleet {
 
   /**
    * Starts all nodes with their true leaf sets, routing tables and census, as in a fleet that has run for
-   * long. The next census follows after 2.7 s, and later ones each minute.
+   * long. The next census follows after 1.4 s, and later ones each minute.
    */
   preload(): void {
     const half = this.#viewSize / 2;
@@ -152,9 +153,9 @@ export class CoreFleet {
         if (step !== 0) members.push(this.node(index + step).membership.self);
       this.feedMembership(node, { kind: "preload", members });
       const { table } = node.routing;
-      node.hasMet = table.isJoined = true;
+      table.isJoined = true;
       for (const target of table.targets(table.ring())) table.fill(target, this.#nearest(target));
-      if (node.contact === taker) node.routing.census.accept({ ...census, round: 3 });
+      if (node.contact === taker) node.routing.census.accept({ ...census, round: 1 });
       else node.routing.census.accept(census);
       this.feedRouting(node, { kind: "start", saved: undefined });
       node.routing.census.accept(census);
@@ -163,10 +164,16 @@ export class CoreFleet {
   }
 
   /** Subscribes to a member whose record is given, so that no lookup is needed. */
-  presubscribe(node: CoreNode, { id, membership }: CoreNode): void {
+  presubscribe(node: CoreNode, member: CoreNode): void {
+    const { id, membership } = member;
     for (const effect of node.membership.step({ kind: "subscribe", ids: [id] }, this.clock.now()))
       if (effect.kind !== "locate") this.#runMembership(node, effect);
     this.feedMembership(node, { kind: "located", id, member: membership.self });
+    // Both sides time a second ping now, which they would otherwise do at the first renewal.
+    this.clock.at(this.clock.now() + 200 + 100 * this.rng.next(), () => {
+      this.feedMembership(node, { kind: "located", id, member: membership.self });
+      this.feedMembership(member, { kind: "located", id: node.id, member: node.membership.self });
+    });
   }
 
   run(ms: number): void {
@@ -279,7 +286,6 @@ export class CoreFleet {
           const requestId = this.#expect((reply) => {
             if (reply.kind !== "push-pull-reply") return;
             this.#send(to, effect.state.from.address, 0, () => {
-              node.hasMet = true;
               this.feedMembership(node, { kind: "push-pull-response", state: reply.state });
             });
           });

@@ -112,6 +112,16 @@ describe.each(seeds(1, 10))("seed %d", (seed) => {
   });
 });
 
+test("a restarted node that has not found its fleet fails a lookup instead of reporting absence", () => {
+  const fleet = preloaded(20, 10, 1);
+  fleet.node(0).side = 1;
+  const node = fleet.restart(fleet.node(0), fleet.node(1));
+  const results: LookedUp[] = [];
+  fleet.lookUp(node, { key: fleet.node(10).id, count: 1, goal: "member" }, (one) => results.push(one));
+  expect(fleet.list(node).missed).toBeCloseTo(1);
+  expect(results).toMatchObject([{ found: undefined }]);
+});
+
 test("a version is in use after two complete censuses, and a restart does not lower it", () => {
   const fleet = new CoreFleet(14, 10);
   const upgrade = (node: CoreNode) =>

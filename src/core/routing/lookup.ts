@@ -34,7 +34,8 @@ export function find({ self, table }: Router, { key, count, goal }: Search, hops
     addresses,
   }));
   const exact = ring.leafSet.filter(({ id }) => goal === "member" && id === key);
-  if (exact.length > 0) return { kind: "found", contacts, members: exact };
+  // A node that has just restarted lists its cached neighbours as dead.
+  if (exact.some((one) => table.isJoined || isUp(one))) return { kind: "found", contacts, members: exact };
   const isNear = contacts.slice(0, nextHops).some(({ id }) => id === self);
   // Nodes that start together must find their neighbours through each other.
   if (!isNear || (goal !== "neighbours" && !(table.isJoined && isInSpan(key, ring))))

@@ -17,10 +17,11 @@ import type {
   Saved,
 } from "./protocol.ts";
 import { coverageOf, Queries } from "./queries.ts";
-import { RoutingTable } from "./table.ts";
+import { fleetSizeOf, RoutingTable } from "./table.ts";
 
 const refreshIntervalMs = 60_000;
 const joinRetryMs = 50;
+const joinAttempts = 8;
 const repairDelayMs = 300;
 
 export interface RoutingOptions {
@@ -126,10 +127,11 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
 
   /** Looks up this node's ID until the leaf set has the neighbours that the lookup returns. */
   #join(attempt: number): void {
-    if (!this.#view.isSettled()) return void this.#exchanges.after(joinRetryMs, () => this.#join(attempt));
     this.#findNeighbours(5, (isKnown) => {
-      if (!isKnown && attempt < 5)
-        return void this.#exchanges.after(joinRetryMs * 2 ** attempt, () => this.#join(attempt + 1));
+      if (!this.#view.isSettled() || (!isKnown && attempt < joinAttempts))
+        return void this.#exchanges.after(joinRetryMs * Math.min(attempt + 1, 5), () =>
+          this.#join(attempt + 1),
+        );
       this.table.isJoined = true;
       this.#repair();
       this.#refreshIn(1_000, 2_000);
@@ -210,10 +212,10 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
       );
     // A gap in the leaf set would make nearly every row look necessary.
     if (ring.missing.length > 0) return;
-    const targets = this.table.targets(ring);
+    const [targets, fleetSize] = [this.table.targets(ring), fleetSizeOf(ring)];
     for (const target of this.table.slots.keys())
       if (!targets.includes(target)) this.table.slots.delete(target);
-    for (const target of targets) if (this.table.isStale(target, ring)) this.#fill(target);
+    for (const target of targets) if (this.table.isStale(target, fleetSize)) this.#fill(target);
   }
 
   #fill(target: string): void {

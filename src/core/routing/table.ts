@@ -63,11 +63,9 @@ export class RoutingTable {
   }
 
   /** Returns true if a target has no entry, or several nodes probably lie between it and its entry. */
-  isStale(target: string, ring: Ring): boolean {
+  isStale(target: string, fleetSize: number): boolean {
     const [entry] = this.slots.get(target) ?? [];
-    return (
-      entry === undefined || Number(ringDistance(entry.id, target)) / Number(ringSize) > 3 / fleetSizeOf(ring)
-    );
+    return entry === undefined || Number(ringDistance(entry.id, target)) / Number(ringSize) > 3 / fleetSize;
   }
 
   /** Removes an entry, and returns the targets that it served. */

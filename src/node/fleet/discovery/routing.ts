@@ -62,7 +62,7 @@ export class Routing {
     const view = {
       self: () => ({ id, addresses: membership.record(id)?.addresses ?? [] }),
       leafSet: () => membership.leafSet(),
-      isSettled: () => membership.canLookUp,
+      isSettled: () => membership.isSettled,
       leewayMs: () => membership.leewayMs(),
     };
     this.machine = new RoutingMachine(view, { viewSize, pingIntervalMs, rng: createRng(seed) });
