@@ -27,9 +27,8 @@ import { runPendingCall } from "./cohorts/peer-calls.ts";
 import { currentSnapshot } from "./fleet/membership/current-snapshot.ts";
 import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
-import { FullDiscovery } from "./fleet/discovery/full-discovery.ts";
-import { PartialDiscovery } from "./fleet/discovery/partial-discovery.ts";
-import { AddressCache } from "./peers/address-cache.ts";
+import { openDiscovery } from "./fleet/discovery/open-discovery.ts";
+import type { Routing } from "./fleet/discovery/routing.ts";
 import type { Group } from "./cohorts/group.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
 import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
@@ -49,7 +48,7 @@ import { MetaGossip } from "./fleet/membership/meta-gossip.ts";
 import { Namespaces, namespacesRecord } from "./fleet/namespaces.ts";
 import { Quotas } from "./fleet/quotas.ts";
 import { Meters } from "./metrics/meters.ts";
-import { Peers } from "./peers/peers.ts";
+import type { Peers } from "./peers/peers.ts";
 import { Reporter } from "./promises/reporter.ts";
 import { Turn } from "./turn/turn.ts";
 import { Watching } from "./watch/watching.ts";
@@ -121,7 +120,7 @@ export class Modules {
   readonly #agent: ModuleEvents;
   readonly meters: Meters;
   #snapshot: (() => Members) | undefined;
-  readonly routing: PartialDiscovery["routing"] | undefined;
+  readonly routing: Routing | undefined;
 
   constructor(dependencies: AgentPorts, options: AgentOptions, agent: ModuleEvents) {
     this.#agent = agent;
@@ -129,7 +128,7 @@ export class Modules {
     this.#options = options;
     const transport = this.#createNatTransport(dependencies);
     const metered = { ...dependencies, ...this.meters.ports, transport };
-    const { clock, entropy } = metered;
+    const { entropy } = metered;
     this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes({ ...metered, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
@@ -137,11 +136,9 @@ export class Modules {
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     this.transport = new RelayTransport({ ...metered, through: (id) => this.reachability.detourTo(id) });
     this.membership = this.#createMembership(metered, seed());
-    const addresses = options.viewSize === undefined ? undefined : this.#createAddressCache(metered);
-    const peerPorts = { transport: this.transport, clock, fleet: this.membership, addresses };
-    const peers = (this.peers = new Peers(peerPorts, { self: options.id }));
-    const discovery = this.#createDiscovery(metered, addresses, seed);
-    this.routing = discovery instanceof PartialDiscovery ? discovery.routing : undefined;
+    const fleetPorts = { ...metered, transport: this.transport, membership: this.membership };
+    const { peers, discovery, routing } = openDiscovery(fleetPorts, options, seed);
+    [this.peers, this.routing] = [peers, routing];
     const ports = (this.ports = { ...metered, discovery });
     this.reachability = this.#createReachability(transport);
     const view: FleetView = {
@@ -254,21 +251,6 @@ export class Modules {
   #isSupportedByAll(version: number): boolean {
     if (this.routing !== undefined) return this.ports.discovery.behind(version).length === 0;
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
-  }
-
-  #createAddressCache(ports: AgentPorts): AddressCache {
-    const locate = async (id: string): Promise<unknown> => this.ports.discovery.locate(id);
-    return new AddressCache({ ...ports, locate, callFailed: (id) => this.membership.callFailed(id) });
-  }
-
-  #createDiscovery(metered: AgentPorts, addresses: AddressCache | undefined, seed: () => number): Discovery {
-    const { id, viewSize } = this.#options;
-    const ports = { ...metered, membership: this.membership, peers: this.peers };
-    if (viewSize === undefined || addresses === undefined) return new FullDiscovery(ports);
-    return new PartialDiscovery(
-      { ...ports, transport: this.transport, addresses },
-      { id, viewSize, seed: seed() },
-    );
   }
 
   #createMembership(ports: AgentPorts, seed: number): Membership {

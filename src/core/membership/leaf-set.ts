@@ -48,9 +48,11 @@ export class LeafSet {
     return isOnArc(id, this.#arcOf(this.#alive));
   }
 
-  /** Starts with members that are known to be the true neighbours. */
+  /** Starts with members that are known to be the true neighbours, on a LAN. */
   preload(records: readonly MemberRecord[], now: Instant): void {
     for (const record of records) this.#parts.view.addRecord(record, now);
+    const roundTrip = { lastMs: 1, provenMs: 1 };
+    for (const member of this.#parts.view.all()) member.roundTrip = roundTrip;
     this.#alive = this.#clockwise(records.map(({ id }) => id));
     this.hasConverged = true;
   }

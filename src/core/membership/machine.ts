@@ -268,6 +268,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     this.#phase = "running";
     this.#prober.start(now);
     this.#schedulePushPull(now);
+    // Preloaded nodes start at one instant, but stand for a fleet whose exchanges are spread over time.
+    if (this.#partial?.leafSet.hasConverged) this.#pushPullAt -= (this.#pushPullAt - now) * this.#rng.next();
     this.#reconnectAt = now + this.#options.reconnectIntervalMs;
   }
 

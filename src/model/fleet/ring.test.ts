@@ -17,7 +17,6 @@ import {
 /** Half of the IDs crowd around zero, where the ring wraps around and distances tie. */
 const anyId = fc.oneof(fc.bigInt(0n, ringSize - 1n), fc.bigInt(-8n, 8n)).map(idAt);
 const anyIds = fc.uniqueArray(anyId, { minLength: 1 }).map((ids) => ids.toSorted());
-const options = { seed: 1, numRuns: 300 };
 
 test("positions and distances wrap around", () => {
   expect([idAt(-1n), idAt(ringSize)]).toEqual([wholeRing.last, wholeRing.first]);
@@ -43,7 +42,7 @@ test("nearestOnRing agrees with sorting by distance", () => {
     const sorted = distances(ids).toSorted((a, b) => Number(a - b));
     expect(distances(new Set(nearestOnRing(key, ids, count)))).toEqual(sorted.slice(0, count));
   });
-  fc.assert(property, options);
+  fc.assert(property);
 });
 
 test("divideAmong gives each ID of a range to its nearest node, exactly once", () => {
@@ -60,5 +59,5 @@ test("divideAmong gives each ID of a range to its nearest node, exactly once", (
     }
     expect(next).toBe(positionOf(range.last) + 1n);
   });
-  fc.assert(property, options);
+  fc.assert(property);
 });

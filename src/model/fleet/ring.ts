@@ -33,10 +33,6 @@ export function isInRange(id: NodeId, { first, last }: IdRange): boolean {
   return first <= id && id <= last;
 }
 
-export function idAt(position: bigint): NodeId {
-  return position.toString(16).padStart(idDigits, "0");
-}
-
 export function positionOf(id: string): bigint {
   return BigInt(`0x${id.slice(0, idDigits)}`);
 }

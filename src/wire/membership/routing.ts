@@ -63,12 +63,12 @@ const body = v.variant("kind", [
   v.object({ kind: v.literal("result"), result }),
   v.object({ kind: v.literal("census"), census }),
 ]);
-const messageSchema = v.object({ from: contact, sequence: count, isRetry: v.boolean(), body });
+export const routingMessageSchema = v.object({ from: contact, sequence: count, isRetry: v.boolean(), body });
 
 export const savedRoutingSchema = v.object({ versionInUse: count, landmarks: upTo(512, contact) });
 
 /** The body of a query's task. */
-export const taskSchema = v.object({
+export const queryTaskSchema = v.object({
   filter: v.object({
     range: v.optional(range),
     name: v.optional(textSchema),
@@ -79,13 +79,13 @@ export const taskSchema = v.object({
   } satisfies Record<keyof MemberFilter, v.GenericSchema>),
   call: v.optional(v.object({ method: textSchema, request: v.unknown(), timeoutMs: between(0, 3_600_000) })),
 });
-export const rowSchema = v.object({ member: memberRecordSchema, response: v.optional(v.unknown()) });
+export const queryRowSchema = v.object({ member: memberRecordSchema, response: v.optional(v.unknown()) });
 
 export function encodeRouting(message: unknown): Uint8Array {
   return Buffer.concat([Uint8Array.of(routingTag), encode(message)]);
 }
 
 /** Throws WireError as `decodeAs` does. */
-export function decodeRouting(bytes: Uint8Array): v.InferOutput<typeof messageSchema> {
-  return decodeAs(messageSchema, bytes.subarray(1));
+export function decodeRouting(bytes: Uint8Array): v.InferOutput<typeof routingMessageSchema> {
+  return decodeAs(routingMessageSchema, bytes.subarray(1));
 }

@@ -11,7 +11,7 @@ import { idAt, positionOf, ringSize, wholeRing, type IdRange } from "../../../mo
 import { idPattern, type NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { checkedAs, decodeAs, encode } from "../../../wire/encoding/codec.ts";
-import { rowSchema, taskSchema } from "../../../wire/membership/routing.ts";
+import { queryRowSchema, queryTaskSchema } from "../../../wire/membership/routing.ts";
 import type { AddressCache } from "../../peers/address-cache.ts";
 import type { Frozen, Method, Peers } from "../../peers/peers.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
@@ -159,9 +159,9 @@ export class PartialDiscovery implements Discovery {
     throw new ProblemError({ code: "too-many-requests", message, next: "try again in a second" });
   }
 
-  #rowsOf(result: QueryResult, range: IdRange): Rows<v.InferOutput<typeof rowSchema>> {
+  #rowsOf(result: QueryResult, range: IdRange): Rows<v.InferOutput<typeof queryRowSchema>> {
     const rows = result.rows
-      .map(({ bytes }) => decodeAs(rowSchema, bytes))
+      .map(({ bytes }) => decodeAs(queryRowSchema, bytes))
       .filter(({ member }) => this.#admit(member));
     const coverage = Math.min(coverageOf(result, range), this.routing.machine.isolation.coverageMax);
     return { rows, isTruncated: result.cutAt !== undefined, coverage };
@@ -175,7 +175,7 @@ export class PartialDiscovery implements Discovery {
 
   /** Runs a task for this node, and for the neighbours that the query did not reach. */
   async #evaluate(task: Uint8Array, members: readonly MemberRecord[]): Promise<QueryResult> {
-    const { filter, call } = decodeAs(taskSchema, task);
+    const { filter, call } = decodeAs(queryTaskSchema, task);
     const selected = members.filter((member) => matchesFilter(member, filter));
     if (call === undefined)
       return {
@@ -197,8 +197,11 @@ export class PartialDiscovery implements Discovery {
   }
 }
 
-function taskOf(task: Frozen<v.InferInput<typeof taskSchema>>): QueryOrder["task"] {
-  return { kind: task.call === undefined ? "list" : "call", body: encodeWithin(checkedAs(taskSchema, task)) };
+function taskOf(task: Frozen<v.InferInput<typeof queryTaskSchema>>): QueryOrder["task"] {
+  return {
+    kind: task.call === undefined ? "list" : "call",
+    body: encodeWithin(checkedAs(queryTaskSchema, task)),
+  };
 }
 
 function encodeWithin(value: unknown): Uint8Array {

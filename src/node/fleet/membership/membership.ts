@@ -247,11 +247,6 @@ export class Membership {
     return this.#isJoining && !hasFound && this.#ports.clock.now() - this.#startedAt < searchMs;
   }
 
-  /** True once a lookup of this node's own ID has a member to begin at, or the search is over. */
-  get canLookUp(): boolean {
-    return this.isSettled || (this.#isResumed && this.members().length > 1);
-  }
-
   /** True if this node joined recently and may not have received the fleet's records yet. */
   get isNew(): boolean {
     return this.#newcomer.isNew;
