@@ -4,6 +4,7 @@ import { MusterClient } from "../../src/client/muster-client.ts";
 import { defined } from "../../src/model/assert.ts";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import type { SimulatedNode } from "../world/world.ts";
+import { waitFor } from "../../test/wait-for.ts";
 
 let node: MemoryNode;
 let client: MusterClient;
@@ -11,7 +12,11 @@ let far: SimulatedNode;
 let ids: string[];
 
 beforeAll(async () => {
-  node = await createMemoryNode({ nodes: 20, viewSize: 10 });
+  node = await createMemoryNode({
+    nodes: 20,
+    viewSize: 10,
+    listen: { metrics: { hostname: "127.0.0.1", port: 0 } },
+  });
   client = new MusterClient(node.socketPath);
   ids = node.world.live.map(({ id }) => id).toSorted();
   const opposite = ids[(ids.indexOf(node.world.node(1).id) + 10) % 20];
@@ -37,7 +42,7 @@ test("pages list every node once, and name the next page", async () => {
   const second = await client.listNodes({ limit: 12, after: first.next ?? "" });
   expect([...first.nodes, ...second.nodes].map(({ id }) => id).toSorted()).toEqual(ids);
   expect(second.next).toBeUndefined();
-  for (const command of ["nodes", "promises", "volume ls"])
+  for (const command of ["nodes", "promises", "volume ls", "top"])
     expect(await outputOf(`${command} --limit 3`)).toContain(`--after ${ids[2]}`);
   expect(await outputOf("nodes --status dead")).not.toContain("alive");
   expect(await outputOf("status")).toContain("size 10, ");
@@ -87,7 +92,7 @@ test("a stranger is labelled, tainted and drained by name or ID prefix", async (
 });
 
 test("commands for one deployment reach a far replica without a fleet-wide query", async () => {
-  await outputOf(`run web --constraint node=${far.name} --tolerate gpu --wait`);
+  await outputOf(`run web --constraint node=${far.name} --tolerate gpu -v data:/data --wait`);
   const queries = [spyOn(node.agent.discovery, "query"), spyOn(node.agent.discovery, "list")];
   for (const command of ["stats", "events web"]) expect(await outputOf(command)).toContain(far.name);
   await outputOf("logs web");
@@ -97,9 +102,38 @@ test("commands for one deployment reach a far replica without a fleet-wide query
   for (const query of queries) expect(query).not.toHaveBeenCalled();
 }, 30_000);
 
+test("the data on a live stranger is listed, and cannot be abandoned", async () => {
+  expect(await outputOf("volume ls")).toContain(far.name);
+  const key = { namespace: "default", name: "web" };
+  const stranger = node.world.live.find(({ agent }) =>
+    agent?.discovery.sample().every(({ id }) => id !== far.id),
+  );
+  const { deployments, containers } = defined(stranger?.agent, "a stranger");
+  for (const wanted of [far.name, far.id.slice(0, 8)])
+    expect(await deployments.forgetData(key, wanted, { requestId: wanted })).toMatchObject({
+      error: { message: expect.stringContaining("is up") },
+    });
+  expect(await containers.exec(key, {}, { args: ["exit", "0"], env: [] })).toMatchObject({ ok: true });
+});
+
+test("logs --previous finds a far machine's failed run after the replica is gone", async () => {
+  await outputOf(`run --name crash --constraint node=${far.name} --tolerate gpu --entrypoint fatal web 1`);
+  await waitFor(
+    "the crash output",
+    async () => (await node.muster("logs crash --previous")).code === 0 || undefined,
+  );
+  await outputOf("stop crash --wait");
+  expect(await outputOf("logs crash --previous")).toContain("FATAL");
+}, 30_000);
+
 test("the shards of /targets cover every machine once", async () => {
   const list = spyOn(node.agent.discovery, "list");
-  for (const index of [0, 1, 2]) await node.agent.fleet.targets({ shard: { index, count: 3 } });
+  const statusOf = async (query: string) =>
+    (await fetch(`http://127.0.0.1:${node.api.metricsPort}/targets?${query}`)).status;
+  for (const query of ["shard=0/3", "shard=1/3", "shard=2/3", "namespace=default"])
+    expect(await statusOf(query)).toBe(200);
+  for (const query of ["shard=3/3", "shard=x", "shard=0/1&namespace=default"])
+    expect(await statusOf(query)).toBe(400);
   const shards = await Promise.all([...list.mock.calls].map(([range]) => node.agent.discovery.list(range)));
   expect(shards.flatMap(({ rows }) => rows.map(({ id }) => id))).toEqual(ids);
 });

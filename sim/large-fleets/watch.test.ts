@@ -20,6 +20,7 @@ import {
   strangerOf,
   world,
 } from "./harness.ts";
+import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 
 beforeAll(() => bootFleet(), 60_000);
 afterEach(() => mock.restore());
@@ -84,6 +85,9 @@ test("a stranger follows a namespace through a new deployment, an election and a
   await expectSoon(() => client.unsure !== undefined, 1_000);
   expect([client.unsure, [...client.states.keys()]]).toEqual([[], ["default/web"]]);
 
+  await world.run(200);
+  // A real TCP connection does not notice that its peer has lost power.
+  spyOn(MemoryTransport.prototype, "breakDeadStreams").mockReturnValue();
   world.powerOff(leader);
   const shownLeader = () => client.states.get("default/web")?.is.steward ?? leader.id;
   // The stream's idle timeout alone would take longer.

@@ -5,6 +5,7 @@ import type { TerminalSize } from "../../model/container/exec.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ratesBetween, type Rates } from "../../model/usage/usage-rates.ts";
 import type { NodeSelection } from "../../model/fleet/listing.ts";
+import { noteNextPage } from "../terminal/page-flags.ts";
 
 /** A rate needs two samples. This delay between the first two is enough to compute it. */
 const firstPauseMs = 500;
@@ -18,10 +19,12 @@ export interface ReadingOptions {
 
 export async function* readRates(
   client: MusterClient,
-  { console: { interrupted } }: CliContext,
+  context: CliContext,
   { scope, selection, follow, intervalMs }: ReadingOptions,
 ): AsyncGenerator<Rates> {
+  const { interrupted } = context.console;
   let before = await client.usage(scope, selection);
+  await noteNextPage(context, before);
   await sleep(Math.min(firstPauseMs, intervalMs), interrupted);
   while (!interrupted.aborted) {
     const after = await client.usage(scope, selection);

@@ -7,6 +7,7 @@ import { connect, type Program } from "../../root.ts";
 import { formatMissing, formatShare, intervalMsDefault } from "../../replicas/stats.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { byReplica, type Rates } from "../../../model/usage/usage-rates.ts";
+import { afterOption, limitOption, pageFrom } from "../../terminal/page-flags.ts";
 
 /**
  * Number of terminal lines that are not table rows: the two headings, the gap between the tables, and the
@@ -19,12 +20,15 @@ export function registerTop(program: Program, context: CliContext): void {
     .command("top")
     .option("--once", "print one reading and exit (the default when the output is not a terminal)")
     .option("--interval <duration>", "refresh interval", flag(parseDuration), intervalMsDefault)
+    .addOption(limitOption())
+    .addOption(afterOption())
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const { terminal } = context.console;
       const isLive = terminal !== undefined && options.once !== true && flags.json !== true;
       const rates = readRates(connect(flags, context), context, {
         scope: "fleet",
+        selection: pageFrom(options),
         follow: isLive,
         intervalMs: options.interval,
       });
