@@ -23,6 +23,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Group } from "../cohorts/group.ts";
+import { serveWitnesses } from "./witnesses.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
 import { settleBootstrap, type LateBootstrapPorts } from "./late-bootstrap.ts";
@@ -49,7 +50,7 @@ export class Recovery {
     this.#ports = ports;
     this.#machine = new RecoveryMachine({ self: ports.peers.self, recoverAfterMs }, ports.clock.now());
     ports.discovery.serve(methods.remains, ({ newest, held }) => newest !== undefined || held.length > 0);
-    ports.discovery.serve(methods.cohortOf, ({ group }) => group !== undefined);
+    serveWitnesses(ports);
   }
 
   start(): void {

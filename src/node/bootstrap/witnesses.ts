@@ -4,9 +4,12 @@
  * evaluates the responses.
  */
 import type { WitnessResponse } from "../../core/bootstrap/witnesses.ts";
-import type { DeploymentId } from "../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
+import { nearestOnRing } from "../../model/fleet/ring.ts";
+import { forwarded } from "../fleet/directory/forwarder.ts";
 import type { Peers } from "../peers/peers.ts";
 import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 
@@ -27,10 +30,13 @@ export async function queryWitnesses(
   { peers, discovery }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly WitnessResponse[]> {
-  const queried = await discovery.nearest(deployment, queriedMax);
+  const nearest = await discovery.nearest(deployment, queriedMax);
   const undetermined = [{ node: deployment, kind: "silent" }] as const;
-  if (queried === undefined) return undetermined;
-  const responses = queried.map(async ({ id: node }): Promise<WitnessResponse> => {
+  if (nearest === undefined) return undetermined;
+  const queried = discovery.isPartial
+    ? await withRemembered(peers, deployment, nearest)
+    : nearest.map(({ id }) => id);
+  const responses = queried.map(async (node): Promise<WitnessResponse> => {
     try {
       const { group, isNew } = await peers.call(node, methods.cohortOf, { deployment }, responseTimeoutMs);
       if (group !== undefined) return { node, kind: "cohort", group };
@@ -48,4 +54,32 @@ export async function queryWitnesses(
   return all.rows.flatMap(({ member, response: { group } }) =>
     group === undefined ? [] : { node: member.id, kind: "cohort" as const, group },
   );
+}
+
+/** Adds the witnesses that the nearest nodes remember. A node that joined during a partition may not know them. */
+async function withRemembered(
+  peers: Peers,
+  key: string,
+  nearest: readonly MemberRecord[],
+): Promise<readonly NodeId[]> {
+  const calls = peers.callEach(
+    nearest.filter(isUp).map(({ id }) => id),
+    forwarded.witnesses,
+    key,
+    responseTimeoutMs,
+  );
+  const remembered = await Promise.all(calls.map((call) => call.catch(() => [])));
+  return nearestOnRing(
+    key,
+    [...new Set([...nearest.map(({ id }) => id), ...remembered.flat()])].sort(),
+    queriedMax,
+  );
+}
+
+export function serveWitnesses({ peers, discovery }: WitnessPorts): void {
+  discovery.serve(methods.cohortOf, ({ group }) => group !== undefined);
+  peers.handle(forwarded.witnesses, (_from, key) => {
+    const ids = discovery.sample().flatMap(({ id, status }) => (status === "left" ? [] : id));
+    return nearestOnRing(key, ids.sort(), bootstrapDefaults.witnesses);
+  });
 }

@@ -61,6 +61,11 @@ export function forwardMethodsOf<Kind extends string, Record>(
       response: v.object({ record, isCertain: v.boolean() }),
     },
     isFull: { name: "directory.is-full", request: textSchema, response: v.boolean() },
+    witnesses: {
+      name: "directory.witnesses",
+      request: idSchema,
+      response: v.pipe(respondents, v.maxLength(5)),
+    },
     unclaim: { name: "directory.unclaim", request: record, response: v.object({}) },
   };
 }
