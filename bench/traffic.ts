@@ -1,11 +1,12 @@
 /**
- * Counts the traffic of an idle fleet of three with five deployments, beside the same fleet of another build.
- * Run as root: `bun bench/traffic.ts --baseline EXECUTABLE [--seconds 120]`.
+ * Measures the traffic, CPU time and memory of an idle fleet of three with five deployments, beside the same
+ * fleet of another build. Run as root: `bun bench/traffic.ts --baseline EXECUTABLE [--seconds 120]`.
  */
 import { resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { binaryPath } from "../test/e2e/binary.ts";
 import { Fleet } from "../test/e2e/fleet.ts";
+import { cpuMsOf, memoryUsageOf } from "./node/measure.ts";
 
 interface Counters {
   readonly bytes: number;
@@ -27,11 +28,25 @@ async function sent(fleet: Fleet): Promise<Counters> {
   return { bytes: sum("bytes"), packets: sum("packets") };
 }
 
-async function measure(fleet: Fleet): Promise<Counters> {
-  const before = await sent(fleet);
-  await Bun.sleep(Number(values.seconds) * 1_000);
+/** Memory is the mean of one sample a second, because it rises and falls with garbage collection. */
+async function measure(
+  fleet: Fleet,
+): Promise<Counters & { readonly cpuMs: number; readonly rssMiB: number }> {
+  const agents = fleet.machines.flatMap((machine) => fleet.agentPids(machine));
+  const seconds = Number(values.seconds);
+  const [before, cpuBefore] = [await sent(fleet), cpuMsOf(agents)];
+  let rssSum = 0;
+  for (let second = 0; second < seconds; second++) {
+    await Bun.sleep(1_000);
+    rssSum += memoryUsageOf(agents).rssMiB;
+  }
   const after = await sent(fleet);
-  return { bytes: after.bytes - before.bytes, packets: after.packets - before.packets };
+  return {
+    bytes: after.bytes - before.bytes,
+    packets: after.packets - before.packets,
+    cpuMs: cpuMsOf(agents) - cpuBefore,
+    rssMiB: Math.round(rssSum / seconds),
+  };
 }
 
 const fleets: Fleet[] = [];
@@ -48,7 +63,7 @@ try {
   const [other, own] = [await start(resolve(values.baseline)), await start(binaryPath)];
   await Bun.sleep(settleMs);
   const [baseline, current] = await Promise.all([measure(other), measure(own)]);
-  for (const key of ["packets", "bytes"] as const)
+  for (const key of ["packets", "bytes", "cpuMs", "rssMiB"] as const)
     console.log(
       `${key}: ${current[key]}, baseline ${baseline[key]}, ratio ${(current[key] / baseline[key]).toFixed(3)}`,
     );
