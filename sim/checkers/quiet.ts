@@ -6,6 +6,7 @@
  * - Nodes that share a Raft group but exchange no heartbeats send each other a keepalive ("greeting") every
  *   500 ms.
  * - An outbound-only node sends each of its relays a heartbeat every 400 ms.
+ * - With partial views, a node renews each subscription every 3 s. Any member in its view may be one.
  *
  * All other traffic is rare.
  */
@@ -21,6 +22,7 @@ const datagramsPerSecondMax = 11;
 const heartbeatsPerSecond = 5;
 const relayHeartbeatsPerSecond = 2.5;
 const greetingsPerSecond = 2;
+const renewalsPerSecond = 1 / 3;
 const otherPostsPerSecondMax = 4;
 const callsPerSecondMax = 2;
 
@@ -43,8 +45,10 @@ export class QuietChecker {
     const seconds = (this.#world.clock.now() - this.#from) / 1_000;
     const found: string[] = [];
     for (const [node, before] of this.#before) {
+      const subscriptions =
+        node.agent?.discovery.isPartial === true ? node.agent.discovery.sample().length : 0;
       const limits: Reading = {
-        datagrams: datagramsPerSecondMax,
+        datagrams: datagramsPerSecondMax + subscriptions * renewalsPerSecond,
         posts: Math.max(before.due, expectedPostRateOf(node)) + otherPostsPerSecondMax,
         calls: callsPerSecondMax,
       };
