@@ -74,6 +74,22 @@ test.each(seeds(1, 6))(
   },
 );
 
+test.if(isLong)("machines that were cut off during a key change return when the network heals", async () => {
+  await bootFleet();
+  const [minority, majority] = [world.nodes.slice(0, 5), world.nodes.slice(6)];
+  for (const a of minority) for (const b of majority) world.net.cut(a.id, b.id);
+  world.powerOff(world.node(6));
+  await world.run(30_000);
+  expect((await forget(world.node(1), world.node(6).id)).ok).toBe(false);
+  expect(codeOf(await forget(world.node(7), "n6"))).toBe("ok");
+  await world.run(15_000);
+  expect(marks()).toHaveLength(2);
+  world.net.healAll();
+  expect(await world.until(() => marks().length === 1, 120_000)).toBe(true);
+  await world.run(30_000);
+  expect(await responding(world.node(1))).toBe(23);
+});
+
 test.if(isLong)(
   "a minority with its own ring cannot change the keys, even after a restart",
   async () => {

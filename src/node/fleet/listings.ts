@@ -10,7 +10,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Frozen, Method, Peers } from "../peers/peers.ts";
 import { queryMembers, queryTimeoutMs } from "../peers/query-members.ts";
-import { rowsMax, type Discovery, type Rows, type Selection } from "./discovery/discovery.ts";
+import { rowsMax, type Discovery, type Responses, type Rows, type Selection } from "./discovery/discovery.ts";
 import { membersNamed } from "./node-settings/run-on-node.ts";
 
 export interface ListingPorts {
@@ -76,11 +76,8 @@ export async function gather<Q extends v.GenericSchema, R extends v.GenericSchem
   if (discovery.isPartial && (selection.members ?? selection.node ?? selection.namespace) === undefined) {
     const sent = request(Math.min(discovery.census().counts.alive, selection.limit ?? rowsMax));
     const result = await discovery.query(method, sent, { ...filterOf(selection), timeoutMs });
-    const { silent, coverage } = result;
     const rows = result.rows.map(({ member, response }) => row(member, response));
-    const unreachable = [...result.unreachable];
-    if (silent > unreachable.length) unreachable.push(`${silent - unreachable.length} more`);
-    if (coverage < 1) unreachable.push(formatUnreached(coverage));
+    const unreachable = unreachableIn(result);
     return { rows, unreachable, ...pageOf(result, result.rows.at(-1)?.member) };
   }
   const { members, ...page } = await listMembers(ports, selection);
@@ -93,6 +90,15 @@ export async function gather<Q extends v.GenericSchema, R extends v.GenericSchem
   );
   const lost = page.coverage === undefined ? [] : ["nodes whose lookup failed"];
   return { rows, unreachable: [...unreachable, ...lost], ...page };
+}
+
+/** Describes everything that a query missed. */
+export function unreachableIn(result: Responses<unknown>): readonly string[] {
+  const { silent, coverage } = result;
+  const unreachable = [...result.unreachable];
+  if (silent > unreachable.length) unreachable.push(`${silent - unreachable.length} more`);
+  if (coverage < 1) unreachable.push(formatUnreached(coverage));
+  return unreachable;
 }
 
 function filterOf({ status, after, limit }: NodeSelection): Selection {

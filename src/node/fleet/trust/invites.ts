@@ -16,7 +16,8 @@ import type { ExpiringInvite, InviteStore } from "../../identity/invite-store.ts
 import { inviteTtlMsMax } from "../../identity/invite.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { Discovery, Responses } from "../discovery/discovery.ts";
+import { unreachableIn } from "../listings.ts";
+import type { Discovery } from "../discovery/discovery.ts";
 
 export interface FleetInvitesPorts {
   readonly discovery: Discovery;
@@ -32,16 +33,6 @@ const queriedMax = 5;
 
 const validIn = ({ json }: { readonly json: string }): KnownInvites["good"] =>
   jsonAs(knownInvitesSchema, json).good;
-
-function unreachableIn({
-  unreachable,
-  silent,
-  coverage,
-  isTruncated,
-}: Responses<unknown>): readonly string[] {
-  const isComplete = coverage === 1 && !isTruncated && silent === unreachable.length;
-  return isComplete ? unreachable : [...unreachable, "other machines"];
-}
 
 export class FleetInvites {
   readonly #ports: FleetInvitesPorts;
@@ -81,7 +72,7 @@ export class FleetInvites {
     );
     return {
       invites: invites.toSorted((a, b) => a.madeAtMs - b.madeAtMs),
-      unreachable: unreachableIn(found),
+      unreachable: [...unreachableIn(found), ...(found.isTruncated ? ["machines beyond the row limit"] : [])],
     };
   }
 
