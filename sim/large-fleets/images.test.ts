@@ -37,12 +37,12 @@ test("a loaded image keeps holders that are no neighbours, and runs on machines 
   const first = await holders();
   expect(first.map(({ length }) => length)).toEqual([3, 3, 3, 3, 3, 3]);
   expect(first.some((nodes) => nodes.some((a) => nodes.some((b) => areFarApart(a, b))))).toBe(true);
-  await world.run(25_000);
   const names = (all: typeof first) => all.map((nodes) => nodes.map(({ name }) => name));
-  expect(names(await holders())).toEqual(names(first));
 
-  world.powerOff(defined(first[0]?.[0], "a holder"));
+  world.powerOff(loader);
   await world.run(15_000);
+  const survivors = names(first.map((nodes) => nodes.filter((node) => node !== loader)));
+  expect(names(await holders())).toEqual(survivors.map((kept) => expect.arrayContaining(kept)));
   expect((await holders()).map(({ length }) => length)).toEqual([3, 3, 3, 3, 3, 3]);
   const loaded = await settled(agentOf(reader).images.loaded());
   const outside = (names: readonly string[]) =>

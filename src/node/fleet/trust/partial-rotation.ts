@@ -57,13 +57,8 @@ export class PartialRotation {
       isDifferent: this.#size > size || (mark !== undefined && mark !== ports.keyring.mark),
       size: this.#size,
     }));
-    ports.keyring.listen((chain) => {
-      const targets = this.#known.distant.filter((id) => isKnownTo(chain, id));
-      void Promise.allSettled(
-        ports.peers.callEach(targets, methods.keys, { chain: sharedChain(chain) }, sendTimeoutMs),
-      );
-    });
-    void this.#trackSize();
+    ports.keyring.listen(() => this.#sendKeys(this.#known.distant));
+    void this.#maintain();
   }
 
   close(): void {
@@ -135,7 +130,14 @@ export class PartialRotation {
     return Math.max(0, this.#peak.size - this.#ports.keyring.forgotten.length);
   }
 
-  async #trackSize(): Promise<void> {
+  #sendKeys(ids: readonly NodeId[]): void {
+    const { peers, keyring } = this.#ports;
+    const chain = sharedChain(keyring.chain);
+    const allowed = ids.filter((id) => isKnownTo(keyring.chain, id));
+    void Promise.allSettled(peers.callEach(allowed, methods.keys, { chain }, sendTimeoutMs));
+  }
+
+  async #maintain(): Promise<void> {
     const { discovery, keyring, clock } = this.#ports;
     this.#peak = (await this.#record.read()) ?? this.#peak;
     for (const { signal } = this.#closing; !signal.aborted; await pause(clock, sampleMs, signal)) {
@@ -144,6 +146,11 @@ export class PartialRotation {
       const hour = Math.floor(clock.wallMs() / 3_600_000);
       if (size >= this.#peak.size || hour > this.#peak.hour + peakHours) this.#peak = { size, hour };
       this.#record.saveInBackground(() => this.#peak);
+      // A member that was cut off during a key change cannot decrypt pings, so gossip never reaches it.
+      const behind = discovery
+        .sample()
+        .filter(({ status, meta }) => status === "dead" && meta.keys !== keyring.mark);
+      this.#sendKeys(behind.map(({ id }) => id));
     }
   }
 }
