@@ -90,27 +90,23 @@ test.if(isLong)("machines that were cut off during a key change return when the 
   expect(await responding(world.node(1))).toBe(23);
 });
 
-test.if(isLong)(
-  "a minority with its own ring cannot change the keys, even after a restart",
-  async () => {
-    await bootFleet({ nodes: 40 });
-    await world.run(180_000);
-    const asked = defined(ring()[9], "a node");
-    for (const node of ring().slice(19)) world.powerOff(node);
-    await world.run(180_000);
-    expect(agentOf(asked).discovery.census().counts.alive).toBe(19);
-    for (const node of world.live) {
-      world.killAgent(node);
-      await world.startAgent(node);
-    }
-    await world.run(30_000);
-    expect(await forget(asked, defined(ring()[19], "a node").id)).toMatchObject({
-      error: { code: "no-quorum", message: expect.stringContaining("only 19 of the 39") },
-    });
-    expect(marks()).toEqual([undefined]);
-  },
-  300_000,
-);
+test.if(isLong)("a minority with its own ring cannot change the keys, even after a restart", async () => {
+  await bootFleet({ nodes: 40 });
+  await world.run(180_000);
+  const asked = defined(ring()[9], "a node");
+  for (const node of ring().slice(19)) world.powerOff(node);
+  await world.run(180_000);
+  expect(agentOf(asked).discovery.census().counts.alive).toBe(19);
+  for (const node of world.live) {
+    world.killAgent(node);
+    await world.startAgent(node);
+  }
+  await world.run(30_000);
+  expect(await forget(asked, defined(ring()[19], "a node").id)).toMatchObject({
+    error: { code: "no-quorum", message: expect.stringContaining("only 19 of the 39") },
+  });
+  expect(marks()).toEqual([undefined]);
+});
 
 test.each(seeds(1, 4))(
   "a node reaches an outbound-only member through relays that it does not know, seed %d",

@@ -180,8 +180,8 @@ export class Agent implements NodeApi {
 
   /** Returns other live members that accept connections, as seeds for a joining node. */
   livePeers(): readonly PeerAddress[] {
-    return this.#modules.membership
-      .members()
+    return this.discovery
+      .sample()
       .filter(
         ({ id, status, meta }) => status === "alive" && meta.relays === undefined && id !== this.#options.id,
       )

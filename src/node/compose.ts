@@ -351,7 +351,7 @@ function openTransport(
   const joins = new JoinService(
     {
       wallMs: () => clock.wallMs(),
-      members: () => [
+      seeds: () => [
         { id: identity.id, addresses: transport.addresses() },
         ...(agentNow()?.livePeers() ?? []),
       ],

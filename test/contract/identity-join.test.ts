@@ -53,7 +53,7 @@ async function startMember(identity: Identity, refusals: string[] = []): Promise
   const service: JoinService = new JoinService(
     {
       wallMs: Date.now,
-      members: () => [{ id: identity.id, addresses: transport.addresses() }],
+      seeds: () => [{ id: identity.id, addresses: transport.addresses() }],
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
@@ -388,7 +388,7 @@ test("a join retries a member that times out, and fails immediately if it is unr
   const home = await createIdentity("home");
   const ports = {
     wallMs: () => nowMs,
-    members: () => [],
+    seeds: () => [],
     inviteStore: { spend: async () => true },
     isTakenBack: async () => false,
     chain: () => home.chain,

@@ -54,7 +54,7 @@ async function start(name: string, identity: Identity): Promise<Machine> {
   const service = new JoinService(
     {
       wallMs: Date.now,
-      members: () => [{ id: identity.id, addresses: transport.addresses() }],
+      seeds: () => [{ id: identity.id, addresses: transport.addresses() }],
       inviteStore: new InviteStore(new MemoryStore({ disk: new MemoryDisk() })),
       isTakenBack: async () => false,
       chain: () => keyring.chain,

@@ -82,7 +82,6 @@ describe.skipIf(missing.length > 0)("the view size", () => {
 });
 
 describe.skipIf(missing.length > 0 || !isLong)("24 machines with a view size of 10", () => {
-  const timeoutMs = 300_000;
   /** The machines in the order of their IDs. The servers are in the first four, and the client is opposite. */
   let ring: readonly string[] = [];
   const at = (index: number): string => defined(ring[index], "a machine");
@@ -112,77 +111,61 @@ describe.skipIf(missing.length > 0 || !isLong)("24 machines with a view size of 
   beforeAll(async () => {
     fleet = await Fleet.up("huge", 24, { viewSize: 10, flags: stretchedTimers });
     ring = (await fleet.nodes("n1")).toSorted((a, b) => (a.id < b.id ? -1 : 1)).map(({ name }) => name);
-  }, timeoutMs);
-  afterAll(async () => fleet?.down(), timeoutMs);
+  });
+  afterAll(async () => fleet?.down());
 
-  test(
-    "a request by name and logs work between machines that did not know each other",
-    async () => {
-      await waitFor("the client's machine knows only its neighbours", async () => {
-        const { view } = await fleet.client(at(14)).status();
-        return (view?.members ?? Infinity) <= 13 || notYet(JSON.stringify(view));
-      });
-      for (const machine of ring.slice(0, 4)) await fleet.text(at(18), "node", "label", machine, "role=web");
-      await apply(web("v1"));
-      const loop =
-        "while :; do echo got $(busybox timeout 3 busybox wget -qO- http://web/version || echo nothing); sleep 0.1; done";
-      await apply({ name: "client", place: { on: [`node=${at(14)}`] }, command: ["sh", "-c", loop] });
-      expect(await untilServed("v1", 0)).not.toContain("got nothing");
-      expect((await fleet.text(at(12), "logs", "web")).match(/serving v1/g)).toHaveLength(3);
-    },
-    timeoutMs,
-  );
+  test("a request by name and logs work between machines that did not know each other", async () => {
+    await waitFor("the client's machine knows only its neighbours", async () => {
+      const { view } = await fleet.client(at(14)).status();
+      return (view?.members ?? Infinity) <= 13 || notYet(JSON.stringify(view));
+    });
+    for (const machine of ring.slice(0, 4)) await fleet.text(at(18), "node", "label", machine, "role=web");
+    await apply(web("v1"));
+    const loop =
+      "while :; do echo got $(busybox timeout 3 busybox wget -qO- http://web/version || echo nothing); sleep 0.1; done";
+    await apply({ name: "client", place: { on: [`node=${at(14)}`] }, command: ["sh", "-c", loop] });
+    expect(await untilServed("v1", 0)).not.toContain("got nothing");
+    expect((await fleet.text(at(12), "logs", "web")).match(/serving v1/g)).toHaveLength(3);
+  });
 
-  test(
-    "no request fails during a rolling update",
-    async () => {
-      const { length } = await responses();
-      await apply(web("v2"));
-      expect(await untilServed("v2", length)).not.toContain("got nothing");
-    },
-    timeoutMs,
-  );
+  test("no request fails during a rolling update", async () => {
+    const { length } = await responses();
+    await apply(web("v2"));
+    expect(await untilServed("v2", length)).not.toContain("got nothing");
+  });
 
   let killed = "";
-  test(
-    "the replicas of a machine that loses power run again elsewhere",
-    async () => {
-      const holders = fleet.containers("web").map(({ machine }) => machine);
-      const leader = await fleet.steward(at(12), "web");
-      killed = holders.includes(leader) ? leader : defined(holders[0], "a holder");
-      await fleet.lab("kill", killed);
-      const killedAt = performance.now();
-      await fleet.untilExactly(at(12), "web", 3);
-      console.log(`the replicas ran again after ${Math.round(performance.now() - killedAt)} ms`);
-      await untilServed("v2", (await responses()).length);
-    },
-    timeoutMs,
-  );
+  test("the replicas of a machine that loses power run again elsewhere", async () => {
+    const holders = fleet.containers("web").map(({ machine }) => machine);
+    const leader = await fleet.steward(at(12), "web");
+    killed = holders.includes(leader) ? leader : defined(holders[0], "a holder");
+    await fleet.lab("kill", killed);
+    const killedAt = performance.now();
+    await fleet.untilExactly(at(12), "web", 3);
+    console.log(`the replicas ran again after ${Math.round(performance.now() - killedAt)} ms`);
+    await untilServed("v2", (await responses()).length);
+  });
 
-  test(
-    "node forget locks the machine out without a failed request, and a machine that was off returns",
-    async () => {
-      const away = at(21);
-      await fleet.lab("kill", away);
-      for (const machine of [killed, away]) await fleet.untilDead(at(12), machine);
-      const { length } = await responses();
-      const logs = (await fleet.status()).filter(({ power }) => power === "on").map(({ log }) => log);
-      const sizes = logs.map((log) => Bun.file(log).size);
-      expect(await fleet.json(at(12), "node", "forget", killed, "--yes")).toMatchObject({ untold: [away] });
-      // This many requests outlast the 10 s for which the old datagram key is accepted.
-      expect(await untilServed("v2", length, 150)).not.toContain("got nothing");
-      const texts = await Promise.all(logs.map((log, index) => Bun.file(log).slice(sizes[index]).text()));
-      const deaths = texts.join("").match(/.*member is dead.*/g) ?? [];
-      expect(deaths.filter((line) => ![killed, away].some((name) => line.includes(`"${name}"`)))).toEqual([]);
+  test("node forget locks the machine out without a failed request, and a machine that was off returns", async () => {
+    const away = at(21);
+    await fleet.lab("kill", away);
+    for (const machine of [killed, away]) await fleet.untilDead(at(12), machine);
+    const { length } = await responses();
+    const logs = (await fleet.status()).filter(({ power }) => power === "on").map(({ log }) => log);
+    const sizes = logs.map((log) => Bun.file(log).size);
+    expect(await fleet.json(at(12), "node", "forget", killed, "--yes")).toMatchObject({ untold: [away] });
+    // This many requests outlast the 10 s for which the old datagram key is accepted.
+    expect(await untilServed("v2", length, 150)).not.toContain("got nothing");
+    const texts = await Promise.all(logs.map((log, index) => Bun.file(log).slice(sizes[index]).text()));
+    const deaths = texts.join("").match(/.*member is dead.*/g) ?? [];
+    expect(deaths.filter((line) => ![killed, away].some((name) => line.includes(`"${name}"`)))).toEqual([]);
 
-      for (const machine of [away, killed]) await fleet.lab("start", machine);
-      const refusal = await waitFor("a refusal", async () => (await fleet.client(killed).status()).refusal);
-      expect(refusal).toContain(`the fleet has forgotten ${killed}`);
-      const staying = ring.filter((machine) => machine !== killed).toSorted();
-      for (const machine of [at(12), away]) await fleet.untilListed(machine, staying);
-      for (const machine of ring)
-        expect((await identityOf(machine))?.chain.changes).toHaveLength(machine === killed ? 0 : 1);
-    },
-    timeoutMs,
-  );
+    for (const machine of [away, killed]) await fleet.lab("start", machine);
+    const refusal = await waitFor("a refusal", async () => (await fleet.client(killed).status()).refusal);
+    expect(refusal).toContain(`the fleet has forgotten ${killed}`);
+    const staying = ring.filter((machine) => machine !== killed).toSorted();
+    for (const machine of [at(12), away]) await fleet.untilListed(machine, staying);
+    for (const machine of ring)
+      expect((await identityOf(machine))?.chain.changes).toHaveLength(machine === killed ? 0 : 1);
+  });
 });

@@ -302,7 +302,7 @@ function joinFailure(failures: readonly Failure[]): IdentityError {
 export interface JoinServicePorts {
   readonly wallMs: () => number;
   /** Returns the seed members for a new node, starting with this node. */
-  readonly members: () => readonly PeerAddress[];
+  readonly seeds: () => readonly PeerAddress[];
   readonly inviteStore: Pick<InviteStore, "spend">;
   /**
    * Returns true if this node, or one of the few other members that it queries, knows that the invite is
@@ -373,7 +373,7 @@ export class JoinService {
       datagramKey: Buffer.from(datagramKey).toString("hex"),
       ...(chain.changes.length > 0 ? { chain: v.parse(keyChainSchema, sharedChain(chain)) } : {}),
       ...omitUndefined({ name: this.#name, viewSize: this.#identity.viewSize }),
-      members: this.#ports.members().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
+      members: this.#ports.seeds().map(({ id, addresses }) => ({ id, addresses: [...addresses] })),
     };
     if (this.#ports.chain() !== chain)
       throw invalidInviteError("refused", "the fleet's keys changed during the join");

@@ -44,7 +44,7 @@ export function keyChainIdOf(chain: KeyChain): string | undefined {
 
 /** Returns the DNS name with which a certificate from an earlier root proves that node `id` has these keys. */
 export function keyProofOf({ issuingKeyPem }: Authority, id: string): string {
-  return `${createHmac("sha256", issuingKeyPem).update(`muster key proof ${id}`).digest("hex").slice(0, 32)}.muster`;
+  return `${createHmac("sha256", issuingKeyPem).update(`key proof ${id}`).digest("hex").slice(0, 32)}.muster`;
 }
 
 /** Returns the number of key rotations in a chain, given its identifier from `keyChainIdOf`. */
