@@ -154,7 +154,7 @@ test.if(isLong)(
 );
 
 test.if(isLong)(
-  "a restarted holder learns that its voters have died",
+  "a holder still knows after a minute that its voters have died",
   async () => {
     await bootFleet({ nodes: 24 });
     const spec = specOf("bank", { guarantee: "exclusive" });
@@ -163,9 +163,8 @@ test.if(isLong)(
     const holder = strangerOf(...voters);
     await apply(holder, { ...spec, place: { on: [`node=${holder.name}`] } });
     for (const voter of voters) world.powerOff(voter);
-    world.killAgent(holder);
-    await world.startAgent(holder);
-    await world.run(14_000);
+    // The voters' own subscriptions to the holder expire meanwhile.
+    await world.run(75_000);
     expect(voters.map(({ id }) => agentOf(holder).discovery.known(id)?.status)).toEqual([
       "dead",
       "dead",

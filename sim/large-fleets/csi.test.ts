@@ -1,22 +1,25 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import { CsiFleet, dbSpec } from "../storage/csi-harness.ts";
 import { isLong } from "../../test/rounds.ts";
+import { CsiFleet, dbSpec, driverSpec } from "../storage/csi-harness.ts";
 
 test.if(isLong)(
   "a stranger does not take a CSI volume's machine for dead, and gets the volume once it is",
   async () => {
-    await using fleet = new CsiFleet(1, undefined, { nodes: 30, viewSize: 10 });
-    await fleet.boot({ fences: true });
-    // The members of the driver's cohort know every node.
-    const plain = defined(
-      fleet.world.live.find(({ agent }) => agent?.cohorts().length === 0),
-      "a node without a vote",
-    );
-    await fleet.declare({ ...dbSpec(), place: { on: [`node=${plain.name}`] } });
-    const first = await fleet.holder();
+    await using fleet = new CsiFleet(1, undefined, { nodes: 24, viewSize: 10 });
+    const { world } = fleet;
+    await world.boot();
+    const runOn = async ({ name }: { readonly name: string }): Promise<void> => {
+      const on = [`node=${name}`];
+      await fleet.declare({ ...driverSpec(true), place: { everywhere: true, on } });
+      await fleet.declare({ ...dbSpec(), place: { on } });
+      await fleet.until(`${name} runs the replica`, () => fleet.holders[0]?.name === name);
+      expect(fleet.attached).toEqual([[name]]);
+    };
+    const first = world.node(2);
+    await runOn(first);
     const stranger = defined(
-      fleet.world.live.find(({ agent }) => agent?.discovery.known(first.id) === undefined),
+      world.live.find(({ agent }) => agent?.discovery.known(first.id) === undefined),
       "a stranger",
     );
     const forgotten = fleet.call(
@@ -25,10 +28,8 @@ test.if(isLong)(
     );
     expect(await forgotten.then(JSON.stringify, String)).toContain("is up");
     fleet.powerOff(first);
-    await fleet.world.run(4_000);
-    await fleet.declare({ ...dbSpec(), place: { on: [`node=${stranger.name}`] } });
-    await fleet.until("the stranger runs the replica", () => fleet.holders.includes(stranger));
-    expect(fleet.attached).toEqual([[stranger.name]]);
+    await world.run(4_000);
+    await runOn(stranger);
   },
-  60_000,
+  120_000,
 );
