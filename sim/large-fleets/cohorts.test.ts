@@ -92,12 +92,13 @@ test.if(isLong)(
     await apply(world.node(1), specOf("db", { template }));
     const source = defined(holdersOf("db")[0], "a holder");
     await apply(source, specOf("db", { template, replicas: 0 }));
-    const target = strangerOf(source, leaderOf("db"));
+    const target = strangerOf(source, ...membersOf("db"));
     const { moves } = agentOf(strangerOf(source));
     const begun = await settled(moves.begin({ ...keyOf("db"), to: target.name }, {}));
     assert(begun.ok, JSON.stringify(begun));
     await world.run(4_000);
     expect((await settled(moves.list())).moves).toMatchObject([{ stage: "moved", toName: target.name }]);
+    expect(membersOf("db").every((member) => knows(member, target))).toBe(true);
     await apply(source, specOf("db", { template }));
     await runsOn("db", [target]);
   },
