@@ -77,7 +77,7 @@ export class StoreRoute {
     const { directory, groups } = this.#ports;
     const isWanted = (cohort: { readonly name: string }): boolean =>
       name === undefined || cohort.name === storePrefix + name;
-    const ids = new Set(await directory.storesOf(namespace, isWanted));
+    const ids = new Set(await directory.storesOf(namespace, (entry) => entry.name === (name ?? entry.name)));
     for (const { charter } of await groups.allCreated())
       if (isStore(charter) && isWanted(charter) && (namespace ?? charter.namespace) === charter.namespace)
         ids.add(charter.deployment);
