@@ -117,6 +117,7 @@ describe("calls and lists reach members outside the view", () => {
   test.each([
     ["behind NAT", { behindNat: [4, 6, 8, 10, 12, 14, 16, 18, 20] }],
     ["over far links", { link: { ...lanLink, latencyMs: 120 } }],
+    ["with stretched timers", { failureTimeoutFactor: 4, timersLateMs: 200 }],
   ])("%s", async (_name, options) => {
     await boot({ nodes: 20, ...options });
     expect(await world.until(() => discovery().census().counts.alive === 20, 30_000, 500)).toBe(true);

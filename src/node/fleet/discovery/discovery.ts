@@ -57,7 +57,7 @@ export interface Discovery {
   locate(id: NodeId): Promise<Located>;
   /**
    * Returns the members nearest to a key, nearest first, including dead ones. A partial view returns only
-   * those that the nearest node knows. Resolves to undefined if the lookup fails.
+   * the ten nearest, and the five nearest live ones. Resolves to undefined if the lookup fails.
    */
   nearest(key: string, count: number): Promise<readonly MemberRecord[] | undefined>;
 
