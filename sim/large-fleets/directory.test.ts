@@ -240,6 +240,8 @@ test("stores, locks, secrets, configs and documents work from a node that knows 
   expect(await settled(documents.delete(key, nextRequest()))).toMatchObject({ value: { changed: true } });
 });
 
+if (!isLong) console.log("skipped: restarts and joins during a partition run in ./check.sh long");
+
 test.skipIf(!isLong)(
   "a side without the witnesses creates no store, also after restarts and joins",
   async () => {

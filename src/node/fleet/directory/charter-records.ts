@@ -6,6 +6,7 @@ import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.
 import { firstEntryOf } from "../../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.ts";
 import { firstOf, lineageOf, type Charter } from "../../../model/cohort/charter.ts";
+import type { DeploymentId } from "../../../model/ids.ts";
 import { isStore, storeKeyOf, storePrefix } from "../../../model/storage/store.ts";
 import { namespaceKeyOf } from "../../../wire/encoding/digest.ts";
 import { documentPrefix, isDocument } from "../../../model/storage/document.ts";
@@ -59,4 +60,8 @@ export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
       : { ...index, entries: [indexEntryOf(charter)] },
     { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
+}
+
+export function idsIn(index: readonly IndexEntry[]): readonly DeploymentId[] {
+  return index.filter(({ isPresent }) => isPresent).map(({ id }) => id);
 }

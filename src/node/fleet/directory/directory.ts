@@ -16,9 +16,7 @@ import {
   entriesIn,
   entriesMax,
   isNews,
-  creationOf,
   mergeRecords,
-  overlap,
   recordOf,
   type DirectoryRecord,
   type RecordRef,
@@ -34,13 +32,23 @@ import type { Store, StoreWrite } from "../../../ports/store.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import {
   documentIndexRefOf,
+  idsIn,
   charterRecordOf,
   indexRefOf,
-  namespacesRef,
   recordsOf,
   storeIndexRefOf,
 } from "./charter-records.ts";
-import { forward, forwarded, inBatches, routeTo, type ForwarderPorts } from "./forwarder.ts";
+import {
+  forward,
+  forwarded,
+  inBatches,
+  routeTo,
+  serveForwarded,
+  type PutDone,
+  type Reply,
+  type ForwarderPorts,
+} from "./forwarder.ts";
+import { readIndexes } from "./read-indexes.ts";
 import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";
 import { migrateRows } from "./legacy/rows.ts";
@@ -69,8 +77,6 @@ export interface DirectoryPorts extends ForwarderPorts {
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 const subscribeDelayMs = 50;
-/** With a partial view, the maximum length of a list that spans all namespaces. */
-const listedMax = 25_000;
 
 /** The nodes behind a read. They decide whether an empty result proves that there is no record. */
 export interface Witnessed {
@@ -101,9 +107,6 @@ export interface Claimed<Entry> {
   readonly isCertain: boolean;
 }
 
-type Reply = Extract<DirectoryEffect, { readonly kind: "reply" }>;
-type PutDone = Extract<DirectoryEffect, { readonly kind: "put-done" }>;
-
 export class Directory {
   readonly #ports: DirectoryPorts;
   readonly #machine: DirectoryMachine;
@@ -132,7 +135,13 @@ export class Directory {
       timeout: { kind: "timeout" },
       work: (effect) => this.#work(effect),
     });
-    if (ports.discovery.isPartial) this.#serveForwarded();
+    if (ports.discovery.isPartial)
+      serveForwarded(ports.peers, this, {
+        get: (ref) => this.#getHere(ref),
+        put: (copy) => this.#putHere(copy),
+        claim: (record) => this.#claimHere(record),
+        unclaim: (record) => this.#lane.feed({ kind: "unclaim", record }),
+      });
   }
 
   async start(): Promise<void> {
@@ -349,7 +358,7 @@ export class Directory {
 
   /** Returns the IDs of all deployments in a namespace, or in all namespaces. */
   async deploymentsOf(namespace: string | undefined, check?: IndexCheck): Promise<readonly DeploymentId[]> {
-    return idsIn(await this.#indexed(namespace, indexRefOf, check));
+    return idsIn(await readIndexes(this, this.#ports.discovery, namespace, indexRefOf, check));
   }
 
   /** Like `deploymentsOf`, for stores. */
@@ -357,38 +366,14 @@ export class Directory {
     namespace: string | undefined,
     isWanted: (entry: IndexEntry) => boolean = () => true,
   ): Promise<readonly DeploymentId[]> {
-    return idsIn((await this.#indexed(namespace, storeIndexRefOf)).filter(isWanted));
+    return idsIn(
+      (await readIndexes(this, this.#ports.discovery, namespace, storeIndexRefOf)).filter(isWanted),
+    );
   }
 
   /** Like `deploymentsOf`, for documents. */
   async documentsOf(namespace: string | undefined, check?: IndexCheck): Promise<readonly DeploymentId[]> {
-    return idsIn(await this.#indexed(namespace, documentIndexRefOf, check));
-  }
-
-  async #indexed(
-    namespace: string | undefined,
-    refOf: typeof indexRefOf,
-    check?: IndexCheck,
-  ): Promise<readonly IndexEntry[]> {
-    const read = async <K extends RecordKind>(ref: RecordRef<K>): Promise<readonly Entries[K][]> => {
-      const found = await this.get(ref);
-      check?.(ref.key, found);
-      return found.entries;
-    };
-    const namespaces = namespace === undefined ? await read(namespacesRef) : [{ name: namespace }];
-    const { discovery } = this.#ports;
-    let count = 0;
-    const indexes = await inBatches(discovery, namespaces, async ({ name }) => {
-      const entries = await read(refOf(name));
-      count += idsIn(entries).length;
-      if (!discovery.isPartial || count <= listedMax) return entries;
-      throw new ProblemError({
-        code: "invalid-request",
-        message: `a list of all namespaces may have at most ${listedMax} entries in a fleet with partial views`,
-        next: "list one namespace at a time, with -n",
-      });
-    });
-    return indexes.flat();
+    return idsIn(await readIndexes(this, this.#ports.discovery, namespace, documentIndexRefOf, check));
   }
 
   /** Calls `listener` when the local record under `key` changes. Each key has at most one listener. */
@@ -433,30 +418,6 @@ export class Directory {
     await inBatches(this.#ports.discovery, copies, (copy) => this.#handOver(copy).catch(() => undefined));
     this.#cancelHandOver = undefined;
     if (copies.length > 0) this.#scheduleHandOver();
-  }
-
-  #serveForwarded(): void {
-    const { peers } = this.#ports;
-    const checked = <Ref extends RecordRef>(ref: Ref): Ref => {
-      if (this.directoryNodesOf(ref.key).length > 0) return ref;
-      throw new Error(`this node is not a directory node of the key ${ref.key}`);
-    };
-    peers.handle(forwarded.get, (_from, ref) => this.#getHere(checked(ref)));
-    peers.handle(forwarded.isFull, (_from, namespace) => this.isFull(namespace));
-    peers.handle(forwarded.put, async (_from, { record, gone }) => {
-      const done = await this.#putHere({ record: checked(record), gone });
-      if (done === undefined) throw new Error("the directory record is invalid");
-      const isSettled = done.acks >= directoryDefaults.directoryNodes;
-      return { record: mergeRecords(record, overlap(done.record, record)), isSettled };
-    });
-    peers.handle(forwarded.claim, (_from, record) => {
-      if (creationOf(record) === undefined) throw new Error(`a record of kind ${record.kind} has no claims`);
-      return this.#claimHere(checked(record));
-    });
-    peers.handle(forwarded.unclaim, (_from, record) => {
-      this.#lane.feed({ kind: "unclaim", record: checked(record) });
-      return {};
-    });
   }
 
   #getHere(ref: RecordRef): Promise<Reply> {
@@ -553,8 +514,4 @@ function writesOf(record: DirectoryRecord): readonly StoreWrite[] {
 
 function deletionOf(key: string): StoreWrite {
   return { kind: "delete", table: "directory", key };
-}
-
-function idsIn(index: readonly IndexEntry[]): readonly DeploymentId[] {
-  return index.filter(({ isPresent }) => isPresent).map(({ id }) => id);
 }

@@ -4,13 +4,22 @@
  */
 import type * as v from "valibot";
 import { recordKinds } from "../../../core/directory/kinds/table.ts";
-import { directoryDefaults } from "../../../core/directory/protocol.ts";
+import type { ClaimOutcome } from "../../../core/directory/claims.ts";
+import {
+  creationOf,
+  mergeRecords,
+  overlap,
+  type DirectoryRecord,
+  type RecordRef,
+} from "../../../core/directory/record.ts";
+import { directoryDefaults, type Copy, type DirectoryEffect } from "../../../core/directory/protocol.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { forwardMethodsOf } from "../../../wire/cohort/directory.ts";
 import type { Frozen, Method, Peers } from "../../peers/peers.ts";
+import type { Directory } from "./directory.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 
@@ -90,4 +99,41 @@ export async function inBatches<Item, Result>(
   for (let at = 0; at < items.length; at += size)
     results.push(await Promise.all(items.slice(at, at + size).map(read)));
   return results.flat();
+}
+
+export type Reply = Extract<DirectoryEffect, { readonly kind: "reply" }>;
+export type PutDone = Extract<DirectoryEffect, { readonly kind: "put-done" }>;
+
+interface LocalRequests {
+  get(ref: RecordRef): Promise<Reply>;
+  put(copy: Copy): Promise<PutDone | undefined>;
+  claim(record: DirectoryRecord): Promise<ClaimOutcome>;
+  unclaim(record: DirectoryRecord): void;
+}
+
+export function serveForwarded(
+  peers: Peers,
+  directory: Pick<Directory, "directoryNodesOf" | "isFull">,
+  local: LocalRequests,
+): void {
+  const checked = <Ref extends RecordRef>(ref: Ref): Ref => {
+    if (directory.directoryNodesOf(ref.key).length > 0) return ref;
+    throw new Error(`this node is not a directory node of the key ${ref.key}`);
+  };
+  peers.handle(forwarded.get, (_from, ref) => local.get(checked(ref)));
+  peers.handle(forwarded.isFull, (_from, namespace) => directory.isFull(namespace));
+  peers.handle(forwarded.put, async (_from, { record, gone }) => {
+    const done = await local.put({ record: checked(record), gone });
+    if (done === undefined) throw new Error("the directory record is invalid");
+    const isSettled = done.acks >= directoryDefaults.directoryNodes;
+    return { record: mergeRecords(record, overlap(done.record, record)), isSettled };
+  });
+  peers.handle(forwarded.claim, (_from, record) => {
+    if (creationOf(record) === undefined) throw new Error(`a record of kind ${record.kind} has no claims`);
+    return local.claim(checked(record));
+  });
+  peers.handle(forwarded.unclaim, (_from, record) => {
+    local.unclaim(checked(record));
+    return {};
+  });
 }

@@ -38,7 +38,7 @@ import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../c
 import { openHistory } from "../../cohorts/history/history-stream.ts";
 import { Admission, type AdmissionPorts } from "../admission/admission.ts";
 import { specAcceptanceProblem } from "./spec-acceptance.ts";
-import { livingCharters } from "./list-charters.ts";
+import { listDeployments, livingCharters } from "./list-charters.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreRequestOf, registerSavedCopies } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
@@ -71,7 +71,6 @@ import { deleteLost, isLost } from "./lost-deployment.ts";
 import { placementProblem } from "./placement-check.ts";
 import { verifyEvents } from "./history-requests.ts";
 import { noLeader } from "./no-leader.ts";
-import { inBatches } from "../../fleet/directory/forwarder.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -405,25 +404,12 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   list(namespace: string | undefined, options?: ListOptions): Promise<readonly ListedDeployment[]> {
-    return this.#list(namespace, (charter) => this.#reads.read(charter), options);
+    return listDeployments(this.#ports, namespace, (charter) => this.#reads.read(charter), options);
   }
 
   /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
   listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]> {
-    return this.#list(namespace, (charter) => this.#reads.readAwaitingLeader(charter));
-  }
-
-  async #list(
-    namespace: string | undefined,
-    read: (charter: Charter) => Promise<ListedDeployment>,
-    options?: ListOptions,
-  ): Promise<readonly ListedDeployment[]> {
-    const views = await inBatches(
-      this.#ports.discovery,
-      await livingCharters(this.#ports, namespace, options),
-      read,
-    );
-    return views.filter(({ status }) => status !== "deleted").map(asDeclared);
+    return listDeployments(this.#ports, namespace, (charter) => this.#reads.readAwaitingLeader(charter));
   }
 
   async find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>> {

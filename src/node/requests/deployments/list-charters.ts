@@ -2,6 +2,8 @@
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
+import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
+import { asDeclared } from "./as-declared.ts";
 import { lookUp } from "./look-up.ts";
 import { isDeployment } from "../../../model/deployment/workload.ts";
 import type { ListOptions } from "../../../api/deployments.ts";
@@ -32,4 +34,14 @@ export async function livingCharters(
       (charter): charter is Charter => charter !== undefined && !charter.deleted && isDeployment(charter),
     )
     .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
+}
+
+export async function listDeployments(
+  ports: Ports,
+  namespace: string | undefined,
+  read: (charter: Charter) => Promise<ListedDeployment>,
+  options?: ListOptions,
+): Promise<readonly ListedDeployment[]> {
+  const views = await inBatches(ports.discovery, await livingCharters(ports, namespace, options), read);
+  return views.filter(({ status }) => status !== "deleted").map(asDeclared);
 }
