@@ -4,6 +4,7 @@ import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { Route } from "../../src/model/watch/route.ts";
 import { pause } from "../../src/ports/clock.ts";
+import { isLong } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
@@ -163,7 +164,7 @@ test("a trace opens the tunnel between two strangers, and the network view lists
   expect(new Set(nodes.map(({ block }) => block)).size).toBe(28);
 }, 60_000);
 
-test.each(["dies", "restarts"])(
+test.each(isLong ? ["dies", "restarts"] : ["restarts"])(
   "a stranger drops a replica before it stops, after the leader %s",
   async (name) => {
     // The replica moves away from the voters, so that the client has no tunnel to any of them.
@@ -181,6 +182,27 @@ test.each(["dies", "restarts"])(
     await settled(agentOf(leaderOf(name)).deployments.declare(specOf(name, { replicas: 0 }), nextRequest()));
     expect(await world.until(() => holdersOf(name).length === 0, 10_000, 5)).toBe(true);
     expect(clients.flatMap((client) => backendsOn(client, name))).toEqual([]);
+  },
+  60_000,
+);
+
+test.if(isLong)(
+  "two outbound-only strangers both get a tunnel to the relays of one",
+  async () => {
+    await closeWorld();
+    await bootFleet({ behindNat: [16, 17, 18, 19, 20, 21, 22, 23] });
+    await world.run(10_000);
+    const relaysOf = (node: SimulatedNode) =>
+      world.nodes.filter(({ id }) => agentOf(node).discovery.known(node.id)?.meta.relays?.includes(id));
+    const pairs = world.nodes.flatMap((from) => strangersOf(from).map((to) => ({ from, to })));
+    const { from, to } = defined(
+      pairs.find(
+        (one) => relaysOf(one.from).length > 0 && relaysOf(one.to).some((relay) => !hasPeer(one.from, relay)),
+      ),
+      "a node that lacks another's relay",
+    );
+    await settled(agentOf(from).network.trace({ from: from.name, to: to.name, namespace: "default" }));
+    expect(relaysOf(to).every((relay) => areConnected(from, relay) && areConnected(to, relay))).toBe(true);
   },
   60_000,
 );
