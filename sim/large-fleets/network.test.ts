@@ -28,30 +28,28 @@ import {
 const slow = new Set<SimulatedNode>();
 let onAttach = (_node: SimulatedNode): void => {};
 
-beforeAll(
-  () =>
-    bootFleet({
-      nodes: 28,
-      doubles: {
-        overlay: (overlay, node) => {
-          const setPeers = overlay.setPeers.bind(overlay);
-          overlay.setPeers = async (...peers) => {
-            if (slow.has(node)) await pause(world.clock, 300);
-            return setPeers(...peers);
-          };
-          return overlay;
-        },
-        fabric: (fabric, node) => {
-          const attach = fabric.attach.bind(fabric);
-          fabric.attach = (spec) => {
-            onAttach(node);
-            return attach(spec);
-          };
-          return fabric;
-        },
+beforeAll(() =>
+  bootFleet({
+    nodes: 28,
+    doubles: {
+      overlay: (overlay, node) => {
+        const setPeers = overlay.setPeers.bind(overlay);
+        overlay.setPeers = async (...peers) => {
+          if (slow.has(node)) await pause(world.clock, 300);
+          return setPeers(...peers);
+        };
+        return overlay;
       },
-    }),
-  60_000,
+      fabric: (fabric, node) => {
+        const attach = fabric.attach.bind(fabric);
+        fabric.attach = (spec) => {
+          onAttach(node);
+          return attach(spec);
+        };
+        return fabric;
+      },
+    },
+  }),
 );
 afterAll(closeWorld);
 
@@ -85,7 +83,7 @@ test("a stranger's first DNS answer waits for both ends of the tunnel, which sur
     await world.startAgent(node);
     expect(await world.until(() => !areConnected(client, holder), 3_000, 5)).toBe(false);
   }
-}, 60_000);
+});
 
 test("a private replica is protected before it starts, and only its node opens the published port", async () => {
   const holder = world.node(1);
@@ -101,7 +99,7 @@ test("a private replica is protected before it starts, and only its node opens t
   expect(ports).toEqual([holder.name]);
   await runOn(holder, "shop", { template });
   expect(holder.routes.privateDeployments).toEqual([]);
-}, 60_000);
+});
 
 test("a stranger resolves aliases, and follows a new member of an alias map without another query", async () => {
   const mappedTo = (target: number) => ({
@@ -122,7 +120,7 @@ test("a stranger resolves aliases, and follows a new member of an alias map with
   await runOn(holder, "blue");
   expect(targets()).toBe("2");
   expect(await resolve(client, "old.name")).toMatchObject({ error: { code: "not-found" } });
-}, 60_000);
+});
 
 test("a program receives a stranger's replica only once the tunnel is open, and loses a removed route", async () => {
   const [proxy, program, ending] = [world.node(3), "muster/proxy", new AbortController()];
@@ -151,7 +149,7 @@ test("a program receives a stranger's replica only once the tunnel is open, and 
   await apply(proxy, specOf("site"));
   expect(await world.until(() => route === undefined, 1_000)).toBe(true);
   ending.abort();
-}, 60_000);
+});
 
 test("a trace opens the tunnel between two strangers, and the network view lists every node", async () => {
   const from = world.node(4);
@@ -162,7 +160,7 @@ test("a trace opens the tunnel between two strangers, and the network view lists
   expect(areConnected(from, to)).toBe(true);
   const { nodes } = await settled(network.view("fleet"));
   expect(new Set(nodes.map(({ block }) => block)).size).toBe(28);
-}, 60_000);
+});
 
 test.each(isLong ? ["dies", "restarts"] : ["restarts"])(
   "a stranger drops a replica before it stops, after the leader %s",
@@ -183,26 +181,21 @@ test.each(isLong ? ["dies", "restarts"] : ["restarts"])(
     expect(await world.until(() => holdersOf(name).length === 0, 10_000, 5)).toBe(true);
     expect(clients.flatMap((client) => backendsOn(client, name))).toEqual([]);
   },
-  60_000,
 );
 
-test.if(isLong)(
-  "two outbound-only strangers both get a tunnel to the relays of one",
-  async () => {
-    await closeWorld();
-    await bootFleet({ behindNat: [16, 17, 18, 19, 20, 21, 22, 23] });
-    await world.run(10_000);
-    const relaysOf = (node: SimulatedNode) =>
-      world.nodes.filter(({ id }) => agentOf(node).discovery.known(node.id)?.meta.relays?.includes(id));
-    const pairs = world.nodes.flatMap((from) => strangersOf(from).map((to) => ({ from, to })));
-    const { from, to } = defined(
-      pairs.find(
-        (one) => relaysOf(one.from).length > 0 && relaysOf(one.to).some((relay) => !hasPeer(one.from, relay)),
-      ),
-      "a node that lacks another's relay",
-    );
-    await settled(agentOf(from).network.trace({ from: from.name, to: to.name, namespace: "default" }));
-    expect(relaysOf(to).every((relay) => areConnected(from, relay) && areConnected(to, relay))).toBe(true);
-  },
-  60_000,
-);
+test.if(isLong)("two outbound-only strangers both get a tunnel to the relays of one", async () => {
+  await closeWorld();
+  await bootFleet({ behindNat: [16, 17, 18, 19, 20, 21, 22, 23] });
+  await world.run(10_000);
+  const relaysOf = (node: SimulatedNode) =>
+    world.nodes.filter(({ id }) => agentOf(node).discovery.known(node.id)?.meta.relays?.includes(id));
+  const pairs = world.nodes.flatMap((from) => strangersOf(from).map((to) => ({ from, to })));
+  const { from, to } = defined(
+    pairs.find(
+      (one) => relaysOf(one.from).length > 0 && relaysOf(one.to).some((relay) => !hasPeer(one.from, relay)),
+    ),
+    "a node that lacks another's relay",
+  );
+  await settled(agentOf(from).network.trace({ from: from.name, to: to.name, namespace: "default" }));
+  expect(relaysOf(to).every((relay) => areConnected(from, relay) && areConnected(to, relay))).toBe(true);
+});
