@@ -79,31 +79,27 @@ test("20 replicas on 15 of 60 nodes are known only to those 15, and run again wi
     await world.run(700);
   }
   expect(times.toSorted((a, b) => a - b)[times.length >> 1]).toBeLessThan(2_000);
-}, 120_000);
+});
 
-test.if(isLong)(
-  "a volume moves to a stranger, and a stopped deployment finds its data there",
-  async () => {
-    await bootFleet({ nodes: 30 });
-    const template = singleContainer({
-      image: "web",
-      mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false }],
-    });
-    await apply(world.node(1), specOf("db", { template }));
-    const source = defined(holdersOf("db")[0], "a holder");
-    await apply(source, specOf("db", { template, replicas: 0 }));
-    const target = strangerOf(source, ...membersOf("db"));
-    const { moves } = agentOf(strangerOf(source));
-    const begun = await settled(moves.begin({ ...keyOf("db"), to: target.name }, {}));
-    assert(begun.ok, JSON.stringify(begun));
-    await world.run(4_000);
-    expect((await settled(moves.list())).moves).toMatchObject([{ stage: "moved", toName: target.name }]);
-    expect(membersOf("db").every((member) => knows(member, target))).toBe(true);
-    await apply(source, specOf("db", { template }));
-    await runsOn("db", [target]);
-  },
-  60_000,
-);
+test.if(isLong)("a volume moves to a stranger, and a stopped deployment finds its data there", async () => {
+  await bootFleet({ nodes: 30 });
+  const template = singleContainer({
+    image: "web",
+    mounts: [{ kind: "volume", volume: "data", target: "/data", readOnly: false }],
+  });
+  await apply(world.node(1), specOf("db", { template }));
+  const source = defined(holdersOf("db")[0], "a holder");
+  await apply(source, specOf("db", { template, replicas: 0 }));
+  const target = strangerOf(source, ...membersOf("db"));
+  const { moves } = agentOf(strangerOf(source));
+  const begun = await settled(moves.begin({ ...keyOf("db"), to: target.name }, {}));
+  assert(begun.ok, JSON.stringify(begun));
+  await world.run(4_000);
+  expect((await settled(moves.list())).moves).toMatchObject([{ stage: "moved", toName: target.name }]);
+  expect(membersOf("db").every((member) => knows(member, target))).toBe(true);
+  await apply(source, specOf("db", { template }));
+  await runsOn("db", [target]);
+});
 
 test.if(isLong)(
   "a replicated volume gets its second copy on a stranger, which takes over when a third node orders down",
@@ -130,7 +126,6 @@ test.if(isLong)(
     await settled(agentOf(third).fleet.leave(primary.name, { force: false, forget: false }), 60_000);
     await runsOn("db", [secondary]);
   },
-  60_000,
 );
 
 test.if(isLong)(
@@ -151,57 +146,48 @@ test.if(isLong)(
     expect(scaled).toContain("1 of its 3 voters is up");
     for (const { name } of voters.slice(1)) expect(scaled).toContain(`${name} is dead`);
   },
-  60_000,
 );
 
-test.if(isLong)(
-  "a holder still knows after a minute that its voters have died",
-  async () => {
-    await bootFleet({ nodes: 24 });
-    const spec = specOf("bank", { guarantee: "exclusive" });
-    await apply(world.node(1), { ...spec, replicas: 0 });
-    const voters = membersOf("bank");
-    const holder = strangerOf(...voters);
-    await apply(holder, { ...spec, place: { on: [`node=${holder.name}`] } });
-    for (const voter of voters) world.powerOff(voter);
-    // The voters' own subscriptions to the holder expire meanwhile.
-    await world.run(75_000);
-    expect(voters.map(({ id }) => agentOf(holder).discovery.known(id)?.status)).toEqual([
-      "dead",
-      "dead",
-      "dead",
-    ]);
-  },
-  120_000,
-);
+test.if(isLong)("a holder still knows after a minute that its voters have died", async () => {
+  await bootFleet({ nodes: 24 });
+  const spec = specOf("bank", { guarantee: "exclusive" });
+  await apply(world.node(1), { ...spec, replicas: 0 });
+  const voters = membersOf("bank");
+  const holder = strangerOf(...voters);
+  await apply(holder, { ...spec, place: { on: [`node=${holder.name}`] } });
+  for (const voter of voters) world.powerOff(voter);
+  // The voters' own subscriptions to the holder expire meanwhile.
+  await world.run(75_000);
+  expect(voters.map(({ id }) => agentOf(holder).discovery.known(id)?.status)).toEqual([
+    "dead",
+    "dead",
+    "dead",
+  ]);
+});
 
-test.if(isLong)(
-  "the followers of an idle cohort send keepalives only to their distant leader",
-  async () => {
-    const beats: string[] = [];
-    const transport = (real: Transport, { id }: SimulatedNode): Transport => {
-      const post = real.post.bind(real);
-      real.post = (to, channel, ...rest) => {
-        if (channel === beatsChannel) beats.push(`${id} ${to.id}`);
-        post(to, channel, ...rest);
-      };
-      return real;
+test.if(isLong)("the followers of an idle cohort send keepalives only to their distant leader", async () => {
+  const beats: string[] = [];
+  const transport = (real: Transport, { id }: SimulatedNode): Transport => {
+    const post = real.post.bind(real);
+    real.post = (to, channel, ...rest) => {
+      if (channel === beatsChannel) beats.push(`${id} ${to.id}`);
+      post(to, channel, ...rest);
     };
-    await bootFleet({ doubles: { transport } });
-    const ring = world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
-    await label(
-      ring.filter((_node, at) => at % 5 === 0),
-      "pool",
-    );
-    await apply(world.node(1), specOf("web", { replicas: 5, place: { on: ["pool"] } }));
-    await world.run(11_000);
-    const leader = leaderOf("web");
-    expect(membersOf("web").some((node) => areFarApart(node, leader))).toBe(true);
-    beats.length = 0;
-    await world.run(2_000);
-    expect(beats.filter((pair) => !pair.includes(leader.id))).toEqual([]);
-    // Four pairs, two directions, twice a second. Raft's own heartbeats would make it 80.
-    expect(beats.length).toBeWithin(24, 41);
-  },
-  60_000,
-);
+    return real;
+  };
+  await bootFleet({ doubles: { transport } });
+  const ring = world.nodes.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  await label(
+    ring.filter((_node, at) => at % 5 === 0),
+    "pool",
+  );
+  await apply(world.node(1), specOf("web", { replicas: 5, place: { on: ["pool"] } }));
+  await world.run(11_000);
+  const leader = leaderOf("web");
+  expect(membersOf("web").some((node) => areFarApart(node, leader))).toBe(true);
+  beats.length = 0;
+  await world.run(2_000);
+  expect(beats.filter((pair) => !pair.includes(leader.id))).toEqual([]);
+  // Four pairs, two directions, twice a second. Raft's own heartbeats would make it 80.
+  expect(beats.length).toBeWithin(24, 41);
+});

@@ -31,5 +31,4 @@ test.if(isLong)(
     await world.run(4_000);
     await runOn(stranger);
   },
-  120_000,
 );

@@ -27,7 +27,7 @@ import {
   world,
 } from "./harness.ts";
 
-beforeAll(() => bootFleet({ nodes: 30 }), 60_000);
+beforeAll(() => bootFleet({ nodes: 30 }));
 afterAll(closeWorld);
 
 const api = () => world.node(1);
@@ -138,24 +138,20 @@ test.if(isLong)("a job runs on a stranger", async () => {
   await remove("job");
 });
 
-test.if(isLong)(
-  "scaling up spreads replicas beyond the leader's view, where they stay",
-  async () => {
-    await remove("rare", "anchor0", "anchor1", "anchor2", "shop", "other-shop");
-    await apply(api(), specOf("wide"));
-    await apply(api(), specOf("wide", { replicas: 26 }));
-    expect(new Set(holdersOf("wide")).size).toBe(26);
-    expect(holdersOf("wide").some((node) => areFarApart(node, leaderOf("wide")))).toBe(true);
-    const before = holdersOf("wide");
-    // The death of a bystander changes the leaf sets.
-    world.powerOff(
-      defined(
-        world.live.find((node) => !world.running().some((one) => one.node === node)),
-        "an idle node",
-      ),
-    );
-    await world.run(160_000);
-    await runsOn("wide", before, 0);
-  },
-  600_000,
-);
+test.if(isLong)("scaling up spreads replicas beyond the leader's view, where they stay", async () => {
+  await remove("rare", "anchor0", "anchor1", "anchor2", "shop", "other-shop");
+  await apply(api(), specOf("wide"));
+  await apply(api(), specOf("wide", { replicas: 26 }));
+  expect(new Set(holdersOf("wide")).size).toBe(26);
+  expect(holdersOf("wide").some((node) => areFarApart(node, leaderOf("wide")))).toBe(true);
+  const before = holdersOf("wide");
+  // The death of a bystander changes the leaf sets.
+  world.powerOff(
+    defined(
+      world.live.find((node) => !world.running().some((one) => one.node === node)),
+      "an idle node",
+    ),
+  );
+  await world.run(160_000);
+  await runsOn("wide", before, 0);
+});

@@ -454,8 +454,7 @@ export class Group {
         this.#consensusLane.feed({ kind: "transfer-leadership", to: effect.voter });
         return;
       case "reply":
-        this.#requests.resolve(effect.requestId, effect.outcome);
-        return;
+        return this.#requests.resolve(effect.requestId, effect.outcome);
       case "leases-granted":
         return this.leases.granted(effect);
       case "lock-answered":
@@ -471,8 +470,7 @@ export class Group {
       case "end-search":
         return this.#ports.search?.(this, effect);
       case "retire":
-        this.#ports.retire(this);
-        return;
+        return this.#ports.retire(this);
       default:
         this.#ports.pendingCall(this, effect);
     }

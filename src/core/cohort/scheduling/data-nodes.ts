@@ -13,7 +13,8 @@ import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
-import { joined, type Reasons } from "./reasons.ts";
+import { joined, noReasons, type Reasons } from "./reasons.ts";
+import type { StewardStep } from "../leader/steward-step.ts";
 
 export type Homes = ReadonlyMap<number, NodeId>;
 
@@ -124,4 +125,20 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
       };
     }),
   );
+}
+
+/**
+ * Returns a reason that names the dead nodes on which the deployment ran, because those nodes have the host
+ * paths that the deployment mounts.
+ */
+export function awaited({ state, fleet, isLost }: StewardStep): Reasons {
+  const nodes = new Set<NodeId>();
+  for (const { node, phase } of state.promises.values()) if (isLost(node) && hasRun(phase)) nodes.add(node);
+  const names = [...nodes].map((node) => nodeName(fleet, node)).toSorted();
+  if (names.length === 0) return noReasons;
+  return {
+    ...noReasons,
+    key: `away:${names.join()}`,
+    lines: [`waits for ${names.join(" or ")}, where it ran`],
+  };
 }

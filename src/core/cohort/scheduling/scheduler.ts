@@ -19,7 +19,7 @@ import {
 import type { Instant } from "../../machine.ts";
 import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
-import { hasRun, slotsByHome, type BoundSlot } from "./data-nodes.ts";
+import { awaited, slotsByHome, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
 import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
@@ -441,22 +441,6 @@ export class Scheduler {
     const { backoffMinMs, backoffMaxMs } = this.#options;
     return Math.min(backoffMinMs * 2 ** Math.min(attempt, 30), backoffMaxMs);
   }
-}
-
-/**
- * Returns a reason that names the dead nodes on which the deployment ran, because those nodes have the host
- * paths that the deployment mounts.
- */
-function awaited({ state, fleet, isLost }: StewardStep): Reasons {
-  const nodes = new Set<NodeId>();
-  for (const { node, phase } of state.promises.values()) if (isLost(node) && hasRun(phase)) nodes.add(node);
-  const names = [...nodes].map((node) => nodeName(fleet, node)).toSorted();
-  if (names.length === 0) return noReasons;
-  return {
-    ...noReasons,
-    key: `away:${names.join()}`,
-    lines: [`waits for ${names.join(" or ")}, where it ran`],
-  };
 }
 
 /**
