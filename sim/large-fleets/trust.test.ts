@@ -108,7 +108,7 @@ test.if(isLong)("a minority with its own ring cannot change the keys, even after
   expect(marks()).toEqual([undefined]);
 });
 
-test.each(seeds(1, 4))(
+test.if(isLong).each(seeds(1, 4))(
   "a node reaches an outbound-only member through relays that it does not know, seed %d",
   async (seed) => {
     const behindNat = Array.from({ length: 12 }, (_, at) => 13 + at);
