@@ -19,6 +19,7 @@ export class WatchedMembers {
   readonly #ports: { readonly clock: Clock; readonly discovery: Discovery };
   readonly #members = new Map<NodeId, MemberRecord & { readonly missingSince?: number }>();
   #queriedAt = -Infinity;
+  #queried: Promise<void> | undefined;
 
   constructor(ports: { readonly clock: Clock; readonly discovery: Discovery }) {
     this.#ports = ports;
@@ -28,7 +29,11 @@ export class WatchedMembers {
   async read(wanted: ReadonlySet<NodeId>): Promise<readonly MemberRecord[]> {
     const { clock, discovery } = this.#ports;
     const intervalMs = queryIntervalMs[this.fleetSize === undefined ? "all" : "dead"];
-    if (clock.now() >= this.#queriedAt + intervalMs) await this.#query(wanted);
+    if (clock.now() >= this.#queriedAt + intervalMs)
+      [this.#queriedAt, this.#queried] = [clock.now(), this.#query(wanted)];
+    await this.#queried?.catch((error: unknown) => {
+      if (this.#members.size === 0) throw error;
+    });
     const added = await locateAll(discovery, wanted.difference(this.#members));
     const near = discovery.sample().filter(({ id }) => this.fleetSize === undefined || this.#members.has(id));
     for (const member of [...added.rows, ...near]) this.#members.set(member.id, member);
@@ -36,15 +41,13 @@ export class WatchedMembers {
   }
 
   async #query(wanted: ReadonlySet<NodeId>): Promise<void> {
-    const { clock, discovery } = this.#ports;
-    const now = clock.now();
+    const { discovery } = this.#ports;
     const { alive, suspect, dead } = discovery.census().counts;
     const size = alive + suspect + dead;
     const { rows, coverage, isTruncated } = await discovery.list(
       size > rowsMax ? { statuses: ["dead"] } : {},
     );
     if (coverage < 1 && this.#members.size === 0) throw new Error("a part of the fleet did not respond");
-    this.#queriedAt = now;
     this.fleetSize = size > rowsMax || isTruncated ? size : undefined;
     const listed = new Set(rows.map(({ id }) => id));
     const unlisted = [...this.#members.values()].filter(({ id }) => !listed.has(id));

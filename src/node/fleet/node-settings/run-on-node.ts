@@ -8,7 +8,7 @@ import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
 import { isCalled } from "../../../model/fleet/member-filter.ts";
 import { rangeOfPrefix } from "../../../model/fleet/ring.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
+import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Discovery, Rows } from "../discovery/discovery.ts";
 
@@ -26,7 +26,10 @@ export async function runOnNode<Result>(
   wanted: string,
   handlers: { readonly here: () => Promise<Result>; readonly there: (node: string) => Promise<Result> },
 ): Promise<Outcome<{ readonly member: MemberRecord; readonly response: Result }, Problem>> {
-  const found = await findMember(discovery, wanted);
+  const found = await findMember(discovery, wanted).catch((error: unknown) => {
+    if (error instanceof ProblemError) return refused(error.problem);
+    throw error;
+  });
   if (!found.ok) return found;
   const member = found.value;
   try {
