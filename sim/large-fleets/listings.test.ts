@@ -25,7 +25,7 @@ beforeAll(async () => {
     "a node",
   );
   expect(node.agent.fleet.nodes().map(({ id }) => id)).not.toContain(far.id);
-}, 60_000);
+});
 afterEach(() => mock.restore());
 afterAll(() => node.close());
 
@@ -100,7 +100,7 @@ test("commands for one deployment reach a far replica without a fleet-wide query
   expect((await node.muster("logs web --previous")).errors).toContain("no saved logs");
   expect((await client.pastUsage({ name: "web" })).nodes.map((one) => one.node)).toContain(far.id);
   for (const query of queries) expect(query).not.toHaveBeenCalled();
-}, 30_000);
+});
 
 test("the data on a live stranger is listed, and cannot be abandoned", async () => {
   expect(await outputOf("volume ls")).toContain(far.name);
@@ -124,7 +124,7 @@ test("logs --previous finds a far machine's failed run after the replica is gone
   );
   await outputOf("stop crash --wait");
   expect(await outputOf("logs crash --previous")).toContain("FATAL");
-}, 30_000);
+});
 
 test("the shards of /targets cover every machine once", async () => {
   const list = spyOn(node.agent.discovery, "list");

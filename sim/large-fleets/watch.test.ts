@@ -22,7 +22,7 @@ import {
 } from "./harness.ts";
 import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 
-beforeAll(() => bootFleet(), 60_000);
+beforeAll(() => bootFleet());
 afterEach(() => mock.restore());
 afterAll(closeWorld);
 
@@ -59,7 +59,7 @@ test("a far machine's death is a finding, and a change of the view is no event",
   expect(events).toEqual([`${far.id} dead`]);
   expect(findingsOf(state, 0, () => 0).get(far.id)?.headline).toBe(`${far.name} died`);
   client.leave();
-}, 60_000);
+});
 
 test("above 1,000 machines, the watch has the total and the dead machines", async () => {
   const { discovery } = agentOf(world.node(1));
@@ -109,7 +109,7 @@ test("a stranger follows a namespace through a new deployment, an election and a
     4_000,
   );
   late.leave();
-}, 60_000);
+});
 
 test("a watch that spans more than 1,000 leaders' machines ends with an error that names -n", async () => {
   const leaders = Array.from({ length: 1_001 }, (_, at) =>

@@ -37,9 +37,7 @@ import { bufferedRequest } from "./http/buffered-request.ts";
 import { ConfigsClient } from "./configs-client.ts";
 import { DocumentsClient } from "./documents-client.ts";
 import type { LoadOptions } from "../api/images.ts";
-import { readPages } from "./queries/pages.ts";
-import { requireComplete, type NodeSelection } from "../model/fleet/listing.ts";
-import type { NodesPage, NodesQuery } from "../api/fleet.ts";
+import { listingsOf } from "./listings.ts";
 
 type Abortable = { readonly signal: AbortSignal };
 
@@ -51,6 +49,12 @@ export class MusterClient {
   });
   readonly configs = new ConfigsClient((route, sent) => this.#json(route, sent));
   readonly documents = new DocumentsClient((route, sent, options) => this.#json(route, sent, options));
+  readonly #listings = listingsOf((route, sent) => this.#json(route, sent));
+  readonly nodes = this.#listings.nodes;
+  readonly listNodes = this.#listings.listNodes;
+  readonly promises = this.#listings.promises;
+  readonly usage = this.#listings.usage;
+  readonly allVolumes = this.#listings.allVolumes;
   readonly #connector: Connector;
   readonly #untilInterrupted: { readonly signal?: AbortSignal };
 
@@ -104,19 +108,6 @@ export class MusterClient {
     return this.#json("PUT /v1/self/gauges", { body: { gauges: [...gauges] } });
   }
 
-  /** Returns at least the `needed` nodes, or rejects. Without `needed`, a partial view limits the fleet to 1,000 nodes. */
-  async nodes(needed?: NodesQuery): Promise<NodesPage["nodes"]> {
-    if (needed === undefined) return this.#json("GET /v1/nodes", {});
-    const { nodes, ...page } = await this.listNodes(needed);
-    requireComplete(page);
-    return nodes;
-  }
-
-  listNodes(wanted: NodesQuery): Promise<NodesPage> {
-    const readAll = async (): Promise<NodesPage> => ({ nodes: await this.nodes() });
-    return readPages(wanted, (query) => this.#json("GET /v1/nodes/page", { query }), readAll);
-  }
-
   /** Cordons, drains or uncordons a node, given by name or id prefix. */
   setAvailability(node: string, availability: Availability) {
     return this.#json("PUT /v1/nodes", { body: { node, availability } });
@@ -144,10 +135,6 @@ export class MusterClient {
   /** `invite` is an id or an id prefix. */
   revokeInvite(invite: string) {
     return this.#json("DELETE /v1/invites", { query: { invite } });
-  }
-
-  promises(scope: "fleet" | "node", selection: NodeSelection = {}) {
-    return readPages(selection, (page) => this.#json("GET /v1/promises", { query: { scope, ...page } }));
   }
 
   async deployments(namespace: string | undefined, { complete }: ListOptions = {}) {
@@ -375,10 +362,6 @@ export class MusterClient {
     await this.#text("PUT /v1/deployments/:namespace/:name/files", sent);
   }
 
-  usage(scope: "fleet" | "node", selection: NodeSelection = {}) {
-    return readPages(selection, (page) => this.#json("GET /v1/usage", { query: { scope, ...page } }));
-  }
-
   pastUsage(query: PastUsageQuery = {}) {
     return this.#json("GET /v1/usage/past", { query: { scope: "fleet", ...query } });
   }
@@ -431,10 +414,6 @@ export class MusterClient {
 
   volumes() {
     return this.#json("GET /v1/volumes", {});
-  }
-
-  allVolumes(selection: NodeSelection = {}) {
-    return readPages(selection, (query) => this.#json("GET /v1/volumes/all", { query }));
   }
 
   /** Abandons a deployment's data on a node that will not return. */

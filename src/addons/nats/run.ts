@@ -9,7 +9,7 @@
 import { ProblemReporter } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
 import { NodeEventTracker } from "../../client/streams/node-events.ts";
-import { watchFleet, watchScopeOf } from "../../client/streams/watch-fleet.ts";
+import { narrowedTo, watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeLine } from "../../model/watch/stream.ts";
 import { namespacesIn, type RunContext } from "../addon.ts";
@@ -85,7 +85,7 @@ async function publishDeploymentEvents(
   const { bookmarks } = stream.position;
   const namespaces = namespacesIn(values);
   const request = { kinds: ["event"], have: { event: Object.fromEntries(bookmarks) } } as const;
-  for await (const line of watchFleet(client, { ...request, ...watchScopeOf(namespaces) }, { signal })) {
+  for await (const line of watchFleet(client, narrowedTo(namespaces, request), { signal })) {
     if (!("event" in line) || namespaces?.includes(line.event.split("/")[0] ?? "") === false) continue;
     const bookmark = bookmarks.get(line.event);
     // A deployment has no bookmark if the NATS stream's retention limits have dropped all of the deployment's

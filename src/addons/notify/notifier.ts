@@ -124,13 +124,8 @@ export class Notifier {
       const { about, name, state, headline, details, hit = [] } = finding;
       this.#markReported(subject, finding, nowMs);
       if (state !== "unwell") return { about, name, state: "well", headline, details };
-      return {
-        about,
-        name,
-        state,
-        headline,
-        details: [...details, ...replicaOutcomesOf(fleetState, subject as NodeId, hit)],
-      };
+      const outcomes = replicaOutcomesOf(fleetState, subject as NodeId, hit);
+      return { about, name, state, headline, details: [...details, ...outcomes] };
     });
     this.#dueMs = undefined;
     return messageOf(items, nowMs);

@@ -6,7 +6,7 @@ import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
 import { sleep } from "../../client/sleep.ts";
-import { watchFleet, watchScopeOf } from "../../client/streams/watch-fleet.ts";
+import { narrowedTo, watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { RunContext } from "../addon.ts";
 import { onlyFor, enqueue, dequeue, type Outbox } from "./outbox.ts";
@@ -73,11 +73,7 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
   async function watch(): Promise<void> {
     const state = new FleetState(settings.namespaces);
     const request = { kinds: ["deployment", "node", "event"], tail: eventsKept } as const;
-    for await (const line of watchFleet(
-      client,
-      { ...request, ...watchScopeOf(settings.namespaces) },
-      { signal },
-    )) {
+    for await (const line of watchFleet(client, narrowedTo(settings.namespaces, request), { signal })) {
       state.apply(line);
       if (state.unsure === undefined || !("beat" in line)) continue;
       const isFirst = notifier === undefined && saved === undefined;

@@ -43,9 +43,10 @@ export async function* watchFleet(
   }
 }
 
-/** Returns the narrowest scope for these namespaces. A watch covers either one namespace or all. */
-export function watchScopeOf([namespace, other]: readonly string[] = []): Pick<WatchRequest, "namespace"> {
-  return namespace !== undefined && other === undefined ? { namespace } : {};
+/** Limits a request to these namespaces if possible. A watch covers either one namespace or all. */
+export function narrowedTo(namespaces: readonly string[] | undefined, request: WatchRequest): WatchRequest {
+  const [namespace, other] = namespaces ?? [];
+  return namespace !== undefined && other === undefined ? { ...request, namespace } : request;
 }
 
 function unreachable(message: string, next: string): ProblemError {

@@ -129,9 +129,7 @@ export class FleetRequests implements FleetApi {
     const { clock, promiseTable, groups, residentBytes, membership } = this.#ports;
     const { refusal } = membership;
     const { discovery } = this.#ports;
-    const { counts: counted, coverage } = discovery.isPartial
-      ? discovery.census()
-      : censusOf(this.#members());
+    const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
     const size = this.#options.viewSize;
     const { id, name, version, commit, pid, fleetPrefix, admittedBy } = this.#options;
     return {
@@ -179,7 +177,7 @@ export class FleetRequests implements FleetApi {
   }
 
   async listNodes({ scope, ...selection }: NodesQuery): Promise<NodesPage> {
-    const view = scope === "view" && { members: this.#members() };
+    const view = scope === "view" && { members: this.#listed() };
     const { members, ...page } = await listMembers(this.#ports, { ...selection, ...view });
     return { nodes: this.nodes(members), ...page };
   }
@@ -187,7 +185,7 @@ export class FleetRequests implements FleetApi {
   nodes(members?: readonly MemberRecord[]): readonly NodeView[] {
     const { id } = this.#options;
     const { labelsAndTaints, membership, runtimes } = this.#ports;
-    return this.#members(members && withUniqueNames(members))
+    return this.#listed(members && withUniqueNames(members))
       .map((member) => {
         const { condition, hasFirewall } = member.meta;
         const view = {
@@ -213,7 +211,7 @@ export class FleetRequests implements FleetApi {
    * Returns the fleet's members without the forgotten ones, which the membership protocol lists as `left` for
    * a while.
    */
-  #members(members = this.#ports.discovery.sample()): readonly MemberRecord[] {
+  #listed(members = this.#ports.discovery.sample()): readonly MemberRecord[] {
     return members.filter(({ id }) => !this.#ports.keyring.isForgotten(id));
   }
 

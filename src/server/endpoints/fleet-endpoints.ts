@@ -8,10 +8,6 @@ import {
   inviteQuery,
   inviteSchema,
   labelsAndTaintsBody,
-  pastUsageQuery,
-  listingQuery,
-  nodesQuery,
-  targetsQuery,
 } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query, text } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
@@ -19,6 +15,7 @@ import { valueOf } from "../http/requests.ts";
 import { openApiDocument } from "../openapi/document.ts";
 import { metricsContentType, metricsText } from "../http/metrics-text.ts";
 import { requireComplete } from "../../model/fleet/listing.ts";
+import { pastUsageQuery, listingQuery, nodesQuery, targetsQuery } from "../requests/listing-queries.ts";
 
 /** The endpoint that Prometheus scrapes. */
 const metricsEndpoint = endpoint({

@@ -1,13 +1,8 @@
 /** Endpoints for the overlay network, namespaces and DNS names. */
-import {
-  intentSchema,
-  nameQuery,
-  namespaceSchema,
-  scopeQuery,
-  traceQuery,
-} from "../requests/request-schemas.ts";
+import { intentSchema, nameQuery, namespaceSchema, traceQuery } from "../requests/request-schemas.ts";
 import { body, endpoint, json, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
+import { scopeQuery } from "../requests/listing-queries.ts";
 
 export const networkEndpoints = [
   endpoint({

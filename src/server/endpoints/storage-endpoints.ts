@@ -12,11 +12,11 @@ import {
   tagsSchema,
   uploadQuery,
   volumeQuery,
-  selectionQuery,
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 import { spool } from "../http/spooled-archive.ts";
+import { selectionQuery } from "../requests/listing-queries.ts";
 
 export const storageEndpoints = [
   endpoint({

@@ -1,8 +1,7 @@
 /** Schemas for request bodies and query strings, and the validation that runs before any handler. */
 import { programsBody } from "../../manifest/schemas/programs-schema.ts";
 import * as v from "valibot";
-import { pastSteps } from "../../model/usage/past-usage.ts";
-import { memberStatuses, availabilities } from "../../model/fleet/member.ts";
+import { availabilities } from "../../model/fleet/member.ts";
 import { milestones, prerequisitesMax, type Prerequisites } from "../../model/deployment/start-order.ts";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
@@ -207,40 +206,6 @@ export const listQuery = closedObject({
 /** A node name or a prefix of a node id. */
 export const nodeQuery = closedObject({ node: nodeText });
 export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
-const scope = v.optional(v.picklist(["fleet", "node"], expected("fleet or node")), "fleet");
-export const scopeQuery = closedObject({ scope });
-const someNodes = expected("1 to 1000");
-const selection = {
-  node: v.exactOptional(nodeText),
-  status: v.exactOptional(v.picklist(memberStatuses, expected(memberStatuses.join(", ")))),
-  namespace: v.exactOptional(nameSchema),
-  name: v.exactOptional(nameSchema),
-  after: v.exactOptional(v.pipe(v.string(), v.regex(/^(?!f{32})[0-9a-f]{32}$/, expected("a whole node id")))),
-  limit: v.exactOptional(v.pipe(queryCount, v.minValue(1, someNodes), v.maxValue(1_000, someNodes))),
-};
-export const selectionQuery = closedObject(selection);
-export const listingQuery = closedObject({ scope, ...selection });
-export const nodesQuery = closedObject({
-  scope: v.exactOptional(v.picklist(["fleet", "view"], expected("fleet or view"))),
-  ...selection,
-});
-const shard = v.pipe(
-  v.string(),
-  v.regex(/^\d{1,6}\/\d{1,6}$/, expected("a shard such as 3/128")),
-  v.transform((text) => ({ index: Number(text.split("/")[0]), count: Number(text.split("/")[1]) })),
-  v.check(({ index, count }) => index < count, "expected a shard from 0/N to N-1/N"),
-);
-export const targetsQuery = v.pipe(
-  closedObject({ shard: v.exactOptional(shard), namespace: v.exactOptional(nameSchema) }),
-  v.check((query) => Object.keys(query).length < 2, "expected either shard or namespace"),
-);
-const someSteps = expected(`1 to ${pastSteps}`);
-export const pastUsageQuery = closedObject({
-  scope,
-  ...selection,
-  steps: v.exactOptional(v.pipe(queryCount, v.minValue(1, someSteps), v.maxValue(pastSteps, someSteps))),
-  containers: v.exactOptional(queryFlag),
-});
 export const availabilityBody = closedObject({
   node: nodeText,
   availability: v.picklist(availabilities, expected(availabilities.join(", "))),

@@ -1,0 +1,56 @@
+/** Reading of the listings that an agent returns in pages. */
+import { requireComplete, type NodeSelection, type Page } from "../model/fleet/listing.ts";
+import { ProblemError } from "../model/problems/problem.ts";
+import type { NodesPage, NodesQuery } from "../api/fleet.ts";
+import type { Route } from "../api/routes.ts";
+import type { RequestOf, ResponseOf } from "./http/calls.ts";
+
+export function listingsOf(
+  json: <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>,
+) {
+  const allNodes = async (): Promise<NodesPage> => ({ nodes: await json("GET /v1/nodes", {}) });
+  const listNodes = (wanted: NodesQuery): Promise<NodesPage> =>
+    readPages(wanted, (query) => json("GET /v1/nodes/page", { query }), allNodes);
+  return {
+    listNodes,
+    /** Returns at least the `needed` nodes, or rejects. Without `needed`, a partial view allows 1,000 nodes. */
+    nodes: async (needed?: NodesQuery): Promise<NodesPage["nodes"]> => {
+      const { nodes, ...page } = await (needed === undefined ? allNodes() : listNodes(needed));
+      requireComplete(page);
+      return nodes;
+    },
+    promises: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
+      readPages(selection, (page) => json("GET /v1/promises", { query: { scope, ...page } })),
+    usage: (scope: "fleet" | "node", selection: NodeSelection = {}) =>
+      readPages(selection, (page) => json("GET /v1/usage", { query: { scope, ...page } })),
+    allVolumes: (selection: NodeSelection = {}) =>
+      readPages(selection, (query) => json("GET /v1/volumes/all", { query })),
+  };
+}
+
+/**
+ * Reads one page if the selection has a `limit`, and otherwise joins all pages. An older agent cannot select
+ * nodes, so `readAll` then returns every node.
+ */
+async function readPages<Result extends Page>(
+  selection: NodeSelection,
+  read: (selection: NodeSelection) => Promise<Result>,
+  readAll: () => Promise<Result> = () => read({}),
+): Promise<Result> {
+  let result = await read(selection).catch((error: unknown) => {
+    const { code, isUnknownRoute } = error instanceof ProblemError ? error.problem : {};
+    const isHint = (selection.limit ?? selection.after ?? selection.status) === undefined;
+    if (isHint && (isUnknownRoute === true || code === "invalid-request")) return readAll();
+    throw error;
+  });
+  while (result.next !== undefined && selection.limit === undefined) {
+    const { next: after, ...before } = result;
+    const page = await read({ ...selection, after });
+    const added = new Map<string, unknown>(Object.entries(page));
+    const lists = Object.entries(before).flatMap(([field, value]): [string, unknown][] =>
+      Array.isArray(value) ? [[field, [...new Set([value, added.get(field) ?? []].flat())]]] : [],
+    );
+    result = { ...before, ...page, ...Object.fromEntries(lists) };
+  }
+  return result;
+}
