@@ -43,7 +43,11 @@ export class PartialView {
       case "subscribe":
         return this.subscriptions.want(input.ids, now);
       case "located":
-        return this.subscriptions.onLocated(input.id, input.member, now);
+        this.subscriptions.onLocated(input.id, input.member, now);
+        // A dead neighbour is a witness for the directory, and must outlast the subscription.
+        if (input.member?.status === "dead" && view.get(input.id) !== undefined)
+          this.leafSet.admit([entryOf(input.member)], input.id, now);
+        return;
       case "call-failed":
         if (view.get(input.id)?.record.status === "alive") view.probeNow(input.id);
         return this.subscriptions.lookUp(input.id, now);
