@@ -3,10 +3,11 @@ import { afterAll, beforeAll, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { Route } from "../../src/model/watch/route.ts";
+import { defaultRange } from "../../src/node/network/blocks/address-blocks.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { isLong } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import { World, type SimulatedNode } from "../world/world.ts";
 import {
   agentOf,
   apply,
@@ -198,4 +199,35 @@ test.if(isLong)("two outbound-only strangers both get a tunnel to the relays of 
   );
   await settled(agentOf(from).network.trace({ from: from.name, to: to.name, namespace: "default" }));
   expect(relaysOf(to).every((relay) => areConnected(from, relay) && areConnected(to, relay))).toBe(true);
+});
+
+test.if(isLong)(
+  "20 nodes lease each of 16 blocks once, and the other four report the full range",
+  async () => {
+    const fleet = new World({ ...world.options, nodes: 20, behindNat: [] });
+    for (const node of fleet.nodes) node.replicaRange = { ...defaultRange, size: 1_024 };
+    try {
+      await fleet.boot();
+      await fleet.run(10_000);
+      const { nodes } = defined(
+        await fleet.settle(agentOf(fleet.node(1)).network.view("fleet"), 5_000),
+        "a view",
+      );
+      const blocks = nodes.flatMap(({ block }) => block ?? []);
+      expect([blocks.length, new Set(blocks).size]).toEqual([16, 16]);
+      expect(nodes.flatMap(({ problems }) => problems)).toEqual(
+        Array(4).fill("the fleet has no free address block left"),
+      );
+    } finally {
+      await fleet.close();
+    }
+  },
+);
+
+test("a node refuses more replicas than its small block can address", async () => {
+  await closeWorld();
+  await bootFleet({ nodes: 1, capacity: { cpuMillis: 64_000, memoryBytes: 2 ** 34 } });
+  await apply(world.node(1), specOf("many", { replicas: 50 }));
+  const refusal = await settled(agentOf(world.node(1)).deployments.declare(specOf("more"), nextRequest()));
+  expect(JSON.stringify(refusal)).toContain("has reached the limit of 50 replicas");
 });

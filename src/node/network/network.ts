@@ -13,26 +13,19 @@ import type { TakenPort } from "../../core/placement/promise-table.ts";
 import { fleetNetwork } from "../../model/network/address.ts";
 import type { Advised } from "../../model/problems/advice.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { PortSpec } from "../../model/deployment/spec.ts";
-import type { NameServer } from "../../ports/name-server.ts";
 import type {
   OtherBlocks,
-  Overlay,
   OverlayPeer,
   OverlayView,
   PacketTraceRequest,
   PacketStep,
 } from "../../ports/overlay.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
-import type { Membership } from "../fleet/membership/membership.ts";
-import type { Discovery } from "../fleet/discovery/discovery.ts";
-import type { Namespaces } from "../fleet/namespaces.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
-import type { Followed, Following } from "../endpoints/endpoints.ts";
+import type { Followed } from "../endpoints/endpoints.ts";
 import { NameService } from "../names/name-service.ts";
-import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { ResolvedDeployments } from "./dns/resolved-deployments.ts";
 import { formatBlock } from "./blocks/address-blocks.ts";
 import { FollowedNames } from "./dns/followed-names.ts";
@@ -42,42 +35,18 @@ import { HostAddresses } from "./peers/host-addresses.ts";
 import { KnownBlocks } from "./blocks/known-blocks.ts";
 import { AliasTable } from "./services/alias-table.ts";
 import { KnownReach } from "./services/known-reach.ts";
-import { ListenedFamilies, type ListenedFamiliesPorts } from "./services/listened-families.ts";
+import { ListenedFamilies } from "./services/listened-families.ts";
 import { OpenNamespaces } from "./services/open-namespaces.ts";
-import { OverlayMembership, type OverlayMembershipPorts } from "./peers/overlay-membership.ts";
+import { OverlayMembership } from "./peers/overlay-membership.ts";
 import { OwnReplicas } from "./local-replicas.ts";
 import { ReconcileLoop } from "./reconcile-loop.ts";
 import { networkFingerprint, PeerTable } from "./peers/peer-table.ts";
 import { PortTable, type PublishedPort } from "./services/port-table.ts";
 import { ServiceTable } from "./services/service-table.ts";
-import { HostNetworkMonitor, type HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
-import { NatTraversal, type NatTraversalPorts } from "./nat/nat-traversal.ts";
+import { HostNetworkMonitor } from "./blocks/host-network-monitor.ts";
+import { NatTraversal } from "./nat/nat-traversal.ts";
 import { StartupCleanup } from "./startup-cleanup.ts";
-import type { MachineNetwork } from "./machine-network.ts";
-
-export interface NetworkPorts
-  extends Omit<OverlayMembershipPorts, "syncRules" | "checked">, NatTraversalPorts {
-  readonly discovery: Discovery;
-  readonly machineNetwork: MachineNetwork;
-  readonly overlay: Overlay;
-  readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
-  readonly membership: NatTraversalPorts["membership"] & Pick<Membership, "isCutOff" | "cachedMembersDeadAt">;
-  readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting">;
-  readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
-  readonly fabric: ListenedFamiliesPorts["fabric"];
-  readonly runtime: ListenedFamiliesPorts["runtime"];
-  readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
-  readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
-  /** If undefined, replicas use the host's resolvers. */
-  readonly nameServer?: NameServer;
-}
-
-export interface NetworkOptions {
-  readonly id: NodeId;
-  readonly fleetPrefix: string;
-  /** The range from which the node chooses its block. Undefined means the default range. */
-  readonly replicaRange?: Ipv4Range;
-}
+import type { NetworkOptions, NetworkPorts } from "./network-ports.ts";
 
 const retryMs = 5_000;
 /** Poll interval while the node waits for its first contact with the fleet. */
@@ -145,22 +114,19 @@ export class Network {
     this.#cleanup = new StartupCleanup(ports);
     this.#passes = new ReconcileLoop({ clock, pass: () => this.#pass(), due: () => this.fleetChanged() });
     this.#openNamespaces = new OpenNamespaces(ports);
+    const changed = (): void => this.fleetChanged();
     this.#own = new OverlayMembership(
-      { ...ports, syncRules: () => this.#syncRules(), checked: () => this.fleetChanged() },
+      { ...ports, syncRules: () => this.#syncRules(), checked: changed },
       options,
     );
     this.#replicas = new OwnReplicas(ports.promiseTable, fleetPrefix);
     this.#listened = new ListenedFamilies(ports);
     this.#surroundings = new HostNetworkMonitor(
-      { ...ports, networks: machineNetwork.networks, changed: () => this.fleetChanged() },
+      { ...ports, networks: machineNetwork.networks, changed },
       options.replicaRange,
     );
     this.#blocks = new KnownBlocks(ports);
-    this.#hosts = new HostAddresses({
-      clock,
-      lookUp: machineNetwork.lookUp,
-      changed: () => this.fleetChanged(),
-    });
+    this.#hosts = new HostAddresses({ clock, lookUp: machineNetwork.lookUp, changed });
     this.#peers = new PeerTable({ hosts: this.#hosts, learned: (blocks) => this.#blocks.write(blocks) }, id);
     this.nat = new NatTraversal(ports, () => {
       this.#arePeersSynced = false;

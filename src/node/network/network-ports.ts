@@ -1,0 +1,39 @@
+/** The dependencies and options of `Network`. */
+import type { DeploymentId, NodeId } from "../../model/ids.ts";
+import type { Ipv4Range } from "../../model/network/ipv4-range.ts";
+import type { NameServer } from "../../ports/name-server.ts";
+import type { Overlay } from "../../ports/overlay.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
+import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { Namespaces } from "../fleet/namespaces.ts";
+import type { Following } from "../endpoints/endpoints.ts";
+import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
+import type { ListenedFamiliesPorts } from "./services/listened-families.ts";
+import type { OverlayMembershipPorts } from "./peers/overlay-membership.ts";
+import type { HostNetworkMonitorPorts } from "./blocks/host-network-monitor.ts";
+import type { NatTraversalPorts } from "./nat/nat-traversal.ts";
+import type { MachineNetwork } from "./machine-network.ts";
+
+export interface NetworkPorts
+  extends Omit<OverlayMembershipPorts, "syncRules" | "checked">, NatTraversalPorts {
+  readonly discovery: Discovery;
+  readonly machineNetwork: MachineNetwork;
+  readonly overlay: Overlay;
+  readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
+  readonly membership: NatTraversalPorts["membership"] & Pick<Membership, "isCutOff" | "cachedMembersDeadAt">;
+  readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting">;
+  readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
+  readonly fabric: ListenedFamiliesPorts["fabric"];
+  readonly runtime: ListenedFamiliesPorts["runtime"];
+  readonly namespaces: Pick<Namespaces, "has" | "isInUse" | "ensureLoaded" | "open" | "listen">;
+  readonly deploymentsOf: (namespace: string) => Promise<readonly DeploymentId[]>;
+  /** If undefined, replicas use the host's resolvers. */
+  readonly nameServer?: NameServer;
+}
+
+export interface NetworkOptions {
+  readonly id: NodeId;
+  readonly fleetPrefix: string;
+  /** The range from which the node chooses its block. Undefined means the default range. */
+  readonly replicaRange?: Ipv4Range;
+}
