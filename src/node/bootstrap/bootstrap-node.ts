@@ -221,7 +221,10 @@ class BootstrapNode {
   /** Moves unreliable nodes to the end, followed by outbound-only nodes, whose votes depend on their relays. */
   #dependableFirst(nodes: readonly NodeId[]): readonly NodeId[] {
     const ranks = new Map(
-      this.#members.map(({ id, meta }) => [id, 2 * Number(meta.relays !== undefined) + Number(isUnreliable(meta.outages))]),
+      this.#members.map(({ id, meta }) => [
+        id,
+        2 * Number(meta.relays !== undefined) + Number(isUnreliable(meta.outages)),
+      ]),
     );
     return nodes.toSorted((a, b) => (ranks.get(a) ?? 0) - (ranks.get(b) ?? 0));
   }
