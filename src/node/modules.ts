@@ -7,7 +7,6 @@ import type { FleetApi } from "../api/fleet.ts";
 import { fleetOf, outdatedNodeNames } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/supervisor/options.ts";
-import { stretchedDefaults } from "../core/membership/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
@@ -18,16 +17,15 @@ import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
 import type { PromiseTableDriverPorts } from "./promises/promise-table-ports.ts";
 import { Access } from "./fleet/trust/access.ts";
-import { Reachability } from "./fleet/reachability/reachability.ts";
-import { NatTransport } from "./peers/nat-transport.ts";
-import { RelayTransport } from "./peers/relay-transport.ts";
+import type { Reachability } from "./fleet/reachability/reachability.ts";
+import type { RelayTransport } from "./peers/relay-transport.ts";
 import { indexRefOf } from "./fleet/directory/charter-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
 import { currentSnapshot } from "./fleet/membership/current-snapshot.ts";
-import { Membership, pushPullMethod } from "./fleet/membership/membership.ts";
+import { pushPullMethod, type Membership } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
-import { openDiscovery } from "./fleet/discovery/open-discovery.ts";
+import { openFleet, type OpenedFleet } from "./fleet/open-fleet.ts";
 import type { Routing } from "./fleet/discovery/routing.ts";
 import type { Group } from "./cohorts/group.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
@@ -35,7 +33,7 @@ import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
-import { gossipedMeta, withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
+import { withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
 import { Following } from "./endpoints/endpoints.ts";
 import type { AgentOptions } from "./options.ts";
@@ -126,21 +124,21 @@ export class Modules {
     this.#agent = agent;
     this.meters = new Meters(dependencies);
     this.#options = options;
-    const transport = this.#createNatTransport(dependencies);
-    const metered = { ...dependencies, ...this.meters.ports, transport };
+    const metered = { ...dependencies, ...this.meters.ports };
     const { entropy } = metered;
     this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
     this.runtimes = new OwnRuntimes({ ...metered, changed: () => this.metaGossip.changed() }, options.policy);
     const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
-    this.transport = new RelayTransport({ ...metered, through: (id) => this.reachability.detourTo(id) });
-    this.membership = this.#createMembership(metered, seed());
-    const fleetPorts = { ...metered, transport: this.transport, membership: this.membership };
-    const { peers, discovery, routing } = openDiscovery(fleetPorts, options, seed);
-    [this.peers, this.routing] = [peers, routing];
-    const ports = (this.ports = { ...metered, discovery });
-    this.reachability = this.#createReachability(transport);
+    const opened = this.#openFleet(metered, seed);
+    const { peers, discovery, transport } = opened;
+    this.transport = opened.detours;
+    this.membership = opened.membership;
+    this.peers = peers;
+    this.routing = opened.routing;
+    this.reachability = opened.reachability;
+    const ports = (this.ports = { ...metered, discovery, transport });
     const view: FleetView = {
       fleetPrefix: options.fleetPrefix,
       member: (id) => withEffectiveStatus(this.membership.remembered(id), options.id),
@@ -161,19 +159,11 @@ export class Modules {
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
     this.blobSharing = this.#createBlobSharing(dependencies);
-    this.images = new NodeImages({
-      ...ports,
-      promiseTable: this.promiseTable,
-      cohorts: () => this.groups.all(),
-      loaded: this.loadedImages,
-    });
+    this.images = this.#createImages();
     this.reporter = this.#createReporter(charterOf);
     const known = { groups, charterOf, membership: this.membership };
-    this.following = new Following(
-      { ...ports, ...known, peers, directory },
-      { self: options.id, seed: seed() },
-    );
     const recordPorts = { ...ports, ...known, peers, directory };
+    this.following = new Following(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
     // Image layers are unpacked with empty files in place of device nodes while any user has the editor role.
@@ -225,12 +215,7 @@ export class Modules {
       options,
     );
     const { deployments } = this.requests;
-    this.moving = new Moving({
-      ...parts,
-      fleet,
-      deployments,
-      change: (...args) => deployments.change(...args),
-    });
+    this.moving = new Moving({ ...parts, fleet, deployments, change: deployments.change.bind(deployments) });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watching = this.#createWatching(view);
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
@@ -253,40 +238,13 @@ export class Modules {
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
   }
 
-  #createMembership(ports: AgentPorts, seed: number): Membership {
-    const options = this.#options;
-    const meta = gossipedMeta(options, options.capacity);
-    const membership = stretchedDefaults(options.failureTimeoutFactor ?? 1);
-    return new Membership(
-      { ...ports, detours: this.transport, locate: async (id) => this.ports.discovery.locate(id) },
-      { ...options, meta, seed, membership },
-    );
-  }
-
-  #createNatTransport(ports: AgentPorts): NatTransport {
-    const outOfView = this.#options.viewSize === undefined ? undefined : "alive";
-    return new NatTransport(
-      {
-        ...ports,
-        relaysOf: (node) => this.reachability.reachable.relaysOf(node),
-        isResponding: (id) =>
-          (this.membership.record(id)?.status ?? outOfView) === "alive" && !this.membership.isCutOff(id),
-        gateways: () => this.reachability.gateways,
-        isAnyBehind: () => this.reachability.isAnyBehind,
-        received: (from) => this.reachability.received(from),
-      },
-      this.#options.id,
-    );
-  }
-
-  #createReachability(transport: NatTransport): Reachability {
-    const { peers, membership } = this;
+  #openFleet(ports: AgentPorts, seed: () => number): OpenedFleet {
     const behind = (): readonly string[] => outdatedNodeNames(fleetOf(this.fleetSnapshot()), relaysSince);
     const changed = (): void => {
       this.network?.fleetChanged();
       this.#agent.scheduleFleetChanged();
     };
-    return new Reachability({ ...this.ports, transport, peers, membership, behind, changed }, this.#options);
+    return openFleet({ ...ports, behind, changed }, this.#options, seed);
   }
 
   #createTable(
@@ -435,6 +393,11 @@ export class Modules {
     });
     namespaces.listen(() => watching.namespacesChanged());
     return watching;
+  }
+
+  #createImages(): NodeImages {
+    const { ports, promiseTable, loadedImages: loaded } = this;
+    return new NodeImages({ ...ports, promiseTable, loaded, cohorts: () => this.groups.all() });
   }
 
   #createBlobSharing(ports: AgentPorts): BlobSharing {

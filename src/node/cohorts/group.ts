@@ -40,7 +40,6 @@ import { EventHub } from "./history/event-hub.ts";
 import { commandOf, confChangeOf, persistWrites, proposalOf, stateOf } from "./raft/log-encoding.ts";
 import { MemberRole } from "./raft/member-role.ts";
 import { isPastBootstrap, survivingStateOf, type SurvivingState } from "./raft/surviving-state.ts";
-import type { LogOptions } from "../log-options.ts";
 import { GroupPeers } from "./liveness/group-peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
@@ -49,6 +48,7 @@ import { LeaseRequests } from "./leader/lease-requests.ts";
 import { Snapshots } from "./raft/snapshots.ts";
 import { WaitingRequests } from "./leader/waiting-requests.ts";
 import { Confirmations } from "./leader/confirmations.ts";
+import type { GroupOptions } from "./group-options.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
@@ -78,21 +78,6 @@ export interface GroupPorts {
    */
   readonly confirm: (group: Group) => Promise<boolean>;
   readonly policy: PlacementPolicy;
-}
-
-export interface GroupOptions {
-  readonly self: NodeId;
-  readonly seed: number;
-  /** Sequence number of this cohort member among all members that the agent has created since it started. */
-  readonly serial: number;
-  readonly charter: Charter;
-  readonly fleet: Members;
-  readonly log: LogOptions;
-  /**
-   * True if the group was bootstrapped in this process. The member may then lead without an election when the
-   * bootstrap node instructs it to.
-   */
-  readonly isBootstrapping: boolean;
 }
 
 export class Group {

@@ -1,0 +1,20 @@
+/** The settings of this node's member of one cohort. */
+import type { Members } from "../../core/cohort/messages.ts";
+import type { Charter } from "../../model/cohort/charter.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { LogOptions } from "../log-options.ts";
+
+export interface GroupOptions {
+  readonly self: NodeId;
+  readonly seed: number;
+  /** Sequence number of this cohort member among all members that the agent has created since it started. */
+  readonly serial: number;
+  readonly charter: Charter;
+  readonly fleet: Members;
+  readonly log: LogOptions;
+  /**
+   * True if the group was bootstrapped in this process. The member may then lead without an election when the
+   * bootstrap node instructs it to.
+   */
+  readonly isBootstrapping: boolean;
+}

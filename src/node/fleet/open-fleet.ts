@@ -1,0 +1,56 @@
+/** The wiring of the modules through which a node finds and reaches the other members. */
+import { stretchedDefaults } from "../../core/membership/options.ts";
+import type { AgentPorts } from "../agent-ports.ts";
+import type { AgentOptions } from "../options.ts";
+import { NatTransport } from "../peers/nat-transport.ts";
+import { RelayTransport } from "../peers/relay-transport.ts";
+import { openDiscovery } from "./discovery/open-discovery.ts";
+import { gossipedMeta } from "./membership/fleet-state.ts";
+import { Membership } from "./membership/membership.ts";
+import { Reachability, type ReachabilityPorts } from "./reachability/reachability.ts";
+
+export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
+  /** Reaches members behind NAT too. */
+  readonly transport: NatTransport;
+  /** Like `transport`, but relays around broken links. */
+  readonly detours: RelayTransport;
+  readonly membership: Membership;
+  readonly reachability: Reachability;
+}
+
+export function openFleet(
+  given: AgentPorts & Pick<ReachabilityPorts, "behind" | "changed">,
+  options: AgentOptions,
+  seed: () => number,
+): OpenedFleet {
+  const outOfView = options.viewSize === undefined ? undefined : "alive";
+  const transport: NatTransport = new NatTransport(
+    {
+      ...given,
+      relaysOf: (node) => reachability.reachable.relaysOf(node),
+      isResponding: (id) =>
+        (membership.record(id)?.status ?? outOfView) === "alive" && !membership.isCutOff(id),
+      gateways: () => reachability.gateways,
+      isAnyBehind: () => reachability.isAnyBehind,
+      received: (from) => reachability.received(from),
+    },
+    options.id,
+  );
+  const ports = { ...given, transport };
+  const detours: RelayTransport = new RelayTransport({
+    ...ports,
+    through: (id) => reachability.detourTo(id),
+  });
+  const membership: Membership = new Membership(
+    { ...ports, detours, locate: async (id) => opened.discovery.locate(id) },
+    {
+      ...options,
+      meta: gossipedMeta(options, options.capacity),
+      seed: seed(),
+      membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
+    },
+  );
+  const opened = openDiscovery({ ...ports, transport: detours, membership }, options, seed);
+  const reachability = new Reachability({ ...ports, ...opened, membership }, options);
+  return { ...opened, transport, detours, membership, reachability };
+}
