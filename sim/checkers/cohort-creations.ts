@@ -19,6 +19,8 @@ const faultFreeMs = 1_000;
  * was last seen with a leader.
  */
 const observationGapMs = 500;
+/** The check for faults compares all pairs of nodes, which is too slow to repeat after every event. */
+const faultCheckMs = 100;
 
 interface Member {
   readonly charter: Charter;
@@ -57,6 +59,7 @@ export class CohortCreations {
   readonly #leaders = new Map<GroupId, LeaderRecord>();
   readonly #knownAtCreation = new Map<GroupId, readonly GroupId[]>();
   #calmSince = 0;
+  #checkedAt = -Infinity;
   /** IDs of the nodes that were up at the last observation. */
   #up = "";
 
@@ -66,11 +69,14 @@ export class CohortCreations {
 
   observe(): void {
     const now = this.#fleet.clock.now();
-    if (!this.#isCalm()) this.#calmSince = now;
     for (const { charter, isCurrentSteward } of this.#fleet.live.flatMap(
       ({ agent }) => agent?.cohorts() ?? [],
     ))
       if (isCurrentSteward) this.#leaders.set(charter.group, { deployment: charter.deployment, at: now });
+    const hasNewCohort = this.#leaders.size > this.#knownAtCreation.size;
+    if (!hasNewCohort && now < this.#checkedAt + faultCheckMs) return;
+    this.#checkedAt = now;
+    if (!this.#isCalm()) this.#calmSince = now;
     for (const [group, { deployment }] of this.#leaders) {
       if (this.#knownAtCreation.has(group)) continue;
       const others = [...this.#leaders].filter(
