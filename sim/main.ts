@@ -7,7 +7,7 @@
  *   bun sim/main.ts --seeds 40 --regressions        adds regression seeds, determinism and coverage checks
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  *   bun sim/main.ts --replication --seeds 2000      storms on replicated volumes; also with --seed
- *   bun sim/main.ts --view-size 10 [--nodes 40]     storms on fleets with partial views; also with --seed
+ *   bun sim/main.ts --view-size 10 [--nodes 40]     fleets with partial views; also with --seed or --replication
  */
 import { parseArgs } from "node:util";
 import { Coverage } from "./checkers/coverage.ts";
@@ -38,7 +38,7 @@ const replayFlags = [
 ];
 
 async function storm(options: Pick<StormOptions, "seed" | "trace">): Promise<StormSummary> {
-  if (values.replication) return replicationStorm(options);
+  if (values.replication) return replicationStorm({ ...options, ...large });
   // Every third large fleet has watch clients. Small fleets have them in a test of their own.
   return generalStorm({ ...options, large, isWatched: large !== undefined && options.seed % 3 === 2 });
 }

@@ -16,6 +16,7 @@ import { ignoresOutages } from "../workloads/placement-fields.ts";
 export interface FleetOptions {
   readonly seed: number;
   readonly nodes: number;
+  readonly viewSize?: number;
   readonly trace?: (line: string) => void;
 }
 
@@ -34,12 +35,13 @@ export class Fleet implements AsyncDisposable {
   /** The time at which each node without an agent starts one. */
   readonly restarts = new Map<SimulatedNode, number>();
 
-  constructor({ seed, nodes, trace }: FleetOptions) {
+  constructor({ seed, nodes, viewSize, trace }: FleetOptions) {
     this.rng = createRng(seed * 7_919);
     this.world = new World({
       ignoresOutages: ignoresOutages(seed),
       seed,
       nodes,
+      viewSize,
       link: lanLink,
       runtimeFailures: this.pick([0, 0, 0.03]),
       log: this.pick([logDefaults, { entriesPerSnapshot: 8, tailEntries: 2 }]),

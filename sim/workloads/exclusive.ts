@@ -6,7 +6,8 @@ import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
-import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { lanLink, World, type SimulatedNode, type WorldOptions } from "../world/world.ts";
+import { pickVictim } from "./faults.ts";
 import { templateOf } from "./profile.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { ignoresOutages } from "./placement-fields.ts";
@@ -31,22 +32,24 @@ export interface ExclusiveStormResult {
   readonly instances: number;
 }
 
+export type FleetShape = Partial<Pick<WorldOptions, "nodes" | "viewSize" | "behindNat">>;
+
 export async function exclusiveStorm(
   seed: number,
-  behindNat?: readonly number[],
+  { nodes = 5, ...shape }: FleetShape = {},
 ): Promise<ExclusiveStormResult> {
   const rng = createRng(seed * 7_919);
-  const clockRates = Array.from({ length: 5 }, () => [0.9, 1, 1.1][rng.int(3)] ?? 1);
+  const clockRates = Array.from({ length: nodes }, () => [0.9, 1, 1.1][rng.int(3)] ?? 1);
   const options = {
     seed,
-    nodes: 5,
+    nodes,
     link: lanLink,
     runtimeFailures: 0,
     log: logDefaults,
     clockRates,
     recoverAfterMs,
     ignoresOutages: ignoresOutages(seed),
-    behindNat,
+    ...shape,
   };
   const world = new World(options);
   const checker = new ExclusiveChecker(world);
@@ -83,7 +86,7 @@ export async function exclusiveStorm(
 }
 
 export async function injectFault(world: World, rng: Rng): Promise<void> {
-  const node = defined(world.nodes[rng.int(world.nodes.length)], "a node");
+  const node = defined(pickVictim(world, rng, world.nodes), "a node");
   switch (rng.int(8)) {
     case 0:
     case 1:

@@ -25,6 +25,14 @@ const repairActions: ReadonlySet<keyof Weights> = new Set(["bringBack", "heal"])
 const offMs = 2_000;
 const hourMs = 3_600_000;
 
+/** Picks the victim of a fault. Most nodes of a large fleet are idle, so two of three faults hit a cohort. */
+export function pickVictim(world: World, rng: Rng, nodes: readonly SimulatedNode[]): SimulatedNode | undefined {
+  const hitsCohort = world.options.viewSize !== undefined && rng.int(3) > 0;
+  const members = hitsCohort ? nodes.filter(({ agent }) => (agent?.cohorts().length ?? 0) > 0) : [];
+  const candidates = members.length > 0 ? members : nodes;
+  return candidates[rng.int(Math.max(1, candidates.length))];
+}
+
 export class Faults {
   readonly #world: World;
   readonly #rng: Rng;
@@ -350,10 +358,8 @@ export class Faults {
     return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));
   }
 
-  /** Picks the victim of a fault. Most nodes of a large fleet are idle, so two of three faults hit a cohort. */
   #pickNode(nodes: readonly SimulatedNode[]): SimulatedNode | undefined {
-    if (this.#world.options.viewSize === undefined || this.#rng.int(3) === 0) return this.#pick(nodes);
-    return this.#pick(nodes.filter(({ agent }) => (agent?.cohorts().length ?? 0) > 0)) ?? this.#pick(nodes);
+    return pickVictim(this.#world, this.#rng, nodes);
   }
 
   #pick<T>(items: readonly T[]): T | undefined {

@@ -10,7 +10,7 @@ import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
-import { injectFault } from "./exclusive.ts";
+import { injectFault, type FleetShape } from "./exclusive.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { ignoresOutages } from "./placement-fields.ts";
 
@@ -27,9 +27,9 @@ interface Scenario {
  * Runs one fault-injection simulation against a store, which the first request creates. `slowest` is the rate
  * of the slowest clock.
  */
-export async function storeStorm(seed: number, slowest = 0.9, behindNat?: readonly number[]) {
+export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape = {}) {
   const rng = createRng(seed * 7_919);
-  const nodes = seed % 2 === 0 ? 3 : 5;
+  const nodes = shape.nodes ?? (seed % 2 === 0 ? 3 : 5);
   const clockRates = Array.from({ length: nodes }, () => [slowest, 1, 1.1][rng.int(3)] ?? 1);
   const log = logDefaults;
   const world = new World({
@@ -41,7 +41,7 @@ export async function storeStorm(seed: number, slowest = 0.9, behindNat?: readon
     log,
     clockRates,
     recoverAfterMs: 5_000,
-    behindNat,
+    ...shape,
   });
   const scenario: Scenario = { world, rng, checker: new StoreChecker(), isOver: false };
   const { checker } = scenario;
