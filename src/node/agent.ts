@@ -31,6 +31,9 @@ import type { InstanceReport } from "../model/cohort/promise.ts";
 const seedsMax = 16;
 const responseFlushMs = 100;
 
+/** Membership events that can wait are batched for this long, because each delivery reads the whole view. */
+const fleetBatchMs = 100;
+
 export class Agent implements NodeApi {
   readonly deployments: Requests["deployments"];
   readonly fleet: Requests["fleet"];
@@ -56,6 +59,7 @@ export class Agent implements NodeApi {
   readonly #ports: AgentPorts;
   readonly #options: AgentOptions;
   #isFleetDirty = false;
+  readonly #fleetEvents: MembershipEvent[] = [];
   #isClosed = false;
   readonly #stopped = Promise.withResolvers<void>();
 
@@ -306,7 +310,18 @@ export class Agent implements NodeApi {
       event.kind === "self-left"
     )
       return;
-    this.#modules.network?.fleetEvent(event);
+    const { membership, directory } = this.#modules;
+    const { clock } = this.#ports;
+    this.#fleetEvents.push(event);
+    if (!membership.canWait(event)) return this.#deliverFleetEvents();
+    // Lookups already respond from the new leaf set, so the directory must not lag behind.
+    if (event.kind !== "member-updated") directory.leafSetChanged(membership.leafSet());
+    if (this.#fleetEvents.length === 1) clock.at(clock.now() + fleetBatchMs, () => this.#deliverFleetEvents());
+  }
+
+  #deliverFleetEvents(): void {
+    if (this.#isClosed || this.#fleetEvents.length === 0) return;
+    for (const event of this.#fleetEvents.splice(0)) this.#modules.network?.fleetEvent(event);
     this.#scheduleFleetChanged();
   }
 

@@ -158,6 +158,7 @@ export class MemoryNetwork {
   link: LinkConditions;
   readonly #hosts = new Map<NodeId, Host>();
   readonly #byAddress = new Map<Address, Host>();
+  #lastBreakAt = -Infinity;
 
   constructor(ports: MemoryNetworkPorts, options: { readonly link: LinkConditions }) {
     this.ports = ports;
@@ -307,6 +308,9 @@ export class MemoryNetwork {
 
   #breakStreamsLater(): void {
     const { clock } = this.ports;
+    // A partition cuts thousands of links at one instant.
+    if (this.#lastBreakAt === clock.now()) return;
+    this.#lastBreakAt = clock.now();
     clock.at(clock.now() + streamBreakMs, () => {
       for (const host of this.#hosts.values()) host.transport?.breakDeadStreams();
     });

@@ -28,6 +28,7 @@ interface Entry {
   /** Insertion order. Among updates with equal transmit counts, the newest goes first. */
   readonly order: number;
   readonly isUrgent: boolean;
+  readonly transmitsMax: number;
   transmits: number;
 }
 
@@ -57,7 +58,7 @@ export class BroadcastQueue {
     return this.#entries.size;
   }
 
-  push(update: Update): void {
+  push(update: Update, transmitsMax = Infinity): void {
     const id = subjectOf(update);
     if (!this.#accepts(update)) return this.drop(id);
     const isUrgent = update.kind !== "alive" || this.#entries.get(id)?.isUrgent === true;
@@ -68,7 +69,7 @@ export class BroadcastQueue {
     }
     this.#order += 1;
     const bytes = updateBytes(update);
-    this.#entries.set(id, { id, update, bytes, order: this.#order, isUrgent, transmits: 0 });
+    this.#entries.set(id, { id, update, bytes, order: this.#order, isUrgent, transmitsMax, transmits: 0 });
   }
 
   /** Removes the queued update about a member. */
@@ -89,7 +90,7 @@ export class BroadcastQueue {
       left -= entry.bytes;
       taken.push(entry.update);
       entry.transmits += 1;
-      if (entry.transmits >= limit) this.#entries.delete(entry.id);
+      if (entry.transmits >= Math.min(limit, entry.transmitsMax)) this.#entries.delete(entry.id);
     }
     return taken;
   }

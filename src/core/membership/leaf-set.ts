@@ -67,11 +67,11 @@ export class LeafSet {
     const records = candidates.map(({ record }) => view.get(record.id)?.record ?? record);
     const alive = records.filter(({ status }) => status === "alive").map(({ id }) => id);
     const arc = this.#arcOf(this.#clockwise([...this.#alive, ...alive]));
-    let room = 3 * this.#size - this.#gone().length;
+    const gone = records.filter((record) => !isPresent({ record }) && isOnArc(record.id, arc));
+    const tooFar = new Set(this.#farther([...this.#gone(), ...gone.map(({ id }) => id)]));
     for (const { record, evidence, goneForMs } of candidates) {
-      if (!isOnArc(record.id, arc)) continue;
+      if (!isOnArc(record.id, arc) || tooFar.has(record.id)) continue;
       const known = view.get(record.id);
-      if (!isPresent(known ?? { record }) && room-- <= 0) continue;
       if (known !== undefined) this.#setRemote(known, false);
       else if (isPresent({ record })) roster.admit(record, false, now);
       else roster.remember(record, evidence, now - goneForMs, now);
@@ -116,8 +116,8 @@ export class LeafSet {
     const arc = this.#arcOf(all);
     for (const member of members) if (!isOnArc(member.record.id, arc)) this.#drop(member);
     // The nearest dead are witnesses for the directory. The newest stay so that old state cannot revive them.
-    const farther = this.#clockwise(this.#gone()).slice(this.#size, -this.#size);
-    const newestFirst = farther.flatMap((id) => view.get(id) ?? []).sort((a, b) => b.changedAt - a.changedAt);
+    const farther = this.#farther(this.#gone()).flatMap((id) => view.get(id) ?? []);
+    const newestFirst = farther.sort((a, b) => b.changedAt - a.changedAt);
     for (const member of newestFirst.slice(this.#size)) this.#drop(member);
     this.#statusVersion = view.statusVersion;
     const alive = all.filter((id) => isOnArc(id, arc));
@@ -125,7 +125,7 @@ export class LeafSet {
     this.#alive = alive;
     this.#awaited = this.#partners().map(({ id }) => id);
     this.#rounds = 0;
-    this.deadline = this.#lastRoundAt + this.#options.gossipIntervalMs;
+    this.deadline = this.#lastRoundAt + this.#options.gossipIntervalMs * (this.hasConverged ? 3 : 1);
   }
 
   /** Requests state from the partners. A second round always follows, as they may be repairing too. */
@@ -172,6 +172,11 @@ export class LeafSet {
 
   #gone(): NodeId[] {
     return this.#parts.view.neighbours().flatMap((member) => (isPresent(member) ? [] : member.record.id));
+  }
+
+  /** Returns the IDs without the nearest `viewSize` of each side. */
+  #farther(ids: readonly NodeId[]): NodeId[] {
+    return this.#clockwise(ids).slice(this.#size, -this.#size);
   }
 
   #clockwise(ids: readonly NodeId[]): NodeId[] {

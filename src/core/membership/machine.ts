@@ -142,6 +142,11 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     return this.#partial?.leafSet.covers(id) ?? true;
   }
 
+  /** Returns whether a partial view has no subscription to or from a member. */
+  isUnsubscribed(id: NodeId): boolean {
+    return this.#partial?.subscriptions.has(id) === false;
+  }
+
   /** Returns whether a subscribed ID still awaits a completed lookup. */
   isPending(id: NodeId): boolean {
     if (this.member(id) !== undefined || this.#roster.isBanned(id)) return false;

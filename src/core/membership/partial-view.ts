@@ -22,7 +22,7 @@ export class PartialView {
     this.#parts = parts;
     this.subscriptions = new Subscriptions(parts, options);
     this.leafSet = new LeafSet(parts, options, (id) => this.subscriptions.has(id));
-    this.#reports = new StatusReports(parts, this.subscriptions);
+    this.#reports = new StatusReports(parts);
   }
 
   /** Returns whether to gossip an update. Another node's state may be old, and could revive the dead. */

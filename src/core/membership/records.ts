@@ -15,11 +15,18 @@ export function digestOf({ id, incarnation, status, meta }: MemberRecord): numbe
 
 /** True when nothing but status and incarnation differs. Meta is compared field by field, in any order. */
 export function isSameContent(a: MemberRecord, b: MemberRecord): boolean {
-  const content = ({ name, addresses, meta }: MemberRecord): string => {
-    const fields = Object.entries(meta).sort(([left], [right]) => (left < right ? -1 : 1));
-    return JSON.stringify([name, addresses, fields]);
-  };
-  return content(a) === content(b);
+  return Bun.deepEquals([a.name, a.addresses, a.meta], [b.name, b.addresses, b.meta]);
+}
+
+/**
+ * Returns how often a node with a partial view gossips a neighbour's new record. The neighbour has sent the
+ * record to its whole leaf set, so gossip only repairs losses. A lost change of load can wait.
+ */
+export function transmitsOf(before: MemberRecord, after: MemberRecord): number {
+  if (before.status !== "alive") return Infinity;
+  const load = { freeCpuMillis: 0, freeMemoryBytes: 0, promises: 0 };
+  const withoutLoad = (record: MemberRecord): MemberRecord => ({ ...record, meta: { ...record.meta, ...load } });
+  return isSameContent(withoutLoad(before), withoutLoad(after)) ? 0 : 3;
 }
 
 export function asAlive(record: MemberRecord): MemberRecord {

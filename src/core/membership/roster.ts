@@ -20,7 +20,7 @@ import type { FullState, Outbox, Sender, SuspicionReason, Update } from "./proto
 import type { RoundTrips } from "./round-trips.ts";
 import { reasonOf, Suspicion } from "./suspicion.ts";
 import { suspicionTimeoutMs, type SuspicionBounds } from "./timing.ts";
-import { asAlive, isSameContent } from "./records.ts";
+import { asAlive, isSameContent, transmitsOf } from "./records.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
 export interface RosterParts {
@@ -319,7 +319,8 @@ export class Roster {
       known.changedAt = now;
       this.#hasTurnover = true;
     }
-    queue.push({ kind: "alive", record: known.record });
+    const transmits = this.#options.viewSize === undefined ? Infinity : transmitsOf(before, record);
+    if (transmits > 0) queue.push({ kind: "alive", record: known.record }, transmits);
     const hasReturned = before.status === "dead" || before.status === "left";
     if (suspicion !== undefined) {
       outbox.event({ kind: "member-refuted", member: known.record, suspectedForMs: now - suspicion.since });

@@ -1,14 +1,14 @@
 /**
  * A dead node cannot notify its subscribers. Each node therefore copies its subscriber list to the members
- * nearest to it, which report each change of its status, and each restart.
+ * nearest to it, which report each change of its status, and each restart. Neighbours need no report.
  */
-import type { MemberRecord } from "../../model/fleet/member.ts";
+import { subscribersMax, type MemberRecord } from "../../model/fleet/member.ts";
 import { nearestOnRing } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { ProberParts } from "./prober.ts";
 import type { Sender } from "./protocol.ts";
-import type { Subscriptions } from "./subscriptions.ts";
+import { senderOf } from "./subscriptions.ts";
 import { hashOf } from "./records.ts";
 
 const REPORTERS = 5;
@@ -25,15 +25,13 @@ interface HeldList {
 
 export class StatusReports {
   readonly #parts: ProberParts;
-  readonly #subscriptions: Subscriptions;
   readonly #held = new Map<NodeId, HeldList>();
   #version = 0;
   #sent = { hash: 0, length: 0, at: -Infinity };
   deadline: Instant = Infinity;
 
-  constructor(parts: ProberParts, subscriptions: Subscriptions) {
+  constructor(parts: ProberParts) {
     this.#parts = parts;
-    this.#subscriptions = subscriptions;
   }
 
   onList(from: NodeId, subscribers: readonly Sender[], now: Instant): void {
@@ -43,7 +41,7 @@ export class StatusReports {
   }
 
   tick(now: Instant): void {
-    const version = this.#parts.view.statusVersion + this.#subscriptions.version;
+    const version = this.#parts.view.statusVersion;
     if (version !== this.#version) {
       this.#version = version;
       for (const list of this.#held.values()) this.#report(list, now);
@@ -67,7 +65,8 @@ export class StatusReports {
 
   #copyList(now: Instant): void {
     const { view, roster, mailer } = this.#parts;
-    const subscribers = this.#subscriptions.peers();
+    const remote = [...view.all()].filter(({ isRemote }) => isRemote);
+    const subscribers = remote.slice(0, subscribersMax).map(senderOf);
     this.deadline = Infinity;
     if (subscribers.length === 0 && this.#sent.length === 0) return;
     const alive = view.neighbours().flatMap(({ record }) => (record.status === "alive" ? record.id : []));

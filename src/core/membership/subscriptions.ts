@@ -40,14 +40,13 @@ export class Subscriptions {
   readonly #options: MembershipOptions;
   readonly #all = new Map<NodeId, Subscription>();
   #wanted: ReadonlySet<NodeId> = new Set();
-  #pushed: MemberRecord | undefined;
+  #pushed: MemberRecord;
   deadline: Instant = Infinity;
-  /** Rises when a subscription begins or ends. */
-  version = 0;
 
   constructor(parts: ProberParts, options: MembershipOptions) {
     this.#parts = parts;
     this.#options = options;
+    this.#pushed = parts.roster.self;
   }
 
   has(id: NodeId): boolean {
@@ -56,11 +55,6 @@ export class Subscriptions {
 
   isResolved(id: NodeId): boolean {
     return this.#all.get(id)?.isResolved === true;
-  }
-
-  peers(): Sender[] {
-    const members = [...this.#all.keys()].flatMap((id) => this.#parts.view.get(id) ?? []);
-    return members.slice(0, subscribersMax).map(senderOf);
   }
 
   /** Replaces the IDs that this node wants. */
@@ -139,12 +133,17 @@ export class Subscriptions {
     else mailer.sendWithSelf(address, id, { kind: "subscription", ...state });
   }
 
+  /** Renews the subscriptions that are due, and pushes a change of this node's record to the whole view. */
   tick(now: Instant): void {
-    const { self } = this.#parts.roster;
+    const { view, roster, mailer } = this.#parts;
+    const { self } = roster;
     const hasChanged = this.#pushed !== self;
     if (now < this.deadline && !hasChanged) return;
     this.#pushed = self;
     this.deadline = Infinity;
+    if (hasChanged)
+      for (const { id, address } of view.neighbours().filter(isPresent).map(senderOf))
+        if (!this.has(id)) mailer.sendWithSelf(address, id, { kind: "gossip" });
     for (const [id, subscription] of this.#all) {
       if (hasChanged || now >= subscription.dueAt) this.#renew(id, subscription, now);
       else this.#schedule(subscription, subscription.dueAt);
@@ -184,13 +183,11 @@ export class Subscriptions {
     const times = { expiresAt: -Infinity, dueAt: Infinity, lookupAt: -Infinity };
     const subscription = { ...times, attempts: 0, digest: 0, lookups: 0, isResolved: false };
     this.#all.set(id, subscription);
-    this.version += 1;
     return subscription;
   }
 
   #close(id: NodeId): void {
     this.#all.delete(id);
-    this.version += 1;
     const member = this.#parts.view.get(id);
     if (member?.isRemote === true) this.#parts.roster.remove(member, "member-out-of-view");
   }
@@ -214,6 +211,6 @@ function needsPing(member: Member | undefined): boolean {
   );
 }
 
-function senderOf({ record }: Member): Sender {
+export function senderOf({ record }: Member): Sender {
   return { id: record.id, address: record.addresses[0] ?? "" };
 }

@@ -20,8 +20,8 @@ export interface FleetUpdatesPorts {
 export class FleetUpdates {
   readonly #ports: FleetUpdatesPorts;
   #cancel: (() => void) | undefined;
-  /** The membership that was last delivered to all cohorts, serialized without load. */
-  #delivered = "";
+  /** The membership that was last delivered to all cohorts. */
+  #delivered: Members | undefined;
 
   constructor(ports: FleetUpdatesPorts) {
     this.#ports = ports;
@@ -29,16 +29,17 @@ export class FleetUpdates {
 
   /** Returns true if only node load has changed since the last delivery. */
   isLoadOnly(fleet: Members): boolean {
-    return serializeWithoutLoad(fleet) === this.#delivered;
+    return this.#delivered !== undefined && isSameExceptLoad(fleet, this.#delivered);
   }
 
   changed(fleet: Members): void {
-    this.#delivered = serializeWithoutLoad(fleet);
+    this.#delivered = fleet;
     for (const group of this.#ports.groups()) group.fleetChanged(fleet);
   }
 
   loadChanged(fleet: Members): void {
     const { clock, groups } = this.#ports;
+    this.#delivered = fleet;
     for (const group of groups()) group.capacityChanged(fleet);
     if (!isUnbalanced(fleet)) return this.close();
     this.#cancel ??= clock.at(clock.now() + imbalanceIntervalMs, () => {
@@ -59,8 +60,8 @@ function isUnbalanced({ alive }: Members): boolean {
   return Math.max(...counts) - Math.min(...counts) >= imbalanceMin || alive.some(isNearlyFull);
 }
 
-/** Serializes the members without their load fields. */
-function serializeWithoutLoad(members: Members): string {
-  const isLoadOnly = (key: string): boolean => key === "free" || key === "promises";
-  return JSON.stringify(members, (key, value: unknown) => (isLoadOnly(key) ? undefined : value));
+function isSameExceptLoad({ alive: a, ...restOfA }: Members, { alive: b, ...restOfB }: Members): boolean {
+  const load = { free: undefined, promises: undefined };
+  if (a.length !== b.length || !Bun.deepEquals(restOfA, restOfB)) return false;
+  return a.every((one, at) => one === b[at] || Bun.deepEquals({ ...one, ...load }, { ...b[at], ...load }));
 }

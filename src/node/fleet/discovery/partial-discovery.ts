@@ -73,7 +73,7 @@ export class PartialDiscovery implements Discovery {
   }
 
   subscribe(owner: string, ids: Iterable<NodeId>): void {
-    this.#ports.membership.subscribe(owner, ids);
+    this.#ports.membership.subscribed.set(owner, new Set(ids));
   }
 
   /** Scans the range in growing windows until the page is full, so that a page does not involve all nodes. */

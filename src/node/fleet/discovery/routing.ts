@@ -23,9 +23,11 @@ import { MachineLane } from "../../turn/machine-lane.ts";
 import { PersistedRecord } from "../../turn/persisted-record.ts";
 import { Turn, type TurnPorts } from "../../turn/turn.ts";
 import { datagramChannel, type Membership } from "../membership/membership.ts";
+import { memoize } from "../membership/memoize.ts";
 
 /** Ten times the probe interval of membership. */
 export const pingIntervalMs = 3_000;
+const leewayCacheMs = 100;
 const lookupsMax = 4_096;
 const failedResult: QueryResult = { ...emptyResult, missed: 1 };
 
@@ -63,7 +65,7 @@ export class Routing {
       self: () => ({ id, addresses: membership.record(id)?.addresses ?? [] }),
       leafSet: () => membership.leafSet(),
       isSettled: () => membership.isSettled,
-      leewayMs: () => membership.leewayMs(),
+      leewayMs: memoize(() => [Math.floor(clock.now() / leewayCacheMs)], () => membership.leewayMs()),
     };
     this.machine = new RoutingMachine(view, { viewSize, pingIntervalMs, rng: createRng(seed) });
     this.#saved = new PersistedRecord<Saved>(ports, {

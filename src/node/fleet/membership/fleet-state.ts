@@ -32,6 +32,9 @@ export function withEffectiveStatus<Found extends MemberRecord | undefined>(
   return condition === "stalled" ? { ...member, status: "suspect" } : member;
 }
 
+/** The converted record of each alive member, because a change leaves nearly all records as they are. */
+const candidates = new WeakMap<MemberRecord, Candidate | undefined>();
+
 export interface OwnState {
   readonly self: NodeId;
   readonly condition: MemberCondition | undefined;
@@ -54,7 +57,13 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
   const alive: Candidate[] = [];
   const suspect: NamedNode[] = [...(own.pending ?? [])];
   const dead: NamedNode[] = [];
-  for (const { id, name, status, meta } of members.map((member) => withEffectiveStatus(member, own.self))) {
+  for (const member of members) {
+    const cached = member.id === own.self ? undefined : candidates.get(member);
+    if (cached !== undefined) {
+      alive.push(cached);
+      continue;
+    }
+    const { id, name, status, meta } = withEffectiveStatus(member, own.self);
     const zone = meta.zone === undefined ? {} : { zone: meta.zone };
     const [, protocol] = meta.protocolVersions;
     // Omit the protocol version of a node whose release is too old for this fleet. That version would
@@ -83,6 +92,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
         ...node,
         ...(status === "left" ? { hasLeft: true } : lastSeenField(own.lastSeenMs?.(id))),
       });
+    if (status === "alive" && id !== own.self) candidates.set(member, alive.at(-1));
   }
   const known = new Set(members.map(({ id }) => id));
   for (const { id, name } of own.forgotten) if (!known.has(id)) dead.push({ id, name, hasLeft: true });

@@ -1,6 +1,7 @@
 /** The member lists that other modules read. Each is built on demand, and reused until membership changes. */
 import type { MembershipMachine } from "../../../core/membership/machine.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
+import { byId } from "../../../model/fleet/ring.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { memoize } from "./memoize.ts";
 import type { Outdated } from "./outdated.ts";
@@ -15,41 +16,25 @@ export interface MemberListsPorts {
   readonly rememberedStatus: () => "suspect" | "dead" | undefined;
 }
 
-export interface MemberList {
-  readonly all: readonly MemberRecord[];
-  readonly byId: ReadonlyMap<NodeId, MemberRecord>;
-}
+type List = () => readonly MemberRecord[];
+export type MemberLists = Readonly<Record<"members" | "known" | "leafSet", List>>;
 
-export type MemberLists = Readonly<Record<"members" | "known" | "leafSet", () => MemberList>>;
-
-export function memberLists({
-  machine,
-  outdated,
-  remembered,
-  rememberedStatus,
-}: MemberListsPorts): MemberLists {
-  const list = (build: () => readonly MemberRecord[]): (() => MemberList) =>
-    memoize(
-      () => [machine.version, machine.self, remembered.size, rememberedStatus()],
-      () => {
-        const all = build();
-        return { all, byId: new Map(all.map((member) => [member.id, member])) };
-      },
-    );
+export function memberLists(ports: MemberListsPorts): MemberLists {
+  const { machine, outdated, remembered, rememberedStatus } = ports;
+  const list = (build: List): List =>
+    memoize(() => [machine.version, machine.self, remembered.size, rememberedStatus()], build);
   const cachedOnly = (status: "suspect" | "dead" | undefined): MemberRecord[] =>
     [...remembered.values()]
       .filter(({ id }) => machine.member(id) === undefined && (machine.covers(id) || machine.isPending(id)))
       .flatMap((member) => (status === undefined ? [] : { ...member, status }));
-  return {
-    members: list(() => withUniqueNames(outdated.allCounted(machine.members()))),
-    known: list(() =>
-      withUniqueNames([...outdated.allCounted(machine.members()), ...cachedOnly(rememberedStatus())]),
-    ),
-    leafSet: list(() =>
-      [
-        ...machine.leafSet(),
-        ...cachedOnly(rememberedStatus() && "dead").filter(({ id }) => machine.covers(id)),
-      ].sort((a, b) => (a.id < b.id ? -1 : 1)),
-    ),
-  };
+  const gossiped = list(() => outdated.allCounted(machine.members()));
+  const members = list(() => withUniqueNames(gossiped()));
+  const known = list(() =>
+    remembered.size === 0 ? members() : withUniqueNames([...gossiped(), ...cachedOnly(rememberedStatus())]),
+  );
+  const leafSet = list(() => {
+    const cached = cachedOnly(rememberedStatus() && "dead").filter(({ id }) => machine.covers(id));
+    return [...machine.leafSet(), ...cached].sort(byId);
+  });
+  return { members, known, leafSet };
 }

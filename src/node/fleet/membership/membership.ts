@@ -269,12 +269,12 @@ export class Membership {
    * since. After a fleet-wide power failure, only the cache shows which machines did not come back.
    */
   allKnownMembers(): readonly MemberRecord[] {
-    return this.#lists.known().all;
+    return this.#lists.known();
   }
 
   /** Returns this node and its neighbours of any status, sorted by ID. Those only in the cache count as dead. */
   leafSet(): readonly MemberRecord[] {
-    return this.#lists.leafSet().all;
+    return this.#lists.leafSet();
   }
 
   /** Offers members to the leaf set: the result of a lookup of this node's own ID. */
@@ -287,9 +287,9 @@ export class Membership {
     if (this.#isPartial) this.#lane.feed({ kind: "call-failed", id });
   }
 
-  /** Keeps these members in the view, and replaces the earlier subscriptions of `owner`. */
-  subscribe(owner: string, ids: Iterable<NodeId>): void {
-    this.subscribed.set(owner, new Set(ids));
+  /** Returns whether an event concerns only a member of a partial view that this node does not work with. */
+  canWait(event: MembershipEvent): boolean {
+    return "member" in event && this.isSettled && this.#machine.isUnsubscribed(event.member.id);
   }
 
   #rememberedStatus(): "suspect" | "dead" | undefined {
@@ -309,7 +309,7 @@ export class Membership {
 
   /** Returns one member from `allKnownMembers`. */
   remembered(id: NodeId): MemberRecord | undefined {
-    return this.#lists.known().byId.get(id);
+    return this.#lists.known().find((member) => member.id === id);
   }
 
   /** Excludes these nodes from membership permanently, even if gossip or the member cache lists them. */
@@ -345,11 +345,11 @@ export class Membership {
 
   /** Returns all known members, including this node. */
   members(): readonly MemberRecord[] {
-    return this.#lists.members().all;
+    return this.#lists.members();
   }
 
   member(id: NodeId): MemberRecord | undefined {
-    return this.#lists.members().byId.get(id);
+    return this.#lists.members().find((member) => member.id === id);
   }
 
   /**
@@ -476,7 +476,8 @@ export class Membership {
       this.#hasMet = true;
       this.#refusal = undefined;
       const theirs = this.outdated.state(decodeAs(fullStateSchema, response));
-      if (this.#isPartial) this.former.found(to);
+      // Each later join calls all seeds again, and a restored fleet joins at each of its former addresses.
+      if (this.#isPartial && this.#seeds.delete(to)) this.former.found(to);
       this.#lane.feed({ kind: "push-pull-response", state: theirs });
     } catch (error) {
       // The address may have been reassigned to another machine, so the next attempt looks up the node ID

@@ -17,7 +17,6 @@ export interface SubscribedIdsPorts {
 export class SubscribedIds {
   readonly #ports: SubscribedIdsPorts;
   readonly #byOwner = new Map<string, ReadonlySet<NodeId>>();
-  readonly #locating = new Set<NodeId>();
   /** Replaced on each change. */
   all: ReadonlySet<NodeId> = new Set();
 
@@ -42,9 +41,8 @@ export class SubscribedIds {
 
   async locate(id: NodeId): Promise<void> {
     const { locate, remembered, rememberedStatus, feed } = this.#ports;
-    if (locate === undefined || this.#locating.has(id)) return;
-    this.#locating.add(id);
-    const result = await locate(id).finally(() => this.#locating.delete(id));
+    if (locate === undefined) return;
+    const result = await locate(id);
     const found = result.kind === "found" ? result.member : undefined;
     const cached = remembered.get(id);
     // After a fleet-wide power failure, a cached member gets time to boot.

@@ -7,8 +7,8 @@ import type { MemberRecord } from "../../../model/fleet/member.ts";
  * with the name get their short ID as a suffix.
  */
 export function withUniqueNames(members: readonly MemberRecord[]): readonly MemberRecord[] {
+  if (new Set(members.map(({ name }) => name)).size === members.length) return members;
   const sharers = Map.groupBy(members, ({ name }) => name);
-  if (sharers.size === members.length) return members;
   return members.map((member) => {
     const all = sharers.get(member.name) ?? [];
     const living = all.filter(({ status }) => status === "alive" || status === "suspect");
