@@ -24,7 +24,6 @@ import { emptyResult } from "../../src/core/routing/results.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { MemberMeta, MemberRecord } from "../../src/model/fleet/member.ts";
 import { byId, wholeRing } from "../../src/model/fleet/ring.ts";
-import { pingIntervalMs } from "../../src/node/fleet/discovery/routing.ts";
 import { encode } from "../../src/wire/encoding/codec.ts";
 import { encodeMembership } from "../../src/wire/membership/datagram.ts";
 import { encodeRouting } from "../../src/wire/membership/routing.ts";
@@ -79,7 +78,7 @@ export class CoreNode {
       // All simulated links are short.
       leewayMs: () => 0,
     };
-    this.routing = new RoutingMachine(view, { viewSize, pingIntervalMs, rng });
+    this.routing = new RoutingMachine(view, viewSize, rng);
   }
 }
 

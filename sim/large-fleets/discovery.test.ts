@@ -109,6 +109,15 @@ describe.each([
     await world.run(1_000);
     expect((await settled(discovery().list())).rows).toHaveLength(nodes);
   });
+
+  test("a query that overloaded nodes drop is incomplete and not refused, because a part of it ran", async () => {
+    await world.run(1_000);
+    const senders = world.live.flatMap((node) => [node, node]);
+    const results = await settled(Promise.all(senders.map((node) => discovery(node).query(nameMethod, 0))));
+    const incomplete = results.filter(({ responded }) => responded < world.live.length);
+    expect(incomplete).not.toEqual([]);
+    for (const { coverage } of incomplete) expect(coverage).toBeLessThan(1);
+  });
 });
 
 describe("calls and lists reach members outside the view", () => {

@@ -1,6 +1,7 @@
 /** The routing core together with the membership core, under faults. */
 import { describe, expect, test } from "bun:test";
 import { shuffled } from "../../src/core/rng.ts";
+import { defined } from "../../src/model/assert.ts";
 import { isLong, seeds } from "../../test/rounds.ts";
 import { CoreFleet, usualMeta, type CoreNode, type LookedUp } from "./core-fleet.ts";
 
@@ -22,14 +23,25 @@ function locateAll(fleet: CoreFleet): LookedUp[] {
   return results;
 }
 
+/** Sends a node a census of 2,000 members. */
+function announceLargeFleet(fleet: CoreFleet, node: CoreNode): void {
+  const census = defined(node.routing.census.last, "a census");
+  const task = { kind: "census", last: { ...census, counts: { ...census.counts, alive: 2_000 } } } as const;
+  const range = { first: node.id, last: node.id };
+  fleet.feedRouting(node, { kind: "query", ticket: -1, task, range, limit: 0, timeoutMs: 0 });
+}
+
 const notFound = (results: readonly LookedUp[]) =>
   results.filter(({ found }) => found?.members?.length !== 1);
 
-function expectWhole(fleet: CoreFleet): void {
+function expectWhole(fleet: CoreFleet, isComplete = true): void {
   expect(notFound(locateAll(fleet))).toEqual([]);
   const live = idsOf(fleet.live);
   const { rows, missed } = fleet.list(fleet.live[0] ?? fleet.node());
-  expect({ ids: idsOf(rows).filter((id) => live.includes(id)), missed }).toEqual({ ids: live, missed: 0 });
+  expect({ ids: idsOf(rows).filter((id) => live.includes(id)), isComplete: missed === 0 }).toEqual({
+    ids: live,
+    isComplete,
+  });
 }
 
 describe.each(seeds(1, 10))("seed %d", (seed) => {
@@ -71,7 +83,8 @@ describe.each(seeds(1, 10))("seed %d", (seed) => {
       fleet.run(100);
     }
     expect(results.filter(({ found }) => found?.members?.length === 0)).toEqual([]);
-    expectWhole(fleet);
+    // No live node knows the two members in the middle of the gap.
+    expectWhole(fleet, false);
   });
 
   test("two rings merge once a routing entry connects them", () => {
@@ -94,12 +107,23 @@ describe.each(seeds(1, 10))("seed %d", (seed) => {
     expectWhole(fleet);
   });
 
+  test("the small side of a lasting partition does not claim a complete list", () => {
+    const fleet = preloaded(50, 10, seed);
+    for (const index of [0, 3, 7, 10]) fleet.node(index).side = 1;
+    fleet.run(30_000);
+    expect(fleet.list(fleet.node(3)).missed).toBeGreaterThan(0.3);
+    expect(fleet.list(fleet.node(4))).toMatchObject({ rows: { length: 50 }, missed: 0 });
+    for (const node of fleet.nodes) node.side = 0;
+    fleet.run(8_000);
+    expectWhole(fleet);
+  });
+
   test("a cut-off rack stays isolated after its own census and a restart, until the cut heals", () => {
     const fleet = preloaded(150, 48, seed);
     const isIsolated = ({ routing }: CoreNode) => routing.isolation.isIsolated;
     const rack = [10, 11, 12].map((index) => fleet.node(index));
     // To save time, the rack is told that the fleet is large, and the other nodes are paused during the cut.
-    for (const node of rack) node.routing.isolation.counted(2_000);
+    for (const node of rack) announceLargeFleet(fleet, node);
     const rest = fleet.nodes.filter((node) => !rack.includes(node));
     for (const node of rest) node.isUp = false;
     expect(fleet.until(() => rack.every(isIsolated), 5_000)).toBe(true);
@@ -120,6 +144,18 @@ test("a restarted node that has not found its fleet fails a lookup instead of re
   fleet.lookUp(node, { key: fleet.node(10).id, count: 1, goal: "member" }, (one) => results.push(one));
   expect(fleet.list(node).missed).toBeCloseTo(1);
   expect(results).toMatchObject([{ found: undefined }]);
+});
+
+test("a node renews its landmarks after most of a large fleet is lost, so later losses do not add up", () => {
+  const fleet = preloaded(150, 48, 1);
+  const { isolation } = fleet.node(0).routing;
+  announceLargeFleet(fleet, fleet.node(0));
+  const before = isolation.landmarks;
+  const lost = idsOf(before.filter((_, index) => index % 4 > 0));
+  for (const node of fleet.nodes) node.isUp = !lost.includes(node.id);
+  isolation.check();
+  fleet.feedRouting(fleet.node(0), { kind: "timeout" });
+  expect(fleet.until(() => isolation.landmarks !== before, 1_000)).toBe(true);
 });
 
 test("a version is in use after two complete censuses, and a restart does not lower it", () => {

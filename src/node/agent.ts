@@ -316,7 +316,8 @@ export class Agent implements NodeApi {
     if (!membership.canWait(event)) return this.#deliverFleetEvents();
     // Lookups already respond from the new leaf set, so the directory must not lag behind.
     if (event.kind !== "member-updated") directory.leafSetChanged(membership.leafSet());
-    if (this.#fleetEvents.length === 1) clock.at(clock.now() + fleetBatchMs, () => this.#deliverFleetEvents());
+    if (this.#fleetEvents.length === 1)
+      clock.at(clock.now() + fleetBatchMs, () => this.#deliverFleetEvents());
   }
 
   #deliverFleetEvents(): void {

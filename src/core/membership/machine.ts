@@ -10,6 +10,7 @@
 import { unreachable } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
+import { byId } from "../../model/fleet/ring.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import { Awareness } from "./awareness.ts";
@@ -119,12 +120,12 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   /** Returns all known members sorted by ID, including this node and members that are dead or have left. */
   members(): MemberRecord[] {
     const others = Array.from(this.#view.all(), ({ record }) => record);
-    return [this.self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1));
+    return [this.self, ...others].sort(byId);
   }
 
   /** Returns `members` without those that only a subscription keeps. */
   leafSet(): MemberRecord[] {
-    return this.members().filter(({ id }) => id === this.self.id || this.#view.isNeighbour(id));
+    return [this.self, ...this.#view.neighbours().map(({ record }) => record)].sort(byId);
   }
 
   /** Rises with each change of `members` or `leafSet`, apart from changes of `self`. */

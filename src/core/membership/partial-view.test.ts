@@ -2,7 +2,9 @@
 import { describe, expect, test } from "bun:test";
 import { seeds } from "../../../test/rounds.ts";
 import { defined } from "../../model/assert.ts";
+import { subscribersMax } from "../../model/fleet/member.ts";
 import { shuffled } from "../rng.ts";
+import { digestOf } from "./records.ts";
 import { lan, SimulatedFleet, type SimulatedNode } from "./testing/simulated-fleet.ts";
 
 class Ring extends SimulatedFleet {
@@ -162,6 +164,43 @@ test.each([10, 48])(
     expect(times[times.length >> 1]).toBeLessThan(2_000);
   },
 );
+
+test("a subscriber past the limit stays outside the view, and learns of changes by polling", () => {
+  const ring = new Ring(1, 26).preloaded();
+  const [member, late] = [defined(ring.running[0], "a node"), defined(ring.running[13], "a node")];
+  const request = {
+    kind: "subscription",
+    isReply: false,
+    isWanted: true,
+    intervalMs: 3_000,
+    updates: [],
+  } as const;
+  const digest = digestOf(member.machine.self);
+  for (let index = 0; index < subscribersMax; index++) {
+    const from = { id: `${index}`.padStart(32, "a"), address: "nowhere:1" };
+    member.machine.step(
+      { kind: "datagram", from: from.address, message: { ...request, digest, from } },
+      ring.now,
+    );
+  }
+  ring.feed(late, { kind: "subscribe", ids: [member.id] });
+  ring.run(1_000);
+  expect([ring.statusAt(late, member), ring.statusAt(member, late)]).toEqual(["alive", undefined]);
+  ring.setLife(member, 7);
+  expect(ring.runUntil(() => late.machine.member(member.id)?.meta.life === 7, 3_500)).toBeDefined();
+  ring.powerOff(member);
+  expect(ring.msUntil(late, member, "dead")).toBeLessThan(6_000);
+});
+
+test("a change of load reaches all neighbours at once, and only its origin gossips it", () => {
+  const ring = new Ring(1, 60, 48).preloaded();
+  const node = ring.node(0);
+  ring.feed(node, { kind: "update-meta", meta: { ...node.machine.self.meta, promises: 9 } });
+  ring.run(5);
+  for (const { machine } of ring.neighboursOf(node)) expect(machine.member(node.id)?.meta.promises).toBe(9);
+  ring.run(1_000);
+  expect(ring.datagrams - 2 * ring.pings.length).toBeLessThanOrEqual(48 + 12);
+});
 
 describe.each(seeds(1, 20))("subscriptions, seed %d", (seed) => {
   function subscribed(): readonly [Ring, SimulatedNode, SimulatedNode] {

@@ -1,5 +1,5 @@
 /** Comparison of member records. */
-import type { MemberRecord } from "../../model/fleet/member.ts";
+import type { MemberMeta, MemberRecord } from "../../model/fleet/member.ts";
 
 /** Returns the 32-bit FNV-1a hash of a text. */
 export function hashOf(text: string, seed = 0x811c9dc5): number {
@@ -13,9 +13,12 @@ export function digestOf({ id, incarnation, status, meta }: MemberRecord): numbe
   return hashOf(status, hashOf(id, meta.life) + incarnation);
 }
 
-/** True when nothing but status and incarnation differs. Meta is compared field by field, in any order. */
-export function isSameContent(a: MemberRecord, b: MemberRecord): boolean {
-  return Bun.deepEquals([a.name, a.addresses, a.meta], [b.name, b.addresses, b.meta]);
+/** True when nothing but status, incarnation and the `ignored` fields of the metadata differs. */
+export function isSameContent(a: MemberRecord, b: MemberRecord, ignored: readonly string[] = []): boolean {
+  const isSame = (x: unknown, y: unknown): boolean => x === y || JSON.stringify(x) === JSON.stringify(y);
+  const keys = Object.keys({ ...a.meta, ...b.meta }) as (keyof MemberMeta)[];
+  const isSameMeta = keys.every((key) => isSame(a.meta[key], b.meta[key]) || ignored.includes(key));
+  return isSameMeta && a.name === b.name && isSame(a.addresses, b.addresses);
 }
 
 /**
@@ -24,9 +27,7 @@ export function isSameContent(a: MemberRecord, b: MemberRecord): boolean {
  */
 export function transmitsOf(before: MemberRecord, after: MemberRecord): number {
   if (before.status !== "alive") return Infinity;
-  const load = { freeCpuMillis: 0, freeMemoryBytes: 0, promises: 0 };
-  const withoutLoad = (record: MemberRecord): MemberRecord => ({ ...record, meta: { ...record.meta, ...load } });
-  return isSameContent(withoutLoad(before), withoutLoad(after)) ? 0 : 3;
+  return isSameContent(before, after, ["freeCpuMillis", "freeMemoryBytes", "disk", "promises"]) ? 0 : 3;
 }
 
 export function asAlive(record: MemberRecord): MemberRecord {

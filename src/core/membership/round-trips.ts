@@ -79,8 +79,12 @@ export class RoundTrips {
 
   #farthestMs(): number {
     if (this.#view.presentCount === 0) return 0;
-    const measures = [...this.#view.all()].filter(isPresent).flatMap((member) => estimateOf(member) ?? []);
-    return measures.length === 0 ? FIRST_GUESS_MS : Math.max(...measures);
+    let farthestMs = -1;
+    for (const member of this.#view.all()) {
+      const estimateMs = estimateOf(member) ?? -1;
+      if (estimateMs > farthestMs && isPresent(member)) farthestMs = estimateMs;
+    }
+    return farthestMs < 0 ? FIRST_GUESS_MS : farthestMs;
   }
 }
 

@@ -44,7 +44,7 @@ export class Isolation {
     if (size > largeFleet !== this.landmarks.length > 0 || size > 2 * this.#sizeAtChoice) this.check();
   }
 
-  /** Pings the landmarks, and chooses new ones if most of them respond. */
+  /** Pings the landmarks, and chooses new ones unless this node is isolated. */
   check(): void {
     if (this.landmarks.length === 0) return this.#choose(this.#size, this.#router.table.entries());
     if (this.#state !== "idle") return void (this.#state = "check-again");
@@ -61,7 +61,7 @@ export class Isolation {
         this.#reached = reached / total;
         // The census of a cut-off rack says nothing about the fleet.
         if (wasIsolated) this.#size = undefined;
-        else if (this.#reached > 0.5) this.#choose(size, entries);
+        else if (!this.isIsolated) this.#choose(size, entries);
         exchanges.after(checkIntervalMs, () => {
           const isDue = this.#state === "check-again" || this.isIsolated;
           this.#state = "idle";

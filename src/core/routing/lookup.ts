@@ -29,10 +29,8 @@ export function nearestOf<T extends Contact>(key: string, sorted: readonly T[], 
 export function find({ self, table }: Router, { key, count, goal }: Search, hops = nextHops): Found {
   const ring = table.ring();
   const isWanted = ({ id }: Contact): boolean => goal !== "neighbours" || id !== key;
-  const contacts = nearestOf(key, ring.contacts.filter(isWanted), hops).map(({ id, addresses }) => ({
-    id,
-    addresses,
-  }));
+  const next = nearestOf(key, ring.contacts.filter(isWanted), hops);
+  const contacts = next.map(({ id, addresses }) => ({ id, addresses }));
   const exact = ring.leafSet.filter(({ id }) => goal === "member" && id === key);
   // A node that has just restarted lists its cached neighbours as dead.
   if (exact.some((one) => table.isJoined || isUp(one))) return { kind: "found", contacts, members: exact };
@@ -62,13 +60,15 @@ export function lookUp(
 ): void {
   const { self, exchanges } = router;
   const candidates = new Map<NodeId, Candidate>();
+  const isResponsive = ({ id }: Contact) =>
+    !["slow", "silent"].some((bad) => candidates.get(id)?.state === bad);
   let isDone = false;
   const cancel = exchanges.after(timeoutsMax * exchanges.timeoutMs, () => finish(undefined, 0));
 
   function finish(found: Found | undefined, hops: number): void {
     isDone = true;
     cancel();
-    const contacts = found?.contacts.filter(({ id }) => !hasState(candidates.get(id), "slow", "silent"));
+    const contacts = found?.contacts.filter(isResponsive);
     done(found && contacts && { ...found, contacts }, hops);
   }
 
@@ -95,17 +95,14 @@ export function lookUp(
 
   function advance(): void {
     const all = [...candidates.values()].toSorted(byId);
-    if (all.some((one) => hasState(one, "asked"))) return;
-    for (const next of nearestOf(
-      search.key,
-      all.filter((one) => !hasState(one, "slow", "silent")),
-      nextHops,
-    )) {
+    if (all.some(({ state }) => state === "asked")) return;
+    const responsive = all.filter(isResponsive);
+    for (const next of nearestOf(search.key, responsive, nextHops)) {
       if (typeof next.state === "string") return ask(next);
       if (next.state.members !== undefined) return finish(next.state, next.hops);
     }
     // The leaf sets around the key are under repair, so begin again shortly.
-    if (!all.some((one) => hasState(one, "slow"))) exchanges.after(exchanges.timeoutMs, begin);
+    if (!all.some(({ state }) => state === "slow")) exchanges.after(exchanges.timeoutMs, begin);
   }
 
   function begin(): void {
@@ -118,8 +115,4 @@ export function lookUp(
   if (via === undefined) return begin();
   candidates.set(via.id, { id: via.id, addresses: via.addresses, hops: 1, state: "new" });
   advance();
-}
-
-function hasState(candidate: Candidate | undefined, ...states: readonly Candidate["state"][]): boolean {
-  return candidate !== undefined && states.includes(candidate.state);
 }

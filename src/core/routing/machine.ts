@@ -1,5 +1,5 @@
 /** The routing core of a fleet with partial views. This file holds the dispatch and the periodic work. */
-import { wholeRing } from "../../model/fleet/ring.ts";
+import { shareOf, wholeRing, type IdRange } from "../../model/fleet/ring.ts";
 import type { Instant, Machine } from "../machine.ts";
 import type { Rng } from "../rng.ts";
 import { censusKey, CensusState } from "./census.ts";
@@ -12,48 +12,41 @@ import type {
   Found,
   Message,
   Neighbourhood,
+  QueryResult,
   RoutingEffect,
   RoutingInput,
-  Saved,
 } from "./protocol.ts";
-import { coverageOf, Queries } from "./queries.ts";
+import { Queries } from "./queries.ts";
 import { fleetSizeOf, RoutingTable } from "./table.ts";
 
+/** The interval of pings to routing entries: ten times the probe interval of membership. */
+const pingIntervalMs = 3_000;
 const refreshIntervalMs = 60_000;
 const joinRetryMs = 50;
 const joinAttempts = 8;
 const repairDelayMs = 300;
-
-export interface RoutingOptions {
-  readonly viewSize: number;
-  /** The interval of pings to routing entries. */
-  readonly pingIntervalMs: number;
-  readonly rng: Rng;
-}
 
 export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
   readonly table: RoutingTable;
   readonly census = new CensusState();
   readonly isolation: Isolation;
   readonly #view: Neighbourhood;
-  readonly #options: RoutingOptions;
+  readonly #rng: Rng;
   readonly #exchanges: Exchanges;
   readonly #router: Router;
   readonly #queries: Queries;
   /** The targets with a lookup in flight. */
   readonly #filling = new Set<string>();
-  #saved: Saved;
   #isRepairDue = false;
   #cancelCensus = (): void => {};
 
-  constructor(view: Neighbourhood, options: RoutingOptions) {
+  constructor(view: Neighbourhood, viewSize: number, rng: Rng) {
     this.#view = view;
-    this.#options = options;
-    this.table = new RoutingTable(view, options.viewSize);
-    this.#exchanges = new Exchanges(view, options.rng.int(2 ** 31), (contact) => this.#replace(contact));
+    this.#rng = rng;
+    this.table = new RoutingTable(view, viewSize);
+    this.#exchanges = new Exchanges(view, rng.int(2 ** 31), (contact) => this.#replace(contact));
     this.#router = { self: view.self().id, table: this.table, exchanges: this.#exchanges };
     this.isolation = new Isolation(this.#router);
-    this.#saved = { versionInUse: this.census.versionInUse, landmarks: this.isolation.landmarks };
     this.#queries = new Queries(this.#router, (members, last) => {
       this.#acceptCensus(last);
       return this.census.tally(members);
@@ -61,12 +54,11 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
   }
 
   step(input: RoutingInput, now: Instant): readonly RoutingEffect[] {
-    const { versionInUse: version, landmarks } = this.#saved;
+    const [version, landmarks] = [this.census.versionInUse, this.isolation.landmarks];
     this.#exchanges.now = now;
     this.#apply(input);
     const saved = { versionInUse: this.census.versionInUse, landmarks: this.isolation.landmarks };
-    if (saved.versionInUse !== version || saved.landmarks !== landmarks)
-      this.#emit({ kind: "save", saved: (this.#saved = saved) });
+    if (saved.versionInUse !== version || saved.landmarks !== landmarks) this.#emit({ kind: "save", saved });
     return this.#exchanges.effects.splice(0);
   }
 
@@ -74,8 +66,14 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
     return this.#exchanges.deadline();
   }
 
+  /** Returns the share of a range that responded. The value is 1 only if nothing at all was missed. */
+  coverageOf({ missed }: QueryResult, range: IdRange): number {
+    const share = missed === 0 ? 0 : Math.max(Number.EPSILON, missed / shareOf(range));
+    return Math.min(Math.max(0, 1 - share), this.isolation.coverageMax);
+  }
+
   #apply(input: RoutingInput): void {
-    const { rng, pingIntervalMs } = this.#options;
+    const rng = this.#rng;
     switch (input.kind) {
       case "start":
         this.census.versionInUse = Math.max(this.census.versionInUse, input.saved?.versionInUse ?? 0);
@@ -140,7 +138,6 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
 
   /** Begins at a random routing entry, so that the lookup finds and merges a separate ring. */
   #findNeighbours(count: number, done?: (isKnown: boolean) => void): void {
-    const { self } = this.#router;
     const entries = this.table.entries();
     if (this.table.ring().contacts.length === 1) return done?.(true);
     const finish = (found: Found | undefined): void => {
@@ -153,12 +150,8 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
       const isNews = this.#introduce(found);
       done?.(found !== undefined && !isNews);
     };
-    lookUp(
-      this.#router,
-      { key: self, count, goal: "neighbours" },
-      finish,
-      entries[this.#options.rng.int(entries.length || 1)],
-    );
+    const via = entries[this.#rng.int(entries.length || 1)];
+    lookUp(this.#router, { key: this.#router.self, count, goal: "neighbours" }, finish, via);
   }
 
   /** Passes members that the leaf set lacks or takes for dead to membership. Returns true if there are any. */
@@ -182,7 +175,7 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
     const slot = slots[turn % slots.length] ?? [];
     const entry = slot[Math.floor(turn / slots.length) % slot.length];
     if (entry !== undefined) this.#exchanges.request(entry, { kind: "ping" }, () => {});
-    this.#exchanges.after(this.#options.pingIntervalMs, () => this.#ping(turn + 1));
+    this.#exchanges.after(pingIntervalMs, () => this.#ping(turn + 1));
   }
 
   #replace(silent: Contact): void {
@@ -203,13 +196,9 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
   /** Fits the table to the leaf set, and renews entries that the fleet's growth has left far from their target. */
   #repair(): void {
     const ring = this.table.ring();
+    const introduce = (found: Found | undefined): void => void this.#introduce(found);
     for (const entry of ring.missing)
-      lookUp(
-        this.#router,
-        { key: entry.id, count: 1, goal: "member" },
-        (found) => this.#introduce(found),
-        entry,
-      );
+      lookUp(this.#router, { key: entry.id, count: 1, goal: "member" }, introduce, entry);
     // A gap in the leaf set would make nearly every row look necessary.
     if (ring.missing.length > 0) return;
     const [targets, fleetSize] = [this.table.targets(ring), fleetSizeOf(ring)];
@@ -250,11 +239,8 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
     const order = { task: { kind: "census", last }, limit: 0, range: wholeRing, timeoutMs: 0 } as const;
     this.#queries.start(0, order, (result) => {
       // A later census may have overtaken this census.
-      if (result.tally === undefined || this.census.last?.round !== last?.round) return;
-      const next = this.census.conclude(
-        result.tally,
-        Math.min(coverageOf(result, wholeRing), this.isolation.coverageMax),
-      );
+      if (result?.tally === undefined || this.census.last?.round !== last?.round) return;
+      const next = this.census.conclude(result.tally, this.coverageOf(result, wholeRing));
       this.#acceptCensus(next);
       const isChanged =
         next.counts.alive !== last?.counts.alive || next.versions.inUse !== last.versions.inUse;

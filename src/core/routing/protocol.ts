@@ -46,7 +46,6 @@ export interface QueryResult {
   readonly responded: number;
   readonly silent: number;
   readonly unreachable: readonly string[];
-  readonly isRefused: boolean;
   readonly tally?: Tally | undefined;
 }
 
@@ -116,7 +115,8 @@ export type RoutingEffect =
       readonly found: Found | undefined;
       readonly hops: number;
     }
-  | { readonly kind: "queried"; readonly ticket: number; readonly result: QueryResult }
+  /** `result` is undefined if the rate limit refused the query, which then ran nowhere. */
+  | { readonly kind: "queried"; readonly ticket: number; readonly result: QueryResult | undefined }
   /** The driver runs a query's task for these members, and responds with `evaluated`. */
   | {
       readonly kind: "evaluate";

@@ -11,6 +11,7 @@ import { emptyResult, mergeResults } from "./results.ts";
 import type { Ring } from "./table.ts";
 
 export const queriesPerSecondMax = 20;
+const weightMax = 2 * queriesPerSecondMax;
 /** The weight of the narrowest query in the rate limit. */
 const shareMin = 1 / 32;
 const runningMax = 1_024;
@@ -43,13 +44,12 @@ export class Queries {
     this.#count = count;
   }
 
-  start(
-    id: number,
-    { task, limit, range, timeoutMs }: QueryOrder,
-    done: (result: QueryResult) => void,
-  ): void {
+  /** Refuses a wide query at half the limit for forwarding, so that narrow and running queries have room. */
+  start(id: number, { range, timeoutMs, ...order }: QueryOrder, done: (result?: QueryResult) => void): void {
+    const query = { id, task: order.task, limit: order.limit, share: shareOf(range) };
+    if (!this.#admits(query, query.share > shareMin ? queriesPerSecondMax : weightMax)) return done();
     const budgetMs = timeoutMs + forwardingTimeouts * this.#router.exchanges.timeoutMs;
-    this.#run({ query: { id, task, limit, share: shareOf(range) }, range, budgetMs }, done);
+    this.#run({ query, range, budgetMs }, done);
   }
 
   /** Handles a query or a poll. A poll for finished work gets no response, so the sender repeats the query. */
@@ -73,12 +73,12 @@ export class Queries {
     this.#evaluations.delete(ticket);
   }
 
-  #admits({ id, share, task }: Query): boolean {
+  #admits({ id, share, task }: Query, limit: number): boolean {
     const { now } = this.#router.exchanges;
     if (this.#serving.size > runningMax) return false;
     if (now >= this.#window.endsAt) this.#window = { endsAt: now + 1_000, weight: 0, admitted: new Set() };
     if (task.kind === "census" || this.#window.admitted.has(id)) return true;
-    if (this.#window.weight >= queriesPerSecondMax) return false;
+    if (this.#window.weight >= limit) return false;
     this.#window.weight += Math.max(share, shareMin);
     this.#window.admitted.add(id);
     return true;
@@ -86,7 +86,7 @@ export class Queries {
 
   #run({ query, range, budgetMs }: Part, done: (result: QueryResult) => void): void {
     const { exchanges } = this.#router;
-    if (!this.#admits(query)) return done({ ...missed(range), isRefused: true });
+    if (!this.#admits(query, weightMax)) return done(missed(range));
     const open: Run["open"] = new Map([[range, () => {}]]);
     let merged = emptyResult;
     const settle: Run["settle"] = (part, result) => {
@@ -133,14 +133,12 @@ export class Queries {
   #respond(run: Run, range: IdRange, { leafSet, span }: Ring): void {
     const { table, exchanges } = this.#router;
     const { task } = run.query;
-    if (
-      !table.isJoined ||
-      !span.some((known) => isInRange(range.first, known) && isInRange(range.last, known))
-    )
-      return void run.open.set(
-        range,
-        exchanges.after(exchanges.timeoutMs, () => this.#divide(run, range)),
-      );
+    const isSpanned = span.some((known) => isInRange(range.first, known) && isInRange(range.last, known));
+    if (!table.isJoined || !isSpanned) {
+      const stop = exchanges.after(exchanges.timeoutMs, () => this.#divide(run, range));
+      return void run.open.set(range, stop);
+    }
+    for (const gap of table.gaps(range)) run.settle(gap, missed(gap));
     const members = leafSet.filter(({ id }) => isInRange(id, range));
     if (task.kind === "census")
       return run.settle(range, { ...emptyResult, tally: this.#count(members, task.last) });
@@ -154,9 +152,4 @@ export class Queries {
 
 function missed(range: IdRange): QueryResult {
   return { ...emptyResult, missed: shareOf(range) };
-}
-
-/** Returns the share of a range that responded. The value is 1 only if nothing at all was missed. */
-export function coverageOf(result: QueryResult, range: IdRange): number {
-  return result.missed === 0 ? 1 : Math.max(0, 1 - Math.max(Number.EPSILON, result.missed / shareOf(range)));
 }

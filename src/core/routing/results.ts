@@ -4,14 +4,7 @@ import { byId } from "../../model/fleet/ring.ts";
 import type { QueryResult, Tally } from "./protocol.ts";
 
 export const resultBytesMax = 4 * 1024 * 1024;
-export const emptyResult: QueryResult = {
-  rows: [],
-  missed: 0,
-  responded: 0,
-  silent: 0,
-  unreachable: [],
-  isRefused: false,
-};
+export const emptyResult: QueryResult = { rows: [], missed: 0, responded: 0, silent: 0, unreachable: [] };
 
 /** Keeps the rows with the lowest IDs, without a gap, so that the next page can begin after the last row. */
 export function mergeResults(a: QueryResult, b: QueryResult, limit: number): QueryResult {
@@ -26,7 +19,6 @@ export function mergeResults(a: QueryResult, b: QueryResult, limit: number): Que
     responded: a.responded + b.responded,
     silent: a.silent + b.silent,
     unreachable: [...a.unreachable, ...b.unreachable].toSorted().slice(0, censusNamesMax),
-    isRefused: a.isRefused || b.isRefused,
     tally: a.tally && b.tally ? mergeTallies(a.tally, b.tally) : (a.tally ?? b.tally),
   };
 }

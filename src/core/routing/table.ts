@@ -70,13 +70,31 @@ export class RoutingTable {
 
   /** Removes an entry, and returns the targets that it served. */
   remove(id: NodeId): string[] {
-    const served = [...this.slots].filter(([, entries]) => entries.some((entry) => entry.id === id));
-    for (const [target, entries] of served)
-      this.slots.set(
-        target,
-        entries.filter((entry) => entry.id !== id),
-      );
+    const isOther = (entry: Contact): boolean => entry.id !== id;
+    const served = [...this.slots].filter(([, entries]) => !entries.every(isOther));
+    for (const [target, entries] of served) this.slots.set(target, entries.filter(isOther));
     return served.map(([target]) => target);
+  }
+
+  /**
+   * Returns the parts of a range that may hold members which no reachable node knows, as in a partition. Such
+   * a part has half a leaf set of silent members on each side.
+   */
+  gaps({ first, last }: IdRange): IdRange[] {
+    const members = this.#view.leafSet().filter(({ status }) => status !== "left");
+    const at = (index: number): MemberRecord => members[index % members.length] as MemberRecord;
+    const alive = members.flatMap(({ status }, index) => (status === "alive" ? index : []));
+    const half = this.#viewSize / 2;
+    return alive
+      .map((from, nth) => ({ from, to: alive[nth + 1] ?? (alive[0] ?? 0) + members.length }))
+      .flatMap(({ from, to }) =>
+        to - from > 2 * half ? rangesOfArc(at(from + half).id, at(to - half).id) : [],
+      )
+      .map((gap) => ({
+        first: gap.first > first ? gap.first : first,
+        last: gap.last < last ? gap.last : last,
+      }))
+      .filter((gap) => gap.first <= gap.last);
   }
 
   /** Returns the keys that need entries. Row r has 8 on each side, 16⁻ʳ of the ring apart. */
@@ -101,9 +119,8 @@ export class RoutingTable {
     for (const slot of this.slots.values())
       for (const entry of slot.slice(0, perSlot)) far.set(entry.id, entry);
     for (const { id } of leafSet) far.delete(id);
-    const contacts = [...leafSet.filter((one) => one.id === self || isUp(one)), ...far.values()].toSorted(
-      byId,
-    );
+    const live = leafSet.filter((one) => one.id === self || isUp(one));
+    const contacts = [...live, ...far.values()].sort(byId);
     if (far.size === 0 && contacts.length <= this.#viewSize)
       return { leafSet, contacts, span: [wholeRing], missing: [] };
     const own = contacts.findIndex(({ id }) => id === self);

@@ -39,8 +39,8 @@ export function positionOf(id: string): bigint {
 
 /** Returns the length of the shorter arc between two IDs. */
 export function ringDistance(a: string, b: string): bigint {
-  const clockwise = (positionOf(b) - positionOf(a) + ringSize) % ringSize;
-  return clockwise * 2n > ringSize ? ringSize - clockwise : clockwise;
+  const offset = BigInt.asIntN(128, positionOf(b) - positionOf(a));
+  return offset < 0n ? -offset : offset;
 }
 
 /** Returns the `count` IDs nearest to `key`, nearest first. `sortedIds` must be ascending and unique. */

@@ -42,7 +42,6 @@ const result = v.object({
   responded: count,
   silent: count,
   unreachable: upTo(censusNamesMax, name),
-  isRefused: v.boolean(),
   tally: v.optional(tally),
 });
 const body = v.variant("kind", [

@@ -1,15 +1,14 @@
 /** `Discovery` for a fleet in which every node has the whole member list. */
-import type * as v from "valibot";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { censusOf, type Census } from "../../../model/fleet/census.ts";
 import { matchesFilter } from "../../../model/fleet/member-filter.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { Frozen, Method, Peers } from "../../peers/peers.ts";
+import type { Peers } from "../../peers/peers.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
 import { membersBehind } from "../membership/fleet-state.ts";
 import type { Membership } from "../membership/membership.ts";
-import type { Discovery, Located, Responses, Rows, Selection } from "./discovery.ts";
+import type { Discovery, Located, Rows, Selection } from "./discovery.ts";
 
 export interface FullDiscoveryPorts {
   readonly membership: Pick<Membership, "allKnownMembers">;
@@ -17,8 +16,8 @@ export interface FullDiscoveryPorts {
 }
 
 export class FullDiscovery implements Discovery {
-  readonly isPartial: boolean = false;
-  readonly isIsolated: boolean = false;
+  readonly isPartial = false;
+  readonly isIsolated = false;
   readonly #ports: FullDiscoveryPorts;
   readonly #served = new Map<string, (response: unknown) => boolean>();
 
@@ -31,16 +30,16 @@ export class FullDiscovery implements Discovery {
   }
 
   sample(): readonly MemberRecord[] {
-    return this.#all();
+    return this.#ports.membership.allKnownMembers();
   }
 
   async locate(id: NodeId): Promise<Located> {
-    const member = this.#all().find((one) => one.id === id);
+    const member = this.known(id);
     return member === undefined ? { kind: "absent" } : { kind: "found", member };
   }
 
   async nearest(key: string, count: number): Promise<readonly MemberRecord[]> {
-    const members = new Map(this.#all().flatMap((one) => (one.status === "left" ? [] : [[one.id, one]])));
+    const members = new Map(this.sample().flatMap((one) => (one.status === "left" ? [] : [[one.id, one]])));
     return nearestIds(key, [...members.keys()].toSorted(), count).flatMap((id) => members.get(id) ?? []);
   }
 
@@ -51,28 +50,17 @@ export class FullDiscovery implements Discovery {
     return limited(this.#selected(selection), selection);
   }
 
-  serve<Q extends v.GenericSchema, R extends v.GenericSchema>(
-    method: Method<Q, R>,
-    isRow: (response: v.InferOutput<R>) => boolean = () => true,
-  ): void {
+  readonly serve: Discovery["serve"] = (method, isRow = () => true) => {
     this.#served.set(method.name, isRow);
-  }
+  };
 
-  async query<Q extends v.GenericSchema, R extends v.GenericSchema>(
-    method: Method<Q, R>,
-    request: Frozen<v.InferInput<Q>>,
-    selection: Selection & { readonly timeoutMs?: number } = {},
-  ): Promise<Responses<v.InferOutput<R>>> {
+  readonly query: Discovery["query"] = async (method, request, selection = {}) => {
+    const { timeoutMs = queryTimeoutMs } = selection;
     const isRow = this.#served.get(method.name);
     if (isRow === undefined) throw new Error(`the RPC method ${method.name} is not served to queries`);
     const { responses, unreachable } = await queryMembers(this.#selected(selection), async (member) => ({
       member,
-      response: await this.#ports.peers.call(
-        member.id,
-        method,
-        request,
-        selection.timeoutMs ?? queryTimeoutMs,
-      ),
+      response: await this.#ports.peers.call(member.id, method, request, timeoutMs),
     }));
     const rows = responses.filter(({ response }) => isRow(response));
     return {
@@ -81,26 +69,22 @@ export class FullDiscovery implements Discovery {
       silent: unreachable.length,
       unreachable,
     };
-  }
+  };
 
   estimatedSize(): number {
     return this.sample().length;
   }
 
   census(): Census {
-    return censusOf(this.#all());
+    return censusOf(this.sample());
   }
 
   behind(version: number): readonly string[] {
-    return membersBehind(this.#all(), version);
-  }
-
-  #all(): readonly MemberRecord[] {
-    return this.#ports.membership.allKnownMembers();
+    return membersBehind(this.sample(), version);
   }
 
   #selected(selection: Selection): readonly MemberRecord[] {
-    return this.#all()
+    return this.sample()
       .filter((member) => matchesFilter(member, selection))
       .toSorted((a, b) => (a.id < b.id ? -1 : 1));
   }

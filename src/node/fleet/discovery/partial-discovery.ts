@@ -1,7 +1,7 @@
 /** `Discovery` for a fleet with partial views, built on the lookups and queries of the routing core. */
 import type * as v from "valibot";
 import type { QueryOrder, QueryResult, Search } from "../../../core/routing/protocol.ts";
-import { coverageOf, queriesPerSecondMax } from "../../../core/routing/queries.ts";
+import { queriesPerSecondMax } from "../../../core/routing/queries.ts";
 import { emptyResult, mergeResults, resultBytesMax } from "../../../core/routing/results.ts";
 import { fleetSizeOf } from "../../../core/routing/table.ts";
 import { censusOf, type Census } from "../../../model/fleet/census.ts";
@@ -15,14 +15,7 @@ import { queryRowSchema, queryTaskSchema } from "../../../wire/membership/routin
 import type { AddressCache } from "../../peers/address-cache.ts";
 import type { Frozen, Method, Peers } from "../../peers/peers.ts";
 import { queryMembers, queryTimeoutMs } from "../../peers/query-members.ts";
-import {
-  rowsMax,
-  type Discovery,
-  type Located,
-  type Responses,
-  type Rows,
-  type Selection,
-} from "./discovery.ts";
+import { rowsMax, type Discovery, type Located, type Rows, type Selection } from "./discovery.ts";
 import { Routing, type RoutingOptions, type RoutingPorts } from "./routing.ts";
 
 export interface PartialDiscoveryPorts extends RoutingPorts {
@@ -79,38 +72,24 @@ export class PartialDiscovery implements Discovery {
   /** Scans the range in growing windows until the page is full, so that a page does not involve all nodes. */
   async list({ range = wholeRing, limit = rowsMax, ...filter }: Selection = {}): Promise<Rows<MemberRecord>> {
     const order = { task: taskOf({ filter }), limit: Math.min(limit, rowsMax), timeoutMs: 0 };
-    const spacing = ringSize / BigInt(this.estimatedSize());
     const end = positionOf(range.last) + 1n;
+    let width = (ringSize / BigInt(this.estimatedSize())) * BigInt(2 * order.limit + 4);
     let [result, next] = [emptyResult, positionOf(range.first)];
-    for (
-      let width = spacing * BigInt(2 * order.limit + 4);
-      next < end && result.cutAt === undefined;
-      width *= 4n
-    ) {
+    for (; next < end && result.cutAt === undefined; width *= 4n) {
       const first = idAt(next);
       next = next + width < end ? next + width : end;
-      result = mergeResults(
-        result,
-        await this.#query({ ...order, range: { first, last: idAt(next - 1n) } }),
-        order.limit,
-      );
+      const window = await this.#query({ ...order, range: { first, last: idAt(next - 1n) } });
+      result = mergeResults(result, window, order.limit);
     }
     const page = this.#rowsOf(result, { ...range, last: idAt(next - 1n) });
     return { ...page, rows: page.rows.map(({ member }) => member) };
   }
 
-  serve<Q extends v.GenericSchema, R extends v.GenericSchema>(
-    method: Method<Q, R>,
-    isRow: (response: v.InferOutput<R>) => boolean = () => true,
-  ): void {
+  readonly serve: Discovery["serve"] = (method, isRow = () => true) => {
     this.#served.set(method.name, { ...method, isRow });
-  }
+  };
 
-  async query<Q extends v.GenericSchema, R extends v.GenericSchema>(
-    method: Method<Q, R>,
-    request: Frozen<v.InferInput<Q>>,
-    selection: Selection & { readonly timeoutMs?: number } = {},
-  ): Promise<Responses<v.InferOutput<R>>> {
+  readonly query: Discovery["query"] = async (method, request, selection = {}) => {
     const { range = wholeRing, limit = rowsMax, timeoutMs = queryTimeoutMs, ...filter } = selection;
     const task = taskOf({ filter, call: { method: this.#method(method.name).name, request, timeoutMs } });
     const result = await this.#query({ task, range, limit: Math.min(limit, rowsMax), timeoutMs });
@@ -121,13 +100,14 @@ export class PartialDiscovery implements Discovery {
       response: checkedAs(method.response, response),
     }));
     return { ...page, rows, responded, silent, unreachable };
-  }
+  };
 
   /** Counts the leaf set instead if that is the whole fleet, or if no census has arrived yet. */
   census(): Census {
     const { table, census } = this.routing.machine;
     const { leafSet, span } = table.ring();
-    const isWhole = table.isJoined && span[0] === wholeRing && !this.isIsolated;
+    const isWhole =
+      table.isJoined && span[0] === wholeRing && table.gaps(wholeRing).length === 0 && !this.isIsolated;
     const own = { ...censusOf(leafSet), coverage: Number(isWhole) };
     const { counts, dead, coverage } = isWhole ? own : (census.last ?? own);
     return { counts, dead, coverage };
@@ -142,7 +122,8 @@ export class PartialDiscovery implements Discovery {
   }
 
   async #lookUp(search: Search): Promise<readonly MemberRecord[] | undefined> {
-    return (await this.routing.lookUp(search))?.members?.filter((member) => this.#admit(member));
+    const { found } = await this.routing.request({ kind: "lookup", search });
+    return found?.members?.filter((member) => this.#admit(member));
   }
 
   /** Caches a member's addresses. Returns false for a forgotten node, which another node may still list. */
@@ -153,8 +134,8 @@ export class PartialDiscovery implements Discovery {
   }
 
   async #query(order: QueryOrder): Promise<QueryResult> {
-    const result = await this.routing.query(order);
-    if (!result.isRefused) return result;
+    const { result } = await this.routing.request({ kind: "query", ...order });
+    if (result !== undefined) return result;
     const message = `the fleet is at its limit of ${queriesPerSecondMax} fleet-wide queries a second`;
     throw new ProblemError({ code: "too-many-requests", message, next: "try again in a second" });
   }
@@ -163,7 +144,7 @@ export class PartialDiscovery implements Discovery {
     const rows = result.rows
       .map(({ bytes }) => decodeAs(queryRowSchema, bytes))
       .filter(({ member }) => this.#admit(member));
-    const coverage = Math.min(coverageOf(result, range), this.routing.machine.isolation.coverageMax);
+    const coverage = this.routing.machine.coverageOf(result, range);
     return { rows, isTruncated: result.cutAt !== undefined, coverage };
   }
 
@@ -177,31 +158,24 @@ export class PartialDiscovery implements Discovery {
   async #evaluate(task: Uint8Array, members: readonly MemberRecord[]): Promise<QueryResult> {
     const { filter, call } = decodeAs(queryTaskSchema, task);
     const selected = members.filter((member) => matchesFilter(member, filter));
-    if (call === undefined)
-      return {
-        ...emptyResult,
-        rows: selected.map((member) => ({ id: member.id, bytes: encode({ member }) })),
-      };
+    if (call === undefined) return { ...emptyResult, rows: selected.map((member) => rowOf(member)) };
     const { responses, unreachable } = await queryMembers(selected, async (member) => {
       const method = this.#method(call.method);
       const response = await this.#ports.peers.call(member.id, method, call.request, call.timeoutMs);
-      return method.isRow(response) ? [{ id: member.id, bytes: encodeWithin({ member, response }) }] : [];
+      return method.isRow(response) ? [rowOf(member, response)] : [];
     });
-    return {
-      ...emptyResult,
-      rows: responses.flat(),
-      responded: responses.length,
-      silent: unreachable.length,
-      unreachable,
-    };
+    const counts = { responded: responses.length, silent: unreachable.length };
+    return { ...emptyResult, ...counts, rows: responses.flat(), unreachable };
   }
 }
 
+function rowOf(member: MemberRecord, response?: unknown): QueryResult["rows"][number] {
+  return { id: member.id, bytes: encodeWithin({ member, response }) };
+}
+
 function taskOf(task: Frozen<v.InferInput<typeof queryTaskSchema>>): QueryOrder["task"] {
-  return {
-    kind: task.call === undefined ? "list" : "call",
-    body: encodeWithin(checkedAs(queryTaskSchema, task)),
-  };
+  const body = encodeWithin(checkedAs(queryTaskSchema, task));
+  return { kind: task.call === undefined ? "list" : "call", body };
 }
 
 function encodeWithin(value: unknown): Uint8Array {

@@ -25,11 +25,12 @@ import { Turn, type TurnPorts } from "../../turn/turn.ts";
 import { datagramChannel, type Membership } from "../membership/membership.ts";
 import { memoize } from "../membership/memoize.ts";
 
-/** Ten times the probe interval of membership. */
-export const pingIntervalMs = 3_000;
 const leewayCacheMs = 100;
-const lookupsMax = 4_096;
-const failedResult: QueryResult = { ...emptyResult, missed: 1 };
+const waitingMax = 4_096;
+
+/** The effect that ends a lookup or a query. A lookup fails without `found`. */
+type Outcome = { readonly found?: Found | undefined; readonly result?: QueryResult | undefined };
+const failed: Outcome = { result: { ...emptyResult, missed: 1 } };
 
 export interface RoutingPorts extends TurnPorts {
   readonly transport: Transport;
@@ -52,8 +53,7 @@ export class Routing {
   readonly #turn: Turn;
   readonly #lane: MachineLane<RoutingInput, RoutingEffect>;
   readonly #saved: PersistedRecord<Saved>;
-  readonly #lookups = new Map<number, (found: Found | undefined) => void>();
-  readonly #queries = new Map<number, (result: QueryResult) => void>();
+  readonly #waiting = new Map<number, (outcome: Outcome) => void>();
   #nextTicket = 0;
   #isClosed = false;
 
@@ -65,9 +65,12 @@ export class Routing {
       self: () => ({ id, addresses: membership.record(id)?.addresses ?? [] }),
       leafSet: () => membership.leafSet(),
       isSettled: () => membership.isSettled,
-      leewayMs: memoize(() => [Math.floor(clock.now() / leewayCacheMs)], () => membership.leewayMs()),
+      leewayMs: memoize(
+        () => [Math.floor(clock.now() / leewayCacheMs)],
+        () => membership.leewayMs(),
+      ),
     };
-    this.machine = new RoutingMachine(view, { viewSize, pingIntervalMs, rng: createRng(seed) });
+    this.machine = new RoutingMachine(view, viewSize, createRng(seed));
     this.#saved = new PersistedRecord<Saved>(ports, {
       key: "routing",
       schema: savedRoutingSchema,
@@ -95,23 +98,16 @@ export class Routing {
     this.#isClosed = true;
     this.#lane.close();
     this.#saved.close();
-    for (const resolve of this.#lookups.values()) resolve(undefined);
-    for (const resolve of this.#queries.values()) resolve(failedResult);
+    for (const resolve of this.#waiting.values()) resolve(failed);
   }
 
-  /** Resolves to undefined if the lookup fails. */
-  async lookUp(search: Search): Promise<Found | undefined> {
-    if (this.#isClosed || this.#lookups.size >= lookupsMax) return undefined;
+  async request(
+    input: { kind: "lookup"; search: Search } | ({ kind: "query" } & QueryOrder),
+  ): Promise<Outcome> {
+    if (this.#isClosed || this.#waiting.size >= waitingMax) return failed;
     const ticket = this.#nextTicket++;
-    this.#lane.feed({ kind: "lookup", ticket, search });
-    return new Promise((resolve) => void this.#lookups.set(ticket, resolve));
-  }
-
-  async query(order: QueryOrder): Promise<QueryResult> {
-    if (this.#isClosed) return failedResult;
-    const ticket = this.#nextTicket++;
-    this.#lane.feed({ kind: "query", ticket, ...order });
-    return new Promise((resolve) => void this.#queries.set(ticket, resolve));
+    this.#lane.feed({ ...input, ticket });
+    return new Promise((resolve) => void this.#waiting.set(ticket, resolve));
   }
 
   receive(payload: Uint8Array): void {
@@ -133,11 +129,9 @@ export class Routing {
       case "save":
         return this.#saved.saveInBackground(() => effect.saved);
       case "looked-up":
-        this.#lookups.get(effect.ticket)?.(effect.found);
-        return void this.#lookups.delete(effect.ticket);
       case "queried":
-        this.#queries.get(effect.ticket)?.(effect.result);
-        return void this.#queries.delete(effect.ticket);
+        this.#waiting.get(effect.ticket)?.(effect);
+        return void this.#waiting.delete(effect.ticket);
       case "evaluate":
         // A task that this node cannot read gets no result, so its range counts as missed.
         return void this.#evaluate(effect.body, effect.members).then(
@@ -152,13 +146,8 @@ export class Routing {
     const { transport, membership, keyring } = this.#ports;
     if (keyring.isForgotten(id)) return;
     const [to, payload] = [{ id, addresses }, encodeRouting(message)];
-    if (
-      message.isRetry ||
-      payload.length > datagramBytesMax ||
-      membership.own.isOutboundOnly ||
-      isRelayed(to)
-    )
-      transport.post(to, datagramChannel, payload);
+    const needsConnection = message.isRetry || membership.own.isOutboundOnly || isRelayed(to);
+    if (needsConnection || payload.length > datagramBytesMax) transport.post(to, datagramChannel, payload);
     else transport.datagram(addresses[0] ?? "", payload);
   }
 }
