@@ -79,7 +79,8 @@ test("a clone stops, and the subscriber keeps the original's address", async () 
 test("a restarted subscriber that no longer wants a member drops it without declaring it dead", async () => {
   world.killAgent(subscriber);
   await world.startAgent(subscriber);
-  await expectWithin(2_000, () => !knows(subscriber, member) && !knows(member, subscriber));
+  // The network keeps the peers of the previous run for a while.
+  await expectWithin(20_000, () => !knows(subscriber, member) && !knows(member, subscriber));
 });
 
 test("after all machines lose power, a lone node keeps its cached members as dead", async () => {
