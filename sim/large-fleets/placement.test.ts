@@ -50,6 +50,14 @@ test("the only node with a label gets the replica, and a label that no node has 
   expect(world.clock.now() - from).toBeLessThan(5_000);
 });
 
+test("the response to a create counts voters outside the API node's view as up", async () => {
+  const target = strangerOf(api());
+  const outcome = await settled(agentOf(api()).deployments.declare(specOf("far", on(target)), nextRequest()));
+  expect(outcome).toMatchObject({ value: { notes: [] } });
+  await runsOn("far", [target]);
+  await remove("far");
+});
+
 test.if(isLong)("a leader moves a replica to a named stranger, with or without an update", async () => {
   for (const version of [0, 1]) {
     const target = strangerOf(leaderOf("rare"));

@@ -4,7 +4,7 @@
  * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteResponse } from "../../api/writes.ts";
-import { fleetOf, outdatedNodeNames } from "../../core/cohort/fleet.ts";
+import { fleetOf, isUnknown, outdatedNodeNames } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
@@ -25,6 +25,7 @@ import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
+import { placementHintsOf } from "../fleet/membership/fleet-state.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import {
@@ -297,7 +298,15 @@ class BootstrapNode {
   #accepted({ voters }: Charter): WriteResponse {
     const { deployment, spec, templateHash, epoch } = this.#request;
     const { placeable, isWaiting } = defined(this.#first, "the initial placement");
-    const notes = [...toleranceNotes(voters, fleetOf(this.#ports.fleet()), spec)];
+    const known = this.#ports.fleet();
+    // Voters outside a partial view have just responded to the request for offers.
+    const fleet = fleetOf(known);
+    const outside = this.#members
+      .filter(({ id }) => voters.includes(id) && isUnknown(fleet, id))
+      .map(({ id, name, meta }) => ({ id, name, ...placementHintsOf(meta) }));
+    const notes = [
+      ...toleranceNotes(voters, fleetOf({ ...known, alive: [...known.alive, ...outside] }), spec),
+    ];
     if (placeable < spec.replicas && !isWaiting)
       notes.push(
         waitingNote(this.#ports.policy, this.#request, placeable, defined(this.#offerResults, "volunteers")),
