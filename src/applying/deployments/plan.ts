@@ -184,14 +184,14 @@ function outageNotes(
 
 /**
  * Returns the deployments whose published ports could conflict with `specs`. Returns none if the connected
- * node has no overlay network, because without one a port is published only on its replica's node.
+ * node has a partial view or no overlay network, because a port is then open only on its replicas' nodes.
  */
 async function portHoldersOf(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
 ): Promise<readonly DeploymentView[]> {
   if (specs.every((spec) => publishedBy(spec).length === 0)) return [];
-  return (await ownNetwork(client)) === undefined
+  return (await ownNetwork(client)) === undefined || (await client.status()).view !== undefined
     ? []
     : (await client.deployments(undefined)).filter(isKnown);
 }

@@ -227,3 +227,12 @@ test("plan names the owner of a port, and ps shows where another process holds i
   );
   looking.mockRestore();
 });
+
+test("with partial views, plan accepts a port that is taken on another machine, as apply does", async () => {
+  const partial = await createMemoryNode({ nodes: 2, viewSize: 10, images: ["nginx"] });
+  await using _close = { [Symbol.asyncDispose]: () => partial.close() };
+  await partial.muster("run nginx --name web -p 8080:80 --wait");
+  const manifest = "name: api\nimage: nginx\nports: [8080:80]\n";
+  expect(await partial.muster("plan -f -", manifest)).toMatchObject({ errors: "" });
+  expect((await partial.muster("apply -f - --wait", manifest)).code).toBe(0);
+});
