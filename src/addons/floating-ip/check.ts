@@ -2,12 +2,13 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
+import { ingressProgram } from "../../model/ingress/site.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { InstallContext } from "../addon.ts";
 import { hookOf } from "./assign.ts";
 import { canonicalAddress, floatingIpOf } from "./parameters.ts";
 
-/** Throws if the fleet already uses the address, or if the hook does not exist. */
+/** Throws if the fleet already uses the address, the hook does not exist, or no port may be open there. */
 export async function checkInstall(context: InstallContext, client: MusterClient): Promise<void> {
   const { address } = floatingIpOf(context.values);
   const taken = (owner: string): Error =>
@@ -34,5 +35,13 @@ export async function checkInstall(context: InstallContext, client: MusterClient
       code: "not-found",
       message: `the hook ${deploymentName(hook)} does not exist`,
       next: "apply the hook's deployment with replicas: 0 first, and name it as hook=NAMESPACE/NAME",
+    });
+  if (context.values["on"] !== undefined || (await client.status()).view === undefined) return;
+  const place = deployments.filter(isKnown).find((one) => deploymentName(one) === ingressProgram)?.spec.place;
+  if (place?.everywhere === undefined || (place.on ?? []).length > 0)
+    throw new ProblemError({
+      code: "conflict",
+      message: `${address} could go to any machine, but with partial views a port is open only on machines with a replica`,
+      next: "add on=LABEL, for machines that each run a replica (place: {everywhere: true, on: [LABEL]})",
     });
 }

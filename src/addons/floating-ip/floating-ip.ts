@@ -28,7 +28,12 @@ export const floatingIp: Addon = {
       },
     },
   }),
-  hint: ({ values }) =>
-    `next: point your host names to ${floatingIpOf(values).address} in DNS; the ingress and all published ports are open there`,
+  async hint({ values }, client) {
+    const open =
+      (await client.status()).view === undefined
+        ? "the ingress and all published ports"
+        : "only the ports of deployments with a replica on its machine";
+    return `next: point your host names to ${floatingIpOf(values).address} in DNS; ${open} are open there`;
+  },
   run: async (running) => (await import("./run.ts")).runFloatingIp(running),
 };

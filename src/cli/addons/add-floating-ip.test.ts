@@ -45,3 +45,15 @@ test("the printed manifest applies, but only with the host's network", async () 
   const { errors } = await node.muster("apply -f -", out.replace("network: host\n", ""));
   expect(errors).toContain("requires network: host");
 });
+
+test("with partial views, the address needs constraints unless the ingress runs on every machine", async () => {
+  await node.close();
+  node = await createMemoryNode({ viewSize: 10 });
+  const add = (on: string) =>
+    node.muster(`add floating-ip --no-wait hook=default/cloud address=192.0.2.100 on=${on}`);
+  await node.muster("apply -f -", "{name: cloud, image: cli, replicas: 0}");
+  expect(await add("")).toMatchObject({ code: 1, errors: expect.stringContaining("add on=") });
+  expect(await add("!edge")).toMatchObject({ code: 0, errors: expect.stringContaining("only the ports") });
+  await node.muster("add ingress mail=ann@example.org --no-wait");
+  expect((await add("")).code).toBe(0);
+});
