@@ -1,6 +1,6 @@
 /** Tests of the reader's freshness, against in-memory agents. Another client makes the writes. */
 import { expect, spyOn, test } from "bun:test";
-import { createMemoryNode } from "../../../../test/memory-node.ts";
+import { createMemoryNode, type MemoryNodeOptions } from "../../../../test/memory-node.ts";
 import { waitFor } from "../../../../test/wait-for.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import { textLines } from "../../../client/streams/text-lines.ts";
@@ -14,8 +14,8 @@ import { openReader } from "./open-reader.ts";
 const namespace = "default";
 const secretKey = (name: string) => ({ kind: "Secret", namespace, name });
 
-async function harness(nodes = 1) {
-  const node = await createMemoryNode({ nodes });
+async function harness(nodes = 1, options: MemoryNodeOptions = {}) {
+  const node = await createMemoryNode({ nodes, ...options });
   const [client, writer] = [new MusterClient(node.socketPath), new MusterClient(node.socketPath)];
   const reader = openReader(client, rootCaller);
   const serve = (kind: string, query = "", accept = "application/json") => {
@@ -128,4 +128,20 @@ test("reads and watches continue with two of three machines off", async () => {
   await one.putSecret("b", "second");
   await waitFor("the new Secret arrives", () => secrets.includes("ADDED b"));
   expect([...secrets, ...deployments].join()).not.toContain("DELETED");
+});
+
+test("with partial views, a LoadBalancer has only the addresses of the machines with a replica", async () => {
+  await using one = await harness(2, { viewSize: 10, images: ["nginx"] });
+  const files = `
+apiVersion: v1
+kind: Pod
+metadata: { name: web, labels: { app: web } }
+spec: { nodeName: n2, containers: [{ name: web, image: nginx }] }
+---
+apiVersion: v1
+kind: Service
+metadata: { name: front }
+spec: { type: LoadBalancer, selector: { app: web }, ports: [{ port: 8080 }] }`;
+  expect(await one.node.muster("apply -f - --wait", files)).toMatchObject({ code: 0 });
+  expect(await one.list("Service")).toContain('"ingress":[{"ip":"10.0.0.2"}]');
 });

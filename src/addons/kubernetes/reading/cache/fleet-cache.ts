@@ -17,6 +17,8 @@ export class FleetCache {
   readonly #caller: Caller;
   readonly #onChange: (namespace: string) => void;
   #nodes = new Map<string, NodeView>();
+  /** Undefined until the first read of a Service. */
+  #hasPartialViews: boolean | undefined;
   #namespaces: readonly string[] = [];
   /** The namespaces that had contents at the last read. The read is repeated until the watch agrees. */
   #occupied = new Set<string>();
@@ -40,7 +42,9 @@ export class FleetCache {
   }
 
   #needsDeployments({ deployments = false, documents }: Needs, namespace: string | undefined): boolean {
-    return deployments || (documents === "Service" && !this.readsDocuments(namespace));
+    return (
+      deployments || (documents === "Service" && (this.#hasPartialViews || !this.readsDocuments(namespace)))
+    );
   }
 
   inputs({ documents = "" }: Needs, namespace: string | undefined): Inputs {
@@ -49,6 +53,7 @@ export class FleetCache {
       deployments: this.deployments.states(namespace),
       nodes: [...this.#nodes.values()].filter(({ status }) => status !== "left"),
       namespaces: this.#namespaces,
+      hasPartialViews: this.#hasPartialViews === true,
     };
   }
 
@@ -64,6 +69,7 @@ export class FleetCache {
 
   /** Reads all that a list needs. Returns the names of the unavailable deployments. */
   async readAll(needs: Needs, namespace: string | undefined): Promise<readonly string[]> {
+    await this.#readViewSetting(needs);
     const [unavailable] = await Promise.all([
       this.#needsDeployments(needs, namespace) ? this.deployments.readAll(needs, namespace) : [],
       needs.documents && this.readsDocuments(namespace) && this.documents.readAll(needs.documents, namespace),
@@ -79,7 +85,9 @@ export class FleetCache {
     const { documents, namespaces, ...others } = needs;
     const document = documentKeyOf(key);
     if (documents === kind && this.readsDocuments(document.namespace)) {
-      await Promise.all([this.documents.read(document), this.readAll(others, namespace)]);
+      await this.#readViewSetting(needs);
+      const deployments = this.#needsDeployments(needs, namespace);
+      await Promise.all([this.documents.read(document), this.readAll({ ...others, deployments }, namespace)]);
       if (namespaces && !this.documents.slots.at(document).value?.stored) await this.#readNamespaces();
     } else if (namespace !== undefined && documents === undefined && !needs.history)
       await Promise.all(
@@ -105,6 +113,10 @@ export class FleetCache {
   #namespacesInWatch(): Set<string> {
     const slots = [...this.deployments.slots.in(undefined), ...this.documents.slots.in(undefined)];
     return new Set(slots.filter(({ watched }) => watched).map(({ key }) => key.namespace));
+  }
+
+  async #readViewSetting({ documents }: Needs): Promise<void> {
+    if (documents === "Service") this.#hasPartialViews ??= (await this.#client.status()).view !== undefined;
   }
 
   async #readNodes(): Promise<void> {

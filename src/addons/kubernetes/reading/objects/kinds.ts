@@ -10,7 +10,7 @@ import { eventsOf, inEventsGroup } from "./events.ts";
 import { autoscalersFromSpec, servicesFromSpec } from "./from-spec.ts";
 import { uidOf } from "./metadata.ts";
 import { loadBalancerStatus, nodeOf } from "./nodes.ts";
-import { endpointsOf, serviceOf } from "./services.ts";
+import { backendNodes, endpointsOf, serviceOf } from "./services.ts";
 import { servedFormOf } from "./workload.ts";
 
 export interface Needs {
@@ -30,6 +30,7 @@ export interface Inputs {
   readonly deployments: readonly DeploymentState[];
   readonly nodes: readonly NodeView[];
   readonly namespaces: readonly string[];
+  readonly hasPartialViews: boolean;
 }
 
 interface Recipe {
@@ -81,7 +82,12 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
     case "Service":
       return {
         needs: { documents: kind, nodes: true },
-        objects: (inputs) => services(inputs).map((one) => serviceOf(one, inputs.nodes)),
+        objects: (inputs) => {
+          const nodesOf = inputs.hasPartialViews
+            ? backendNodes(inputs.deployments, inputs.nodes)
+            : () => inputs.nodes;
+          return services(inputs).map((one) => serviceOf(one, nodesOf(one.metadata.name)));
+        },
       };
     case "Endpoints":
     case "EndpointSlice":

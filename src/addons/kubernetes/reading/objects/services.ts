@@ -47,6 +47,19 @@ function backendsOf(deployments: readonly DeploymentState[]) {
   return Map.groupBy(backends, ({ name }) => name);
 }
 
+/** Returns a function that finds the nodes with a replica of a Service. */
+export function backendNodes(
+  deployments: readonly DeploymentState[],
+  nodes: readonly NodeView[],
+): (service: string) => readonly NodeView[] {
+  const backends = backendsOf(deployments);
+  return (service) => {
+    const members = backends.get(service)?.flatMap((backend) => backend.members);
+    const names = new Set(members?.map(({ address }) => address.nodeName));
+    return nodes.filter(({ name }) => names.has(name));
+  };
+}
+
 /** Returns each Service's Endpoints, and an EndpointSlice for each of its sets of target ports. */
 export function endpointsOf(
   services: readonly KubernetesObject[],
