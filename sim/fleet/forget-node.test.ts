@@ -246,3 +246,16 @@ test("all nodes converge on the same keys despite a power loss, partition or pau
     if (seed < rounds(3, 12)) await fleet.close();
   }
 });
+
+test("a machine that was cut off during a key change returns when the network heals", async () => {
+  const fleet = await fleetOf(4);
+  for (const other of [1, 2]) fleet.net.cut(fleet.node(3).id, fleet.node(other).id);
+  fleet.powerOff(fleet.node(4));
+  await fleet.run(30_000);
+  expect(await fleet.settle(forget(fleet.node(1), "n4"), 20_000)).toMatchObject({ ok: true });
+  await fleet.run(15_000);
+  fleet.net.healAll();
+  await fleet.until(() => namesKnownTo(fleet.node(1)).includes("n3 alive"), 40_000);
+  expect(namesKnownTo(fleet.node(1))).toEqual(["n1 alive", "n2 alive", "n3 alive"]);
+  expect(marksOf(fleet)).toHaveLength(1);
+});

@@ -15,19 +15,17 @@ interface KeyHolder {
   readonly keysChangedAt?: number;
 }
 
-interface PartialFleet {
+interface Fleet {
   readonly self: KeyHolder;
   readonly nodes: readonly KeyHolder[];
   readonly clock: { now(): number };
 }
 
-/** With `fleet`, a node with earlier keys must also be on the allowlist, and its datagrams soon get lost. */
-export function guardedTransport(transport: Transport, keyring: Keyring, fleet?: PartialFleet): Transport {
+/** A node with earlier keys must be on the allowlist, and its datagrams soon get lost. */
+export function guardedTransport(transport: Transport, keyring: Keyring, fleet: Fleet): Transport {
   const changesMissedBy = (isPeer: (node: KeyHolder) => boolean): number => {
     const { length } = keyring.chain.changes;
-    return length === 0
-      ? 0
-      : Math.max(0, length - (fleet?.nodes.find(isPeer)?.keys.changes.length ?? length));
+    return length === 0 ? 0 : Math.max(0, length - (fleet.nodes.find(isPeer)?.keys.changes.length ?? length));
   };
   const isRefused = (peer: NodeId): boolean =>
     exclusionOf(
@@ -37,7 +35,7 @@ export function guardedTransport(transport: Transport, keyring: Keyring, fleet?:
     ) !== undefined;
   const isUnreadable = (at: string, overlapMs: number): boolean =>
     changesMissedBy(({ address }) => address === at) > 0 &&
-    (fleet?.clock.now() ?? 0) >= (fleet?.self.keysChangedAt ?? 0) + overlapMs;
+    fleet.clock.now() >= (fleet.self.keysChangedAt ?? 0) + overlapMs;
   const check = (peer: NodeId): void => {
     if (isRefused(peer)) throw new Error("the fleet has forgotten this machine");
   };

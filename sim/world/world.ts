@@ -328,11 +328,11 @@ export class World {
       node.keys,
     );
     const network = this.net.transport({ id: node.id, addresses: [node.address], machine: node.host });
-    const transport = guardedTransport(
-      network,
-      keyring,
-      this.options.viewSize === undefined ? undefined : { self: node, nodes: this.nodes, clock: this.clock },
-    );
+    const transport = guardedTransport(network, keyring, {
+      self: node,
+      nodes: this.nodes,
+      clock: this.clock,
+    });
     const doubles = this.options.doubles;
     const images = new MemoryImageStore({
       registry: this.registry,

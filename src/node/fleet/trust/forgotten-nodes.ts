@@ -43,6 +43,7 @@ const requestTimeoutMs = 1_000;
 const agreementTtlMs = 10_000;
 const agreementTimeoutMs = 8_000;
 const retryMs = 1_000;
+const resendMs = 30_000;
 
 export class ForgottenNodes {
   readonly #ports: ForgottenNodesPorts;
@@ -50,6 +51,7 @@ export class ForgottenNodes {
   #agreed: { readonly by: NodeId; readonly untilMs: number } | undefined;
   #isCatchingUp = false;
   #isClosed = false;
+  #cancelResend = (): void => {};
 
   constructor(ports: ForgottenNodesPorts) {
     this.#ports = ports;
@@ -68,9 +70,12 @@ export class ForgottenNodes {
     membership.listen((event) => {
       if (event.kind === "member-joined" || event.kind === "member-updated") this.#compare(event.member);
     });
+    keyring.listen(() => this.#sendKeys(this.#partial?.distant ?? []));
+    if (keyring.mark !== undefined) this.#sendKeys([]);
   }
 
   close(): void {
+    this.#cancelResend();
     this.#isClosed = true;
     this.#partial?.close();
   }
@@ -200,6 +205,23 @@ export class ForgottenNodes {
     if (!isTaken) return undefined;
     await all;
     return untold;
+  }
+
+  /**
+   * Sends the keys to these nodes, and from then on periodically to the dead members that lack them. A member
+   * that was only cut off during a key change cannot decrypt pings, so gossip never reaches it.
+   */
+  #sendKeys(ids: readonly NodeId[]): void {
+    const { peers, keyring, membership, clock } = this.#ports;
+    if (this.#isClosed) return;
+    const chain = sharedChain(keyring.chain);
+    const allowed = ids.filter((id) => isKnownTo(keyring.chain, id));
+    void Promise.allSettled(peers.callEach(allowed, methods.keys, { chain }, distributeTimeoutMs));
+    this.#cancelResend();
+    this.#cancelResend = clock.at(clock.now() + resendMs, () => {
+      const dead = membership.allKnownMembers().filter(({ status }) => status === "dead");
+      this.#sendKeys(dead.flatMap(({ id, meta }) => (meta.keys === keyring.mark ? [] : id)));
+    });
   }
 
   #agree(from: NodeId, mark: string | undefined): boolean {

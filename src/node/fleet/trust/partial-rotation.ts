@@ -3,7 +3,7 @@
  * keeps its own allowlist. The keys never travel in a query, because a query reaches unknown members.
  */
 import * as v from "valibot";
-import { isKnownTo, sharedChain, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import { type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause } from "../../../ports/clock.ts";
@@ -23,11 +23,10 @@ export interface PartialRotationPorts extends PersistedRecordPorts {
   readonly keyring: Keyring;
 }
 
-/** The number of distant members to which each node sends new keys. Its neighbours fetch them. */
+/** The number of distant members to which each node sends new keys. Neighbours fetch the keys. */
 const fanout = 3;
 /** The query may take half of this time. The other half lets the keys reach a majority. */
 export const partialAgreementTtlMs = 60_000;
-const sendTimeoutMs = 5_000;
 const sampleMs = 30_000;
 /** A partition drops the other side from its ring, so a majority refers to the largest recent census. */
 const peakHours = 24;
@@ -57,13 +56,17 @@ export class PartialRotation {
       isDifferent: this.#size > size || (mark !== undefined && mark !== ports.keyring.mark),
       size: this.#size,
     }));
-    ports.keyring.listen(() => this.#sendKeys(this.#known.distant));
-    void this.#maintain();
+    void this.#trackPeak();
   }
 
   close(): void {
     this.#closing.abort();
     this.#record.close();
+  }
+
+  /** The members outside the view to which this node passes new keys. */
+  get distant(): readonly NodeId[] {
+    return this.#known.distant;
   }
 
   /** Counts the machines that are up, and all that remain after one is forgotten. */
@@ -130,14 +133,7 @@ export class PartialRotation {
     return Math.max(0, this.#peak.size - this.#ports.keyring.forgotten.length);
   }
 
-  #sendKeys(ids: readonly NodeId[]): void {
-    const { peers, keyring } = this.#ports;
-    const chain = sharedChain(keyring.chain);
-    const allowed = ids.filter((id) => isKnownTo(keyring.chain, id));
-    void Promise.allSettled(peers.callEach(allowed, methods.keys, { chain }, sendTimeoutMs));
-  }
-
-  async #maintain(): Promise<void> {
+  async #trackPeak(): Promise<void> {
     const { discovery, keyring, clock } = this.#ports;
     this.#peak = (await this.#record.read()) ?? this.#peak;
     for (const { signal } = this.#closing; !signal.aborted; await pause(clock, sampleMs, signal)) {
@@ -146,11 +142,6 @@ export class PartialRotation {
       const hour = Math.floor(clock.wallMs() / 3_600_000);
       if (size >= this.#peak.size || hour > this.#peak.hour + peakHours) this.#peak = { size, hour };
       this.#record.saveInBackground(() => this.#peak);
-      // A member that was cut off during a key change cannot decrypt pings, so gossip never reaches it.
-      const behind = discovery
-        .sample()
-        .filter(({ status, meta }) => status === "dead" && meta.keys !== keyring.mark);
-      this.#sendKeys(behind.map(({ id }) => id));
     }
   }
 }
