@@ -119,7 +119,7 @@ test("an identity with mismatched files or loose permissions does not load", asy
 test("a joining machine gets the fleet's view size, and another size or an earlier release is refused", async () => {
   const start = async (
     name: string,
-    more: { viewSize?: number; invite?: string },
+    more: Partial<Parameters<typeof identityFor>[1]>,
     dial: JoinDial = requestJoin,
   ) =>
     (await identityFor({ dial, logger }, { dataDirectory: join(directory, name), join: [], ...more }))
@@ -135,6 +135,9 @@ test("a joining machine gets the fleet's view size, and another size or an earli
     };
     expect(await start("late", { invite }, earlier).catch(String)).toContain("upgrade this machine");
   }
+  const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
+  for (const more of [{ invite }, { viewSize: 10 }])
+    expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");
   expect(await readdir(directory)).toEqual(["first"]);
   expect((await start("late", { invite })).viewSize).toBe(10);
   expect(await start("late", { viewSize: 48 }).catch(String)).toContain("cannot change");

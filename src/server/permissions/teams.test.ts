@@ -261,3 +261,17 @@ describe("configs of an operator's deployment", () => {
     await succeeds(editor, "config set unused -n shop", "editor");
   });
 });
+
+test("listings do not select the nodes of another team's namespace, and stats needs no -n", async () => {
+  const { client } = editor;
+  const other = { namespace: "blog", limit: 9 };
+  for (const list of [
+    () => client.listNodes(other),
+    () => client.promises("fleet", other),
+    () => client.usage("fleet", other),
+    () => client.allVolumes(other),
+    () => client.verifyEvents({ namespace: "blog", name: "newer" }, {}),
+  ])
+    expect(await list().catch(String)).toContain("no access to the namespace blog");
+  await succeeds(editor, "stats");
+});
