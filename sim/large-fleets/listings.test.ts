@@ -58,6 +58,18 @@ test("the client joins truncated pages, and routes without pages refuse them", a
   expect(await node.agent.fleet.targets().catch(String)).toContain("at most 1,000 nodes");
 });
 
+test("net counts the silent machines that it cannot name, and is refused above the row limit", async () => {
+  const result = { rows: [], isTruncated: false, coverage: 1, responded: 0, silent: 30, unreachable: ["n2"] };
+  const query = spyOn(node.agent.discovery, "query").mockResolvedValue(result);
+  expect((await client.network("fleet")).unreachable).toEqual(["n2", "29 more"]);
+  query.mockResolvedValue({ ...result, isTruncated: true });
+  expect(await node.muster("net")).toMatchObject({
+    code: 1,
+    errors: expect.stringContaining("at most 1,000 nodes"),
+  });
+  await outputOf("net --node");
+});
+
 test("a query that misses a part of the fleet proves no absence", async () => {
   const result = { rows: [], isTruncated: false, coverage: 0.75, responded: 0, silent: 0, unreachable: [] };
   spyOn(node.agent.discovery, "list").mockResolvedValue(result);

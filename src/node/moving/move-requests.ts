@@ -37,6 +37,7 @@ import { candidatesFor, offerTimeoutMs, compareOffers, offersOf, type TargetPort
 import { usesCopies } from "../../model/storage/replication.ts";
 import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
+import { unreachableIn } from "../fleet/listings.ts";
 
 export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly ledger: LedgerLane;
@@ -96,20 +97,16 @@ export class MoveRequests implements MovesApi {
 
   async list(from?: NodeId): Promise<MovesView> {
     const selection = { range: rangeOfPrefix(from ?? ""), timeoutMs: offerTimeoutMs };
-    const { rows, unreachable, coverage, isTruncated } = await this.#ports.discovery.query(
-      methods.moves,
-      {},
-      selection,
-    );
-    const rest = coverage < 1 || isTruncated ? ["a part of the fleet"] : [];
-    const found = rows.flatMap(({ response }) => response.moves);
+    const result = await this.#ports.discovery.query(methods.moves, {}, selection);
+    const rest = result.isTruncated ? ["machines beyond the row limit"] : [];
+    const found = result.rows.flatMap(({ response }) => response.moves);
     // A source with a partial view knows the target's name only during the move.
     const unnamed = new Set(found.flatMap(({ to, toName }) => (toName === shortId(to) ? to : [])));
     const view = await locatedView(this.#ports, [...unnamed]);
     const moves = found.map((move) =>
       unnamed.has(move.to) ? { ...move, toName: nodeNameOf(view, move.to) } : move,
     );
-    return { moves, unreachable: [...unreachable, ...rest] };
+    return { moves, unreachable: [...unreachableIn(result), ...rest] };
   }
 
   async #callSource(

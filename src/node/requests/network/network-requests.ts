@@ -3,7 +3,7 @@ import type { TraceRequest, NetworkApi } from "../../../api/network.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { noOverlayTaint } from "../../../model/fleet/labels-and-taints.ts";
-import { formatUnreached, requireComplete } from "../../../model/fleet/listing.ts";
+import { requireComplete } from "../../../model/fleet/listing.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type {
   AbsentPortView,
@@ -31,6 +31,7 @@ import { resolveName } from "./resolve-name.ts";
 import type { Network } from "../../network/network.ts";
 import { serveTraceRequests } from "../../network/trace/trace-handler.ts";
 import { Traces, type TracesPorts } from "../../network/trace/traces.ts";
+import { unreachableIn } from "../../fleet/listings.ts";
 
 export interface NetworkRequestsPorts extends TracesPorts {
   /** Undefined if this machine is not part of the fleet network. */
@@ -70,7 +71,8 @@ export class NetworkRequests implements NetworkApi {
     const { discovery, namespaces } = this.#ports;
     const open = namespaces.open === undefined ? {} : { openNamespaces: namespaces.open };
     if (scope === "node") return { nodes: [await this.#own()], unreachable: [], ...open };
-    const { rows, unreachable, isTruncated, coverage } = await discovery.query(methods.network, {});
+    const result = await discovery.query(methods.network, {});
+    const { rows, isTruncated, coverage } = result;
     requireComplete({ isTruncated }, "request the view of a single node");
     const responses = rows.map(({ member: { name, addresses, meta }, response }) => ({
       ...jsonAs(nodeNetworkViewSchema, response.json),
@@ -90,7 +92,7 @@ export class NetworkRequests implements NetworkApi {
     const absentPorts = coverage < 1 ? [] : this.#absentPorts(nodes);
     return {
       nodes: nodes.toSorted((a, b) => (a.nodeName < b.nodeName ? -1 : 1)),
-      unreachable: coverage < 1 ? [...unreachable, formatUnreached(coverage)] : unreachable,
+      unreachable: unreachableIn(result),
       ...(absentPorts.length === 0 ? {} : { absentPorts }),
       ...open,
     };
