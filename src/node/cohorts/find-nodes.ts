@@ -9,6 +9,7 @@ import { rangeAround } from "../../model/fleet/ring.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { neededRuntime } from "../../model/runtimes/advertised.ts";
 import {
+  isPacked,
   bestPreference,
   constraintsMax,
   isEverywhere,
@@ -19,6 +20,7 @@ import type { MemberFilter } from "../../model/fleet/member-filter.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Discovery, Rows } from "../fleet/discovery/discovery.ts";
+import { namespaceKeyOf } from "../../wire/encoding/digest.ts";
 
 export interface FindNodesPorts {
   readonly discovery: Discovery;
@@ -46,8 +48,9 @@ export async function findNodes(
   { volumes: _volumes, ...request }: PlacementRequest,
   enough = request.count,
 ): Promise<Found> {
-  const { place = {}, runtime } = request;
-  const key = entropy.bytes(16).toHex();
+  const { place = {}, runtime, name = "" } = request;
+  // The packed deployments of a namespace search from the same key, so that they fill the same nodes.
+  const key = isPacked(place) ? namespaceKeyOf(name.split("/")[0] ?? "") : entropy.bytes(16).toHex();
   const wanted = sampleSize(request);
   const rank = (response: OfferResponse): number =>
     response.kind === "refusal"
@@ -66,7 +69,7 @@ export async function findNodes(
     const on = [...(place.on ?? []), ...(place.prefer?.slice(0, 1) ?? [])].slice(0, constraintsMax);
     const better = isTruncated ? (await query({ ...place, on, priority: "low" })).rows : [];
     const best = [...new Map([...rows, ...better].map((row) => [row.member.id, row])).values()]
-      // Ties start at the random key, so that low IDs have no advantage.
+      // Ties start at the key, so that low IDs have no advantage.
       .toSorted(
         (a, b) =>
           rank(b.response) - rank(a.response) || Number(a.member.id < key) - Number(b.member.id < key),
