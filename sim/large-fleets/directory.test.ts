@@ -216,9 +216,20 @@ test("stores, locks, secrets, configs and documents work from a node that knows 
   const lock = await settled(
     stores.lock(store, { lock: "a", by: "ann", keep: false, signal: release.signal }),
   );
-  expect(lock.ok && (await settled(lock.value[Symbol.asyncIterator]().next()))).toMatchObject({
-    value: { held: true },
-  });
+  const lines = defined(lock.ok ? lock.value : undefined, "a lock")[Symbol.asyncIterator]();
+  expect(await settled(lines.next())).toMatchObject({ value: { held: true } });
+  // The stream outlasts a cut in which lookups fail.
+  const holder = world.live.filter(({ agent }) => agent?.stores === stores);
+  const lookups = holder.map((node) =>
+    spyOn(agentOf(node).discovery, "nearest").mockResolvedValue(undefined),
+  );
+  setLinks(holder, "cut");
+  const next = lines.next().catch(String);
+  await world.run(4_000);
+  setLinks(holder, "heal");
+  for (const lookup of lookups) lookup.mockRestore();
+  expect(await settled(next)).toMatchObject({ done: false });
+  await world.run(5_000);
   release.abort();
 
   const secret = { ...keyOf("pw"), kind: "secret" } as const;

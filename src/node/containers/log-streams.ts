@@ -150,9 +150,9 @@ export class LogStreams {
     while (!query.signal.aborted) {
       pauseMs = readers.size === 0 ? Math.min(2 * pauseMs, pollIntervalMs) : pollIntervalMs;
       await pause(this.#ports.clock, pauseMs, query.signal);
-      const seen = await fetchDeployment();
+      const seen = await fetchDeployment().catch(() => undefined);
       // Ignore a failed lookup: the next poll may succeed, and the open streams continue meanwhile.
-      if (!seen.ok && seen.error.code !== "not-found") continue;
+      if (seen === undefined || (!seen.ok && seen.error.code !== "not-found")) continue;
       if (!seen.ok || seen.value.status === "deleted") break;
       for (const replica of selectedReplicas(seen.value, query)) read(replica, true);
     }

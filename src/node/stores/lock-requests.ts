@@ -154,9 +154,10 @@ export class LockRequests {
           else if (!isFirst) yield { held: false, afterMs: afterMs() };
         } else {
           if (clock.now() >= until) yield { held: false, afterMs: afterMs() };
-          const found = await route.charterOf(store);
-          if (found.ok) charter = found.value;
-          else if (found.error.code === "not-found") throw new ProblemError(found.error);
+          // A failed lookup must not end the stream, because that would release the lock.
+          const found = await route.charterOf(store).catch(() => undefined);
+          if (found?.ok === true) charter = found.value;
+          else if (found?.error.code === "not-found") throw new ProblemError(found.error);
           await pause(clock, retryMs, signal);
         }
       }

@@ -132,11 +132,13 @@ async function* followMembers(
       logger.debug("event stream interrupted", { error: String(error) });
     }
     await pause(clock, reopenPauseMs);
-    const charter = await ports.charter();
+    source = undefined;
+    const charter = await ports.charter().catch(() => "unknown" as const);
+    if (charter === "unknown") continue;
     // A later deployment with the same name has a separate history.
     if (charter?.group !== begin.group) return;
     const next = await openMember(ports, charter, { ...query, sinceIndex: index });
-    source = next.ok ? next.value : undefined;
+    if (next.ok) source = next.value;
   }
 }
 

@@ -11,8 +11,9 @@ import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../views/deployment-views.ts";
 import type { HistoryPorts } from "./history-stream.ts";
+import { locatedView } from "../views/located-view.ts";
 
-type Ports = Pick<HistoryPorts, "peers" | "view">;
+type Ports = Pick<HistoryPorts, "peers" | "view" | "discovery">;
 
 const timeoutMs = 4_000;
 
@@ -43,16 +44,19 @@ export async function verifyHistory(
 }
 
 async function fetchCopy(
-  { peers, view }: Ports,
+  ports: Ports,
   node: NodeId,
   { deployment }: Charter,
 ): Promise<Outcome<HistoryCopy, Finding>> {
+  const view = await locatedView(ports, [node]);
   const nodeName = nodeNameOf(view, node);
   const absent = (text: string): Outcome<HistoryCopy, Finding> =>
     refused({ kind: "unverified", nodeName, message: `${nodeName} ${text}` });
   if ((view.member(node)?.meta.protocolVersions[1] ?? Infinity) < historyChainSince)
     return absent("runs an earlier release, which keeps no hashes; upgrade it");
-  const response = await peers.call(node, methods.history, { deployment }, timeoutMs).catch(() => undefined);
+  const response = await ports.peers
+    .call(node, methods.history, { deployment }, timeoutMs)
+    .catch(() => undefined);
   if (response === undefined)
     return absent("did not respond; try again when it is back or has been replaced");
   if (response.history === undefined)

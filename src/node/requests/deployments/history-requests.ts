@@ -9,7 +9,7 @@ import { verifyHistory } from "../../cohorts/history/verify-history.ts";
 import { livingCharter, type LookUpPorts } from "./look-up.ts";
 
 export async function verifyEvents(
-  ports: LookUpPorts & Pick<HistoryPorts, "peers" | "view">,
+  ports: LookUpPorts & Pick<HistoryPorts, "peers" | "view" | "discovery">,
   key: DeploymentKey,
   against?: Checkpoint,
 ): Promise<Outcome<Verification, Problem>> {
