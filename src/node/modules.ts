@@ -234,7 +234,6 @@ export class Modules {
   }
 
   #isSupportedByAll(version: number): boolean {
-    if (this.routing !== undefined) return this.ports.discovery.behind(version).length === 0;
     return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
   }
 

@@ -11,13 +11,7 @@ export const limitOption = () =>
   );
 export const afterOption = () => new Option("--after <id>", "query only the nodes with a higher id");
 
-export function pageFrom({
-  limit,
-  after,
-}: {
-  readonly limit?: number;
-  readonly after?: string;
-}): NodeSelection {
+export function pageFrom({ limit, after }: Pick<NodeSelection, "limit" | "after">): NodeSelection {
   return omitUndefined({ limit, after });
 }
 

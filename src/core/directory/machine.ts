@@ -76,7 +76,10 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
     this.#claims = new Claims(options);
   }
 
-  /** Returns the live nodes responsible for `key`, nearest first. With a partial view, returns none unless this node is among them, because nearer nodes may lie outside the leaf set. */
+  /**
+   * Returns the live nodes responsible for `key`, nearest first. With a partial view, returns none unless
+   * this node is among them, because nearer nodes may lie outside the leaf set.
+   */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#replicator.directoryNodesOf(key, count);
   }

@@ -42,7 +42,7 @@ export interface GatheredCopies {
   /** The current lineage. */
   readonly group: GroupId;
   readonly copies: readonly HistoryCopy[];
-  /** One finding for each voter that has provided no copy. */
+  /** A finding for each voter that has provided no copy. */
   readonly absences: readonly Finding[];
 }
 

@@ -25,7 +25,10 @@ const responseTimeoutMs = 400;
  */
 export const queriedMax = 256;
 
-/** Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. If the witnesses cannot be determined, the deployment's ID stands for them as a silent node. */
+/**
+ * Returns one result per queried node, sorted by the distance of the node's ID from the deployment's ID. If
+ * the witnesses cannot be determined, the deployment's ID stands for them as a silent node.
+ */
 export async function queryWitnesses(
   { peers, discovery }: WitnessPorts,
   deployment: DeploymentId,

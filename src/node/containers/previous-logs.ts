@@ -1,6 +1,7 @@
 /**
  * Returns the last log lines of the most recent failed run. Queries all nodes, because the replica may no
- * longer exist and its node may not be in the deployment's cohort. With a partial view, the history names the nodes.
+ * longer exist and its node may not be in the deployment's cohort. With a partial view, the history names
+ * the nodes.
  */
 import type { LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import { advise, briefly } from "../../model/problems/advice-text.ts";

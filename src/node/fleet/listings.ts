@@ -4,7 +4,7 @@ import type { DeploymentsApi } from "../../api/deployments.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
 import { formatUnreached, type NodeSelection, type Page } from "../../model/fleet/listing.ts";
 import { matchesFilter } from "../../model/fleet/member-filter.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
+import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
 import { idAt, positionOf, wholeRing } from "../../model/fleet/ring.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
@@ -81,7 +81,7 @@ export async function gather<Q extends v.GenericSchema, R extends v.GenericSchem
     return { rows, unreachable, ...pageOf(result, result.rows.at(-1)?.member) };
   }
   const { members, ...page } = await listMembers(ports, selection);
-  const sent = request(members.filter(({ status }) => status === "alive" || status === "suspect").length);
+  const sent = request(members.filter(isUp).length);
   const { responses: rows, unreachable } = await queryMembers(members, async (member) =>
     row(
       member,

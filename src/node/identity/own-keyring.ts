@@ -35,7 +35,7 @@ export function openKeyring(identity: Identity, dataDirectory: string): OwnKeyri
 
 /**
  * Returns the certificate for other members. With partial views, the certificate proves that this node has the
- * new keys. Its issuer stays the same, so that members without the new keys can still verify it.
+ * new keys. The issuer stays the same, so that members without the new keys can still verify it.
  */
 async function certificateOf(identity: Identity, { changes }: KeyChain): Promise<string> {
   if (identity.viewSize === undefined) return identity.certificatePem;

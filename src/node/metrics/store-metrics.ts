@@ -5,6 +5,7 @@ import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { NodeView } from "../../model/views.ts";
 import { isDocument } from "../../model/storage/document.ts";
+import { isUp } from "../../model/fleet/member.ts";
 
 interface Cohort {
   readonly charter: Charter;
@@ -71,7 +72,5 @@ export function leaderlessDocuments(
 }
 
 function idsOfLive(nodes: readonly NodeView[]): ReadonlySet<NodeId> {
-  return new Set(
-    nodes.filter(({ status }) => status === "alive" || status === "suspect").map(({ id }) => id),
-  );
+  return new Set(nodes.filter(isUp).map(({ id }) => id));
 }

@@ -10,8 +10,7 @@ import type { Peers } from "../peers/peers.ts";
 import { gather, type ListingPorts } from "../fleet/listings.ts";
 import type { NodeSelection } from "../../model/fleet/listing.ts";
 import type { PromisesView } from "../../api/fleet.ts";
-import type { LocatingPorts } from "../cohorts/views/located-view.ts";
-import { confirmedView } from "../cohorts/views/confirmed-view.ts";
+import { confirmedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
 
 /**
  * Timeout of a query for a node's promises. The timeout is long because the node first scans its replicas for

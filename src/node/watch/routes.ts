@@ -26,8 +26,8 @@ import { indexPollMs, programIndexOf } from "../endpoints/index-writer.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
 import { Notifier } from "./notifier.ts";
 import { digestOf } from "./cohort-status.ts";
-import { isUp } from "./status-subscriber.ts";
 import { unannouncedDeployments, type StewardlessPorts } from "./leaderless.ts";
+import { isUp } from "../../model/fleet/member.ts";
 
 /** Time after startup within which a node can expect endpoint updates from all live leaders. */
 const startupGraceMs = 3_000;

@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { WatchInput } from "../../core/watch/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { MemberRecord } from "../../model/fleet/member.ts";
+import { isUp } from "../../model/fleet/member.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { jsonAs } from "../../wire/encoding/codec.ts";
@@ -32,10 +32,6 @@ export interface StatusSubscriberPorts {
   /** The namespaces whose updates are passed on. Undefined means all. */
   readonly scope: readonly string[] | undefined;
   readonly feed: (input: WatchInput) => void;
-}
-
-export function isUp({ status }: Pick<MemberRecord, "status">): boolean {
-  return status === "alive" || status === "suspect";
 }
 
 export class StatusSubscriber {

@@ -37,9 +37,9 @@ export interface FleetViewModel {
   /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
+  readonly attentionCount: number;
   /** The size of the fleet, of which `machines` may be a part. */
   readonly nodeCount: number;
-  readonly attentionCount: number;
   /** The nodes sorted by name, without those that have left. */
   readonly machines: readonly NodeRow[];
   /** The replicas of all deployments, with lost and not-ready replicas first. */

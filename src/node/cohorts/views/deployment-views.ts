@@ -121,7 +121,7 @@ function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetVi
   if (promise.stage === "broken") return false;
   // The promise of a run-once replica stays in the cohort's state even after the fleet's membership has
   // dropped its node, so an unknown node counts as dead too.
-  if (isSpent(state, promise)) return promise.phase !== "completed" && !isUp(fleet, promise.node);
+  if (isSpent(state, promise)) return promise.phase !== "completed" && !mayRespond(fleet, promise.node);
   return status === "dead" || status === "left";
 }
 
@@ -216,7 +216,7 @@ export function deploymentView(
     ...homesField(state, fleet),
     ...copiesField(state, freshness, {
       nameOf: (node) => nodeNameOf(fleet, node),
-      isUp: (node) => isUp(fleet, node),
+      isUp: (node) => mayRespond(fleet, node),
     }),
     unplaced: state.unplaced.reasons,
     ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles, fleet) }),
@@ -378,7 +378,7 @@ function voterMarginOf(
   // Without a leader, count only nodes known to be alive: a node that has just started does not know yet
   // which others are up.
   const down = voters.filter(
-    (id) => !(source === "steward" ? isUp(fleet, id) : fleet.member(id)?.status === "alive"),
+    (id) => !(source === "steward" ? mayRespond(fleet, id) : fleet.member(id)?.status === "alive"),
   );
   const quorum = Math.floor(voters.length / 2) + 1;
   return { down, spare: voters.length - down.length - quorum };
@@ -396,11 +396,6 @@ function rolesOf(
   if (holders.has(id)) roles.push("holder");
   else if (status.voters.includes(id)) roles.push("witness");
   return roles;
-}
-
-function isUp(fleet: FleetView, id: NodeId): boolean {
-  const status = fleet.member(id)?.status;
-  return status === "alive" || status === "suspect";
 }
 
 function faultToleranceNote(

@@ -3,6 +3,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { withEffectiveStatus } from "../../fleet/membership/fleet-state.ts";
 import type { FleetView } from "./deployment-views.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 
 export interface LocatingPorts {
   readonly view: FleetView;
@@ -21,4 +22,12 @@ export async function locatedView(
   );
   const failed = unknown.filter((_id, at) => results[at]?.kind === "failed");
   return { ...view, failed, member: (id) => view.member(id) ?? withEffectiveStatus(found.get(id), "") };
+}
+
+/** Like `locatedView`, but rejects with ProblemError if a lookup fails. */
+export async function confirmedView(ports: LocatingPorts, ids: Iterable<NodeId>): Promise<FleetView> {
+  const view = await locatedView(ports, [...ids]);
+  if (view.failed.length === 0) return view;
+  const message = `cannot determine whether the node ${view.failed[0]} is up`;
+  throw new ProblemError({ code: "unreachable", message, next: "try again" });
 }

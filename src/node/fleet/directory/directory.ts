@@ -381,7 +381,7 @@ export class Directory {
     this.#listeners.set(key, listener);
   }
 
-  /** Returns the directory nodes of a key, nearest first. A larger `count` adds the next live nodes. With a partial view, returns none unless this node is among them. */
+  /** See `DirectoryMachine.directoryNodesOf`. A larger `count` adds the next live nodes. */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#machine.directoryNodesOf(key, count);
   }

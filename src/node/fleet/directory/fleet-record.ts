@@ -68,7 +68,7 @@ const fastPollIntervalMs = 500;
 const initialPollsMax = 5;
 /** Timeout for each call of a broadcast. Long enough for a disk write on the receiving node. */
 const broadcastTimeoutMs = 2_000;
-/** With a partial view, the number of extra comparisons after a change. They reach the nodes that a query missed. */
+/** With a partial view, the number of comparisons after a change, for the nodes that its query missed. */
 const gossipRounds = 8;
 
 const searching: Problem = {
@@ -170,7 +170,7 @@ export class FleetRecord<K extends RecordKind> {
   }
 
   /**
-   * Broadcasts `entries` to all nodes and merges their responses. If `entries` is empty, the call only fetches the other nodes' entries.
+   * Broadcasts `entries` to all nodes and merges their responses. An empty list only fetches their entries.
    */
   async broadcast(entries: readonly Entries[K][]): Promise<Confirmations> {
     const { directory, logger } = this.#ports;
@@ -207,7 +207,7 @@ export class FleetRecord<K extends RecordKind> {
     await this.#disk.save(this.entries);
   }
 
-  /** Returns the directory nodes among the live nodes, the nearest first. With a partial view, returns random members. */
+  /** Returns the live directory nodes, nearest first, or random members with a partial view. */
   #directoryNodes(): readonly NodeId[] {
     const live = this.#ports.membership.allKnownMembers().filter(isUp);
     if (this.#ports.discovery.isPartial) return this.#pick(live, directoryDefaults.directoryNodes);

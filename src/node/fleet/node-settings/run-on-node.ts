@@ -4,7 +4,7 @@
  */
 import { advise } from "../../../model/problems/advice-text.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
+import { isUp, nodesNamed, type MemberRecord } from "../../../model/fleet/member.ts";
 import { isCalled } from "../../../model/fleet/member-filter.ts";
 import { rangeOfPrefix } from "../../../model/fleet/ring.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -98,6 +98,6 @@ export async function membersNamed(
 /** Returns the members with this name. A live member takes the name from a dead one, as in a full view. */
 function nameOwners(members: readonly MemberRecord[], name: string): readonly MemberRecord[] {
   const called = members.filter((member) => isCalled(member, name));
-  const live = called.filter(({ status }) => status === "alive" || status === "suspect");
+  const live = called.filter(isUp);
   return live.length > 0 ? live : called;
 }

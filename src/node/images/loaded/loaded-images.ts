@@ -24,6 +24,7 @@ import { LoadForwarding } from "./load-forwarding.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
+import { locateAll } from "../../fleet/listings.ts";
 
 export type LoadedImagesPorts = LoadRecordPorts &
   Omit<ImageCopiesPorts, "record" | "resolver"> & {
@@ -108,11 +109,9 @@ export class LoadedImages {
   async list(): Promise<readonly LoadedImage[]> {
     await this.record.catchUp();
     const { index } = this.record;
-    const ids = new Set(index.current().flatMap(({ holders }) => holders));
-    const located = await Promise.all([...ids].map((id) => this.#ports.discovery.locate(id)));
-    const alive = located.flatMap((one) =>
-      one.kind === "found" && one.member.status === "alive" ? [one.member] : [],
-    );
+    const ids = index.current().flatMap(({ holders }) => holders);
+    const { rows } = await locateAll(this.#ports.discovery, ids);
+    const alive = rows.filter(({ status }) => status === "alive");
     return index.current().map(({ reference, digest, architecture, sizeBytes, loadedAtMs, holders }) => ({
       ...{ reference, digest, architecture, sizeBytes, loadedAtMs },
       ...(this.record.isOverridden(reference)

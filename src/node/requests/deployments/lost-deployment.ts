@@ -19,7 +19,8 @@ interface LostDeploymentPorts extends LocatingPorts {
 
 /**
  * Returns whether the record has no spec, and no voter is a member of the fleet. A dead voter still counts as
- * a member, because it may run an exclusive replica behind a partition. With a partial view, so does a voter that no lookup finds.
+ * a member, because it may run an exclusive replica behind a partition. With a partial view, so does a
+ * voter that no lookup finds.
  */
 export async function isLost(ports: LostDeploymentPorts, charter: Charter): Promise<boolean> {
   const { groups, isSearching, discovery, keyring } = ports;

@@ -14,7 +14,7 @@ import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocation } from "../../fleet/directory/data-locations.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import { hasDataAmong, type LostDataPorts } from "./lost-data.ts";
-import { confirmedView } from "../../cohorts/views/confirmed-view.ts";
+import { confirmedView } from "../../cohorts/views/located-view.ts";
 
 export interface LostCopiesPorts extends LostDataPorts {
   readonly view: FleetView;

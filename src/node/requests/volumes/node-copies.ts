@@ -19,8 +19,7 @@ import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { ListedCopy, Replication } from "../../replication/replication.ts";
-import type { LocatingPorts } from "../../cohorts/views/located-view.ts";
-import { confirmedView } from "../../cohorts/views/confirmed-view.ts";
+import { confirmedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
 export interface NodeCopiesPorts extends LocatingPorts {
   readonly replication: Pick<Replication, "list" | "remove"> | undefined;
