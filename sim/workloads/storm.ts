@@ -352,7 +352,9 @@ class Storm {
     let before = activity(world);
     for (let turn = 0, last = ""; isUneven(world) && last !== before && turn < rebalanceRoundsMax; turn++) {
       last = before;
-      await world.run(balanceMs);
+      // Virtual time is expensive in a large fleet, so its wait ends once the load is even.
+      if (world.options.viewSize === undefined) await world.run(balanceMs);
+      else await world.until(() => !isUneven(world) && this.#hasConverged(), balanceMs, moveMs);
       // The last replica may still be moving.
       if (!isUneven(world)) await world.run(moveMs);
       before = activity(world);
