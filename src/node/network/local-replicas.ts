@@ -105,13 +105,15 @@ export class OwnReplicas {
 
   /**
    * Re-reads the promise table. Returns the deployments whose ready local replicas changed, or that started
-   * or stopped running on every node.
+   * or stopped running on every node. A deployment for which `isDeleted` holds gets no grace period.
    */
-  refresh(now: Instant): ReadonlySet<DeploymentId> {
+  refresh(now: Instant, isDeleted?: (deployment: DeploymentId) => boolean): ReadonlySet<DeploymentId> {
     const ready = new Set<string>();
     const everywhere = new Set<DeploymentId>();
     const namespaces = new Map<string, string>();
     const resolvers = new Map<string, OwnResolvers>();
+    for (const [deployment, seenAt] of this.#seenAt)
+      if (now >= seenAt + rememberedMs || isDeleted?.(deployment) === true) this.#seenAt.delete(deployment);
     for (const { terms, report, cohort } of this.#promiseTable.entries()) {
       const { deployment, replica, namespace } = terms;
       if (report.phase === "stopped") continue;
@@ -133,8 +135,6 @@ export class OwnReplicas {
       ready.add(`${deployment}/${replica}`);
       if (isEverywhere(cohort.place)) everywhere.add(deployment);
     }
-    for (const [deployment, seenAt] of this.#seenAt)
-      if (now >= seenAt + rememberedMs) this.#seenAt.delete(deployment);
     for (const [key, { seenAt }] of this.#seenPorts)
       if (now >= seenAt + rememberedMs) this.#seenPorts.delete(key);
     const changed = [...ready.symmetricDifference(this.#ready)];

@@ -423,7 +423,9 @@ export class Network {
     this.#isTableDirty = false;
     const { clock, discovery, following } = this.#ports;
     const before = discovery.isPartial ? this.#replicas.deployments : undefined;
-    this.#services.mark(this.#replicas.refresh(clock.now()));
+    // The follower of a deleted deployment polls the directory.
+    const isDeleted = (id: DeploymentId) => discovery.isPartial && this.#services.endpoints(id) === undefined;
+    this.#services.mark(this.#replicas.refresh(clock.now(), isDeleted));
     for (const deployment of before?.symmetricDifference(this.#replicas.deployments) ?? []) {
       following[before?.has(deployment) === true ? "unfollow" : "follow"](deployment);
       this.#publish(deployment);
