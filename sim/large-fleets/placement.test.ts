@@ -50,6 +50,12 @@ test("the only node with a label gets the replica, and a label that no node has 
   expect(world.clock.now() - from).toBeLessThan(5_000);
 });
 
+test("a create uses the API node's view if the search is slow", async () => {
+  const query = spyOn(agentOf(api()).discovery, "query").mockReturnValueOnce(new Promise<never>(() => {}));
+  await apply(api(), specOf("hurried")).finally(() => query.mockRestore());
+  await remove("hurried");
+});
+
 test("the response to a create counts voters outside the API node's view as up", async () => {
   const target = strangerOf(api());
   const outcome = await settled(agentOf(api()).deployments.declare(specOf("far", on(target)), nextRequest()));

@@ -17,6 +17,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Peers } from "../peers/peers.ts";
+import { withTimeout } from "../turn/with-timeout.ts";
 import { findNodes, notSearched, type FindNodesPorts } from "../cohorts/find-nodes.ts";
 
 export interface OfferRequestPorts extends FindNodesPorts {
@@ -48,6 +49,8 @@ export interface OfferResults {
  * timeout.
  */
 const timeoutsMs = { first: 400, again: 3_200 };
+/** A search waits for each dead node on its path in turn. After this time, the leader searches instead. */
+const searchTimeoutMs = 2_000;
 
 export function placementRequestFor(deployment: DeploymentId, spec: DeploymentSpec): PlacementRequest {
   // A CSI driver of the same apply or restore may still be starting, so its absence must not refuse the deployment.
@@ -68,7 +71,12 @@ export async function requestOffers(
   // A partial view only fills up the sample. Otherwise one API node would load all work onto its neighbours.
   const enough = spec.place === undefined ? spec.replicas : request.count;
   const { rows: found, coverage } = ports.discovery.isPartial
-    ? await findNodes(ports, request, enough).catch(() => notSearched)
+    ? await withTimeout(
+        ports.clock,
+        searchTimeoutMs + 2 * ports.peers.leewayMs,
+        findNodes(ports, request, enough),
+        () => new Error("timed out"),
+      ).catch(() => notSearched)
     : { rows: [], coverage: 1 };
   const far = found.filter(({ status }) => status === "alive").map(({ id }) => id);
   const sampled = [...new Set([...far, ...near])].slice(0, Math.max(far.length, near.length));
