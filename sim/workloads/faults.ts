@@ -26,7 +26,11 @@ const offMs = 2_000;
 const hourMs = 3_600_000;
 
 /** Picks the victim of a fault. Most nodes of a large fleet are idle, so two of three faults hit a cohort. */
-export function pickVictim(world: World, rng: Rng, nodes: readonly SimulatedNode[]): SimulatedNode | undefined {
+export function pickVictim(
+  world: World,
+  rng: Rng,
+  nodes: readonly SimulatedNode[],
+): SimulatedNode | undefined {
   const hitsCohort = world.options.viewSize !== undefined && rng.int(3) > 0;
   const members = hitsCohort ? nodes.filter(({ agent }) => (agent?.cohorts().length ?? 0) > 0) : [];
   const candidates = members.length > 0 ? members : nodes;
@@ -107,10 +111,10 @@ export class Faults {
 
   async #openAll(): Promise<void> {
     const world = this.#world;
-    for (const { agent, name } of world.live) {
+    for (const { agent, id } of world.live) {
       if (agent === undefined) continue;
       // Send the request to the node that is being reopened, so that the request depends on no other node.
-      const isOpen = async (): Promise<boolean> => (await agent.fleet.availabilities.set(name, "open")).ok;
+      const isOpen = async (): Promise<boolean> => (await agent.fleet.availabilities.set(id, "open")).ok;
       for (let attempt = 0; attempt < 20 && (await world.settle(isOpen(), 5_000)) !== true; attempt++) {
         await world.run(1_000);
         // Keep observing, because pending user requests may complete during this wait.
