@@ -25,8 +25,8 @@ const names = Array.from({ length: Math.round(0.3 * nodes) }, (_, index) => `app
 const cutNodes = 20;
 
 /** Runs one phase, prints its cost, and returns its virtual duration. */
-async function phase(name: string, run: () => Promise<unknown>): Promise<number> {
-  const [cpuBefore, from] = [process.cpuUsage(), world.clock.now()];
+async function phase(name: string, run: () => Promise<unknown>, from = world.clock.now()): Promise<number> {
+  const cpuBefore = process.cpuUsage();
   await run();
   const { user, system } = process.cpuUsage(cpuBefore);
   const virtualMs = world.clock.now() - from;
@@ -38,7 +38,8 @@ async function phase(name: string, run: () => Promise<unknown>): Promise<number>
 const majorityNode = (): SimulatedNode => world.node(1 + world.rng.int(nodes - cutNodes));
 
 describe.skipIf(!isLong)(`${nodes} agents`, () => {
-  beforeAll(() => bootFleet({ nodes, viewSize: 48, recoverAfterMs: 5_000, trace: () => {} }));
+  const boot = () => bootFleet({ nodes, viewSize: 48, recoverAfterMs: 5_000, trace: () => {} });
+  beforeAll(() => phase("booting", boot, 0));
   afterAll(closeWorld);
 
   test("all deployments start, and views stay small", async () => {
