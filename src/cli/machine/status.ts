@@ -1,5 +1,6 @@
 import { formatRelays } from "../../format/relays.ts";
 import { formatBytes } from "../../format/bytes.ts";
+import { counted } from "../../format/counting.ts";
 import type { StatusView } from "../../model/views.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, show, type Program } from "../root.ts";
@@ -17,7 +18,7 @@ export function registerStatus(program: Program, context: CliContext): void {
         ["up for", `${formatAge(status.uptimeMs)} (pid ${status.pid})`],
         [
           "members",
-          `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead`,
+          `${status.members.alive} alive, ${status.members.suspect} suspect, ${status.members.dead} dead${status.view === undefined ? "" : " (at the last census; muster nodes is current)"}`,
         ],
         ...(status.view === undefined ? [] : [["view", formatView(status.view)] as const]),
         ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
@@ -32,7 +33,7 @@ export function registerStatus(program: Program, context: CliContext): void {
 }
 
 function formatView({ size, members, censusCoverage }: NonNullable<StatusView["view"]>): string {
-  return `size ${size}, ${members} members in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
+  return `size ${size}, ${counted(members, "member")} in view; the last census reached ${Math.floor(100 * censusCoverage)} % of the fleet`;
 }
 
 /**
