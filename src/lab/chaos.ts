@@ -60,6 +60,8 @@ export interface ChaosOptions {
   readonly signal: AbortSignal;
 }
 
+const nodeListRetryMs = 100;
+
 /**
  * Resolves when all machines are alive, every voter has the complete Raft log, and exactly the desired
  * replicas run.
@@ -70,13 +72,17 @@ export async function waitRestored(
 ): Promise<void> {
   const observer = new DeploymentObserver(lab, key);
   const what = `${key.namespace}/${key.name} and its cohort are healthy`;
+  // With partial views, each node list counts against the limit of fleet-wide queries.
+  const unconfirmed = new Set(lab.machines.map(({ name }) => name));
   await until(what, { timeoutMs, signal }, async () => {
-    for (const { name } of lab.machines) {
+    for (const name of unconfirmed) {
       const nodes = await observer.nodesSeenBy(name);
-      if (nodes === undefined) return `${name} does not respond`;
-      const missing = nodes.filter((node) => node.status !== "alive" && node.status !== "left");
-      if (missing.length > 0 || nodes.length < lab.machines.length)
-        return `${name} does not see all machines`;
+      const isMissing = nodes?.some(({ status }) => status !== "alive" && status !== "left");
+      if (nodes === undefined || isMissing || nodes.length < lab.machines.length) {
+        await Bun.sleep(nodeListRetryMs);
+        return `${name} does not ${nodes === undefined ? "respond" : "see all machines"}`;
+      }
+      unconfirmed.delete(name);
     }
     const view = await observer.deployment();
     const cohort = await observer.cohort();

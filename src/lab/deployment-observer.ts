@@ -88,7 +88,7 @@ export class DeploymentObserver {
   surplus(view: DeploymentView): string | undefined {
     const live = this.live().length;
     return live > view.desired
-      ? `${live} containers are running, but ${view.desired} are desired`
+      ? `${live} containers named ${view.name} are running, counting all namespaces, but ${view.desired} are desired`
       : undefined;
   }
 
