@@ -5,6 +5,7 @@ import { findingsOf } from "../../src/addons/notify/findings.ts";
 import { NodeEventTracker } from "../../src/client/streams/node-events.ts";
 import { WatchedDeployment } from "../../src/core/watch/watched-deployment.ts";
 import { WatchMachine } from "../../src/core/watch/machine.ts";
+import { defined } from "../../src/model/assert.ts";
 import { WatchClient } from "../checkers/watch.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
@@ -12,6 +13,7 @@ import {
   apply,
   bootFleet,
   closeWorld,
+  holdersOf,
   knows,
   leaderOf,
   membersOf,
@@ -109,6 +111,27 @@ test("a stranger follows a namespace through a new deployment, an election and a
     4_000,
   );
   late.leave();
+});
+
+test("a far holder is dead in the watch as soon as its replica is reported lost", async () => {
+  await apply(strangerOf(), specOf("lost", { namespace: "far", replicas: 8 }));
+  const leader = leaderOf("lost", "far");
+  const holder = defined(
+    holdersOf("lost", "far").find((one) => !membersOf("lost", "far").includes(one)),
+    "a holder without a vote",
+  );
+  const node = strangerOf(holder);
+  const client = new WatchClient(world, { kinds: ["deployment", "node", "event"], namespace: "far" });
+  const state = new FleetState();
+  client.onLine = (line) => state.apply(line);
+  client.moveTo(node);
+  await expectSoon(() => state.deployments.get("far/lost")?.steward === leader.id, 3_000);
+  world.powerOff(holder);
+  const finding = () => findingsOf(state, 0, () => 0).get(holder.id);
+  await expectSoon(() => finding()?.hit?.length === 1, 5_000);
+  expect(knows(node, holder)).toBe(false);
+  await expectSoon(() => finding()?.headline === `${holder.name} died`, 1_000);
+  client.leave();
 });
 
 test("a watch that spans more than 1,000 leaders' machines ends with an error that names -n", async () => {

@@ -11,6 +11,7 @@ import type {
   WatchInput,
   WatchSubscription,
 } from "../../core/watch/protocol.ts";
+import { isDeath } from "../../format/timeline/causes.ts";
 import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -206,6 +207,18 @@ export class WatchDriver {
     );
   }
 
+  /** Without this lookup, a far machine would be shown as alive until the next poll, after its replicas moved. */
+  #refreshDead(lines: readonly WatchLine[]): void {
+    if (this.#members === undefined) return;
+    const dead = lines.flatMap((line) =>
+      "event" in line && "is" in line && isDeath(line.is) ? (line.is.node ?? []) : [],
+    );
+    for (const id of new Set(dead))
+      void this.#members.refresh(id).then((members) => {
+        if (members !== undefined && this.#pollers.node.isEnabled) this.#feed(this.#nodes(members));
+      });
+  }
+
   async #usage(): Promise<UsageView> {
     return this.#ports.usage(this.#members && (await this.#members.read(this.#holders())));
   }
@@ -273,6 +286,7 @@ export class WatchDriver {
   #runEffect(effect: WatchEffect): void {
     switch (effect.kind) {
       case "tell":
+        this.#refreshDead(effect.lines);
         return this.#readers.get(effect.reader)?.deliver(effect.lines);
       case "ask":
         return void this.#queries

@@ -18,6 +18,8 @@ export class WatchedMembers {
   fleetSize: number | undefined;
   readonly #ports: { readonly clock: Clock; readonly discovery: Discovery };
   readonly #members = new Map<NodeId, MemberRecord & { readonly missingSince?: number }>();
+  /** The members whose records are newer than the last query's rows. */
+  readonly #refreshed = new Set<NodeId>();
   #queriedAt = -Infinity;
   #queried: Promise<void> | undefined;
 
@@ -40,8 +42,18 @@ export class WatchedMembers {
     return [...this.#members.values()];
   }
 
+  /** Looks up a listed member that a leader has reported dead. Returns the new list, if the lookup finds it. */
+  async refresh(id: NodeId): Promise<readonly MemberRecord[] | undefined> {
+    if ((this.#members.get(id)?.status ?? "dead") === "dead") return undefined;
+    const located = await this.#ports.discovery.locate(id);
+    if (located.kind !== "found") return undefined;
+    this.#refreshed.add(id);
+    return [...this.#members.set(id, located.member).values()];
+  }
+
   async #query(wanted: ReadonlySet<NodeId>): Promise<void> {
     const { discovery } = this.#ports;
+    this.#refreshed.clear();
     const { alive, suspect, dead } = discovery.census().counts;
     const size = alive + suspect + dead;
     const { rows, coverage, isTruncated } = await discovery.list(
@@ -51,7 +63,7 @@ export class WatchedMembers {
     this.fleetSize = size > rowsMax || isTruncated ? size : undefined;
     const listed = new Set(rows.map(({ id }) => id));
     const unlisted = [...this.#members.values()].filter(({ id }) => !listed.has(id));
-    for (const member of rows) this.#members.set(member.id, member);
+    for (const member of rows) if (!this.#refreshed.has(member.id)) this.#members.set(member.id, member);
     await Promise.all(unlisted.map((member) => this.#recheck(member, wanted.has(member.id))));
   }
 
