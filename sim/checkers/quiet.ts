@@ -7,9 +7,14 @@
  *   500 ms.
  * - An outbound-only node sends each of its relays a heartbeat every 400 ms.
  * - With partial views, a node renews each subscription every 3 s. Any member in its view may be one.
+ * - Every 10 s, each holder reports to its leader and reads the directory record. Only large fleets have
+ *   enough holders to need an allowance for that.
  *
  * All other traffic is rare.
  */
+import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
+import { directoryDefaults } from "../../src/core/directory/protocol.ts";
+import { nearestOnRing } from "../../src/model/fleet/ring.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 interface Reading {
@@ -43,6 +48,7 @@ export class QuietChecker {
   /** Returns a violation for each rate limit that a node has exceeded since the start. */
   violations(): readonly string[] {
     const seconds = (this.#world.clock.now() - this.#from) / 1_000;
+    const scansPerSecond = Math.ceil((seconds * 1_000) / scanIntervalMs) / seconds;
     const found: string[] = [];
     for (const [node, before] of this.#before) {
       const subscriptions =
@@ -52,16 +58,37 @@ export class QuietChecker {
         posts: Math.max(before.due, expectedPostRateOf(node)) + otherPostsPerSecondMax,
         calls: callsPerSecondMax,
       };
+      const perScan = holderTrafficOf(this.#world, node);
       for (const kind of ["datagrams", "posts", "calls"] as const) {
         const rate = (node.traffic[kind] - before[kind]) / seconds;
-        if (rate > limits[kind])
+        const limit = limits[kind] + perScan[kind] * scansPerSecond;
+        if (rate > limit)
           found.push(
-            `Q1: ${node.name} sends ${rate.toFixed(1)} ${kind}/s while idle; the limit is ${limits[kind]}`,
+            `Q1: ${node.name} sends ${rate.toFixed(1)} ${kind}/s while idle; the limit is ${Number(limit.toFixed(1))}`,
           );
       }
     }
     return found;
   }
+}
+
+/** Returns the messages that a leader or a directory node of a large fleet sends for one scan of all holders. */
+function holderTrafficOf({ live, options }: World, { id, agent }: SimulatedNode): Reading {
+  const traffic = { datagrams: 0, posts: 0, calls: 0 };
+  if (options.viewSize === undefined) return traffic;
+  const ring = live.map((node) => node.id).toSorted();
+  for (const holder of live)
+    for (const held of new Set(holder.agent?.promiseTableSummary().lines.map((line) => line.deployment))) {
+      if (agent?.cohorts().some(({ charter, isSteward }) => isSteward && charter.deployment === held)) {
+        traffic.calls += 1;
+        traffic.posts += 1;
+      }
+      // The nearest node responds to the lookup, and reads the record from the others.
+      const [nearest, ...others] = nearestOnRing(held, ring, directoryDefaults.directoryNodes);
+      traffic.datagrams += Number(id === nearest);
+      traffic.posts += id === nearest ? others.length : Number(others.includes(id));
+    }
+  return traffic;
 }
 
 /**

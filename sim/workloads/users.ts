@@ -15,6 +15,8 @@ import { withPlacementFields } from "./placement-fields.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
 const responseTimeoutMs = 20_000;
+/** With partial views, a request gets this many more round trips for lookups and new connections. */
+const lookupRoundTrips = 40;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
@@ -206,12 +208,13 @@ export class Users {
     { life }: SimulatedNode,
     response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
-    const { clock } = this.#world;
+    const { clock, options } = this.#world;
+    const lookupsMs = options.viewSize === undefined ? 0 : lookupRoundTrips * 2 * options.link.latencyMs;
     this.pending += 1;
     let isWaiting = true;
     let cancelTimeout = (): void => undefined;
     const wait = (): void => {
-      cancelTimeout = clock.at(clock.now() + responseTimeoutMs, () => {
+      cancelTimeout = clock.at(clock.now() + responseTimeoutMs + lookupsMs, () => {
         // A paused agent cannot respond, so extend the timeout.
         if (life.isStopped && !life.isOver) return wait();
         isWaiting = false;
