@@ -4,6 +4,7 @@
  * Every run has the seeds 1 to 40, the regression seeds, and the checks of determinism and coverage.
  * `LONG=1` adds 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
  * Replicated volumes get 18 fleets of their own, and half as many additional ones.
+ * Three small fleets have partial views, and `LONG=1` adds 30 with 40 nodes.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
@@ -13,6 +14,8 @@ import { rounds, runSeed } from "../test/rounds.ts";
 const root = join(import.meta.dir, "..");
 const compiled = join(root, "dist", "fleets");
 const fixedSeeds = 40;
+/** Seeds from here on have every kind of fault. */
+const firstLargeSeed = 23_000;
 const moreSeeds = Number(process.env["FLEETS"] ?? rounds(0, 1_000));
 if (!Number.isInteger(moreSeeds) || moreSeeds < 0)
   throw new Error(`FLEETS must be a whole number, not ${JSON.stringify(process.env["FLEETS"])}`);
@@ -37,10 +40,10 @@ async function agreesWithSources(seed: number): Promise<boolean> {
 }
 
 /** Divides the additional seeds among the processors. */
-function shards(seeds: number): readonly (readonly string[])[] {
+function shards(seeds: number, from = fixedSeeds): readonly (readonly string[])[] {
   const count = Math.min(availableParallelism(), seeds);
   return Array.from({ length: count }, (_, index) => [
-    `--from=${fixedSeeds + runSeed + index}`,
+    `--from=${from + runSeed + index}`,
     `--step=${count}`,
     `--seeds=${Math.ceil((seeds - index) / count)}`,
   ]);
@@ -53,7 +56,10 @@ const runs = [
   [`--seeds=${fixedSeeds}`, "--regressions"],
   // These seeds have machines behind NAT.
   ["--from=22003", "--step=11", "--seeds=6"],
+  // Partial views: quorum loss with watch clients, distant links, and an exclusive deployment.
+  ["--view-size=10", "--nodes=16", "--from=23009", "--step=10", "--seeds=3"],
   ...shards(moreSeeds),
+  ...shards(rounds(0, 30), firstLargeSeed).map((flags) => ["--view-size=10", ...flags]),
   ...replicationRuns.map((flags) => ["--replication", ...flags]),
 ];
 const outcomes = await Promise.all(runs.map((flags) => succeeds(compiled, ...flags)));
