@@ -33,7 +33,9 @@ export class InPlaceChecker {
   async declare(): Promise<void> {
     const world = this.#world;
     const { deployments } = defined(world.node(1).agent, "an agent");
-    for (const spec of specs) {
+    const on = world.options.viewSize === undefined ? undefined : [await this.#labelSomeNodes()];
+    for (const given of specs) {
+      const spec = on && given.place?.everywhere ? { ...given, place: { ...given.place, on } } : given;
       const options = { requestId: spec.name, createOnly: true };
       const response = await world.settle(
         deployments.declare({ ...spec, namespace: "default" }, options),
@@ -44,6 +46,18 @@ export class InPlaceChecker {
     }
     await world.run(startMs);
     this.#running = this.#scan();
+  }
+
+  /** All holders of a deployment know each other, so a replica on every node would leave no view partial. */
+  async #labelSomeNodes(): Promise<string> {
+    const change = { labels: { each: "yes" }, taints: {} };
+    const changes = this.#world.nodes
+      .filter(({ index }) => index % 5 === 0)
+      .map(({ agent, id }) => defined(agent, "an agent").fleet.labelsAndTaints.change(id, change));
+    const outcomes = await this.#world.settle(Promise.all(changes), responseTimeoutMs);
+    if (outcomes?.every(({ ok }) => ok) !== true) this.violations.push("P1: a node did not get its label");
+    await this.#world.run(startMs);
+    return "each";
   }
 
   check(): void {
