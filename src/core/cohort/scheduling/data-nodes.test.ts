@@ -44,6 +44,16 @@ describe("a slot with data", () => {
   };
   const reasons = (harness: Harness): readonly string[] => harness.machine.state?.unplaced.reasons ?? [];
 
+  test("with a partial view, suggests the ID of a node with data that no lookup finds", () => {
+    const harness = written().members({ dead: ["b"] });
+    harness.feed({ kind: "request", requestId: "stop", change: { kind: "scale", replicas: 0 } });
+    const alive = ["a", "c"].map((id) => ({ id, name: id, free: { cpuMillis: 0, memoryBytes: 0 } }));
+    harness.feed({ kind: "config", voters: ["a"], learners: [], joint: false });
+    harness.feed({ kind: "members", alive, suspect: [], dead: [], partial: { behind: () => [] } });
+    harness.feed({ kind: "request", requestId: "start", change: { kind: "scale", replicas: 1 } });
+    expect(reasons(harness.pass(60_000)).join()).toEndWith("muster volume forget shop/web b");
+  });
+
   test("waits for its node, reports why, and restarts there without a request for offers", () => {
     const harness = written()
       .members({ dead: ["b"] })
