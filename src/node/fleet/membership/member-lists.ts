@@ -23,9 +23,12 @@ export function memberLists(ports: MemberListsPorts): MemberLists {
   const { machine, outdated, remembered, rememberedStatus } = ports;
   const list = (build: List): List =>
     memoize(() => [machine.version, machine.self, remembered.size, rememberedStatus()], build);
+  // Silence proves nothing about a far member, unless a subscription checks on that member.
+  const isAwaited = (id: NodeId): boolean =>
+    machine.isPending(id) && (rememberedStatus() === "suspect" || !machine.isUnsubscribed(id));
   const cachedOnly = (status: "suspect" | "dead" | undefined): MemberRecord[] =>
     [...remembered.values()]
-      .filter(({ id }) => machine.member(id) === undefined && (machine.covers(id) || machine.isPending(id)))
+      .filter(({ id }) => machine.member(id) === undefined && (machine.covers(id) || isAwaited(id)))
       .flatMap((member) => (status === undefined ? [] : { ...member, status }));
   const gossiped = list(() => outdated.allCounted(machine.members()));
   const members = list(() => withUniqueNames(gossiped()));
