@@ -99,7 +99,8 @@ const refs: readonly RecordRef[] = [
 ];
 
 for (const ref of refs) {
-  const record = anyRecord(ref);
+  // Only fleets with partial views have index entries with `names`, and no earlier release joins such a fleet.
+  const record = anyRecord(ref).filter(({ entries }) => entries.every((entry) => !("names" in entry)));
 
   test(`${ref.kind}: both forms are equivalent, and merge as the legacy form does in 0.1.0`, () => {
     fc.assert(
