@@ -457,7 +457,7 @@ describe("stats and top", () => {
     expect((await muster(["stats", "-n", "other", "--json"])).out).toBe("[]\n");
     const usage = spyOn(node.agent.containers, "usage");
     expect((await muster(["stats", "-n", "other", "-A", "--node"])).out).toContain("web/0");
-    expect(usage.mock.calls).toEqual([["node"], ["node"]]);
+    expect(usage.mock.calls.map(([scope]) => scope)).toEqual(["node", "node"]);
   });
 
   test("list unresponsive nodes", async () => {

@@ -237,7 +237,8 @@ function containersFor({ containers: api, deployments }: NodeApi, caller: Caller
     restart: (key, replica, container) =>
       withCallerErrors(caller, api.restart(key, replica, container, isOwn(caller, key) ? {} : confined)),
     async usage(scope, selection) {
-      requirePermission(caller, "look", selection?.namespace);
+      // `muster stats` shows another team's namespace as empty, and exits with 0.
+      if (!isAllowed(caller, "look", selection?.namespace)) return { nodes: [], unreachable: [] };
       const { nodes, ...rest } = await api.usage(scope, selection);
       return {
         ...rest,

@@ -268,10 +268,10 @@ test("listings do not select the nodes of another team's namespace, and stats ne
   for (const list of [
     () => client.listNodes(other),
     () => client.promises("fleet", other),
-    () => client.usage("fleet", other),
     () => client.allVolumes(other),
     () => client.verifyEvents({ namespace: "blog", name: "newer" }, {}),
   ])
     expect(await list().catch(String)).toContain("no access to the namespace blog");
+  expect((await client.usage("fleet", other)).nodes).toEqual([]);
   await succeeds(editor, "stats");
 });
