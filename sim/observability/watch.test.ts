@@ -92,6 +92,20 @@ test("a deployment without a leader is listed as unsure, also for a new client, 
   expect(reader.lines.filter((line) => "gone" in line)).toEqual([]);
 });
 
+test("a client returns to an earlier deployment of the same name only when no node is unreachable", async () => {
+  await fleet(3);
+  await declare({ replicas: 0 });
+  world.powerOff(world.node(3));
+  // As far as the other nodes can tell, node 3 may have deleted the deployment and created it again.
+  const have = { deployment: { "shop/web": "2.2.1-aaaaaaaa-d1" } };
+  const reader = new WatchClient(world, { kinds: ["deployment"], have }).moveTo(world.node(1));
+  await world.run(10_000);
+  expect([reader.states.size, reader.unsure]).toEqual([0, ["shop/web"]]);
+  await world.startAgent(world.node(3));
+  await eventually(() => reader.unsure?.length === 0, 20_000);
+  expect(reader.states.get("shop/web")?.version).toStartWith("1.1.");
+});
+
 test("a client that starts with tail 0 misses no event while it switches nodes", async () => {
   await fleet(3);
   await declare({ replicas: 0 });

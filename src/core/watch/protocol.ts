@@ -63,6 +63,8 @@ export interface DirectoryLookup {
   readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
   /** True if at least half of the directory nodes responded. */
   readonly isMajority: boolean;
+  /** True if a directory node did not respond, or a member of this node's view is suspect or dead. */
+  readonly mayBePartitioned?: boolean;
   readonly voters?: readonly NodeId[] | undefined;
 }
 

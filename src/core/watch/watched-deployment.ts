@@ -32,7 +32,9 @@ export class WatchedDeployment {
   #shown: (HeldPosition & { readonly statusUpdate: StatusUpdate }) | undefined;
   #tombstone: Tombstone | undefined;
   /** The current lineage according to a majority of the directory nodes. */
-  #named: { readonly lineage: string; readonly requestedAt: Instant } | undefined;
+  #named:
+    | { readonly lineage: string; readonly requestedAt: Instant; readonly mayBePartitioned: boolean }
+    | undefined;
   #isListed = false;
   #listedVoters: readonly NodeId[] = [];
   /** The status update that the current state comes from, if that update was sent by a leader. */
@@ -130,7 +132,10 @@ export class WatchedDeployment {
   mayFollow(next: Position, had: HeldPosition): boolean {
     const order = comparePositions(next, had.position);
     if (next.lineage === had.position.lineage) return order >= 0;
-    return order > 0 || (this.#named?.lineage === next.lineage && this.#named.requestedAt >= had.since);
+    if (order > 0) return true;
+    if (this.#named?.lineage !== next.lineage || this.#named.requestedAt < had.since) return false;
+    // A deployment that was created again beyond a partition will win, even against a majority on this side.
+    return next.firstEpoch === had.position.firstEpoch || !this.#named.mayBePartitioned;
   }
 
   receiveUpdate(sighting: MemberUpdate, now: Instant): void {
@@ -175,7 +180,7 @@ export class WatchedDeployment {
     return true;
   }
 
-  found({ charter, isMajority, voters }: DirectoryLookup, now: Instant): void {
+  found({ charter, isMajority, mayBePartitioned = false, voters }: DirectoryLookup, now: Instant): void {
     this.#listedVoters = voters ?? this.#listedVoters;
     const requestedAt = this.#requestedAt ?? -Infinity;
     this.#requestedAt = undefined;
@@ -184,7 +189,8 @@ export class WatchedDeployment {
     this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, watchTimes.maxRetryDelayMs);
     if (charter !== undefined || isMajority) this.#isListed = charter?.isDeleted === false;
     const isLiving = charter?.isDeleted === false;
-    this.#named = isLiving && isMajority ? { lineage: charter.lineage, requestedAt } : undefined;
+    this.#named =
+      isLiving && isMajority ? { lineage: charter.lineage, requestedAt, mayBePartitioned } : undefined;
     const old = this.#tombstone;
     if (isLiving && old !== undefined && charter.lineage !== old.lineage)
       if (isMajority || !isCoveredByTombstone(charter, old)) this.#tombstone = undefined;

@@ -7,12 +7,12 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
-import type { Directory } from "../fleet/directory/directory.ts";
+import type { Directory, LookedUp } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { queryTimeoutMs } from "../peers/query-members.ts";
 import type { Peers } from "../peers/peers.ts";
-import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
+import { missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 
 /** With a partial view, the indexes of this many namespaces are read in a second. */
@@ -67,12 +67,15 @@ export class WatchQueries {
     const { directory, discovery, membership } = this.#ports;
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
+    const isAnyDown = discovery.sample().some(({ status }) => status === "suspect" || status === "dead");
     const { charter, ...read } = await directory
       .lookUp(id)
-      .catch(() => ({ charter: undefined, respondents: [] }));
+      .catch((): LookedUp => ({ charter: undefined, respondents: [] }));
     const isMajority = membership.isSettled && missingDirectoryNodes(discovery, id, read).length === 0;
+    const mayBePartitioned =
+      isAnyDown || witnessesOf(discovery, id, read).some((one) => !read.respondents.includes(one.id));
     const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
-    return { charter: origin, isMajority, voters: charter?.voters };
+    return { charter: origin, isMajority, mayBePartitioned, voters: charter?.voters };
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */
