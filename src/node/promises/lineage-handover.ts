@@ -4,6 +4,7 @@
  * that case, a node's promises stay with the predecessor until the two cohorts merge
  * (docs/internals/protocols/bootstrap.md).
  */
+import { hasRun } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { HeldInstance } from "../../model/cohort/ancestry.ts";
 import type { DeploymentId, GroupId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
@@ -64,16 +65,22 @@ export function runsForOthers(
 
 /**
  * Returns the deployment's running instances on this node, in the form that another lineage needs to adopt
- * them.
+ * them. Omits an instance that waits for another in the same slot, because a leader that adopted the waiting
+ * instance would stop the one that runs.
  */
 export function heldOf(
   promiseTable: Pick<PromiseTableDriver, "entries">,
   deployment: DeploymentId,
   group?: GroupId,
 ): readonly HeldInstance[] {
-  return promiseTable
+  const wanted = promiseTable
     .entries()
-    .filter(({ terms, desired }) => terms.deployment === deployment && desired === "running")
+    .filter(({ terms, desired }) => terms.deployment === deployment && desired === "running");
+  const usedSlots = new Set(
+    wanted.filter(({ report }) => hasRun(report.phase)).map(({ terms }) => terms.replica),
+  );
+  return wanted
+    .filter(({ terms, report }) => report.phase !== "admitted" || !usedSlots.has(terms.replica))
     .filter(({ terms }) => group === undefined || terms.group === group)
     .map(({ terms, report }) => ({ replica: terms.replica, templateHash: terms.templateHash, report }));
 }
