@@ -90,6 +90,7 @@ export class PromiseTableDriver {
     this.reloads = new Reloads({
       ...ports,
       entries: () => this.entries(),
+      processed: () => this.#lane.processed(),
       keepAwake: (promise) => this.keepAwake(promise),
       keep: (promise, contents) => {
         feed({ kind: "reloaded", promise, ...contents });

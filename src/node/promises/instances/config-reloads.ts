@@ -78,6 +78,8 @@ export interface ReloadsPorts {
   readonly seal: FileSeal;
   readonly logger: Logger;
   readonly entries: () => readonly PromiseEntryView[];
+  /** Resolves when the promise table has processed all earlier inputs. */
+  readonly processed: () => Promise<void>;
   readonly keepAwake: (promise: PromiseId) => Promise<() => void>;
   /** Stores the config versions in the promise table, and resolves once they are durable. */
   readonly keep: (
@@ -105,6 +107,8 @@ export class Reloads {
    */
   take(cohort: CohortRef, offered: Contents): Promise<boolean> {
     return this.#serialized(async () => {
+      // The same message may transfer promises from other lineages, and that input is still queued.
+      if (cohort.groupsBefore !== undefined) await this.#ports.processed();
       let isDone = true;
       for (const view of this.#ports.entries().filter((one) => one.terms.group === cohort.group)) {
         const isReloaded = await this.#reload(view, cohort, offered).catch((error: unknown) => {
