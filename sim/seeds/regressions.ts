@@ -165,4 +165,14 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
   },
   { seed: 20100, broke: "X1 missed a write that a deleted cohort applied just before it was dropped" },
   { seed: 20154, broke: "the idle check began before a replica that had just moved was asleep again" },
+  {
+    seed: 58,
+    broke: "recovery from the directory record stopped an `everywhere` replica whose slot the record lacked",
+  },
+  { seed: 20271, broke: "as seed 58, on a node that was cut off from the majority's side" },
+  { seed: 254886479, broke: "as seed 58, with two recoveries from the directory record" },
+  {
+    seed: 254886783,
+    broke: "a replica that was adopted from a losing lineage kept that lineage's config file",
+  },
 ];
