@@ -81,15 +81,12 @@ export class PromiseTableDriver {
     this.outputs = new RunOutputs(ports);
     const feed = (input: SupervisorInput): void => this.#lane.feed(input);
     this.#inventory = new Inventory(ports, feed);
-    this.#limits = new LimitWatch({ ...ports, entries: () => this.entries(), feed });
-    this.problems = new ProblemLeases(ports, {
-      entries: () => this.entries(),
-      get: (id) => this.get(id),
-      feed,
-    });
+    const entries = this.entries.bind(this);
+    this.#limits = new LimitWatch({ ...ports, entries, feed });
+    this.problems = new ProblemLeases(ports, { entries, get: (id) => this.get(id), feed });
     this.reloads = new Reloads({
       ...ports,
-      entries: () => this.entries(),
+      entries,
       processed: () => this.#lane.processed(),
       keepAwake: (promise) => this.keepAwake(promise),
       keep: (promise, contents) => {
