@@ -83,7 +83,7 @@ export class CoreNode {
 }
 
 export class CoreFleet {
-  readonly clock = new VirtualClock();
+  readonly clock: VirtualClock;
   readonly rng: Rng;
   /** Sorted by ID. */
   readonly nodes: CoreNode[];
@@ -98,6 +98,7 @@ export class CoreFleet {
   #nextTicket = 0;
 
   constructor(count: number, viewSize: number, seed = 1) {
+    this.clock = new VirtualClock(count);
     this.rng = createRng(seed);
     this.#viewSize = viewSize;
     this.nodes = Array.from({ length: count }, (_, index) => {

@@ -26,6 +26,12 @@ export class VirtualClock implements Clock {
   #order = 0;
   /** A binary min-heap, ordered by time and then by scheduling order. */
   readonly #heap: Timer[] = [];
+  readonly #eventsMax: number;
+
+  /** Each of `nodes` may have a few further events at the same instant. */
+  constructor(nodes = 0) {
+    this.#eventsMax = eventsPerInstantMax + 10 * nodes;
+  }
 
   now(): Instant {
     return this.#now;
@@ -58,7 +64,7 @@ export class VirtualClock implements Clock {
     }
     const timer = this.#pop();
     this.#eventsNow = next === this.#now ? this.#eventsNow + 1 : 0;
-    if (this.#eventsNow > eventsPerInstantMax)
+    if (this.#eventsNow > this.#eventsMax)
       throw new Error(`virtual time is stuck at ${next} ms: a timer keeps firing without delay`);
     this.#now = next;
     const callback = timer?.callback;
