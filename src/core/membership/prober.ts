@@ -97,7 +97,7 @@ export class Prober {
   readonly #options: MembershipOptions;
   readonly #relays = new Map<number, Relay>();
   #probe: Probe | undefined;
-  /** The probes that `View.probeNow` has requested. They do not affect local health or the probe period. */
+  /** The probes that `View.probeNow` has requested, which affect neither local health nor the period. */
   readonly #extra = new Map<NodeId, Probe>();
   /** The last probe that ended with an indirect ack. The direct ack may still arrive. */
   #lastIndirect: Pick<Probe, "id" | "sequence"> | undefined;

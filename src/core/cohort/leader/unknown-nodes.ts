@@ -28,7 +28,7 @@ export class UnknownNodes {
   advance({ state, fleet, config, options, now }: StewardStep): void {
     const relevant = new Set(config?.voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
-    // After a restore, no partial view may remember a node with data. Its slot must still report why it waits.
+    // After a restore, no partial view may remember a node with data. The slot must still report why it waits.
     if (fleet.partial !== undefined) for (const node of state.homes.values()) relevant.add(node);
     for (const node of this.#lostAt.keys())
       if (!relevant.has(node) || !isUnknown(fleet, node)) this.#lostAt.delete(node);

@@ -78,7 +78,7 @@ const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 const subscribeDelayMs = 50;
 
-/** The nodes behind a read. They decide whether an empty result proves that there is no record. */
+/** The nodes behind a read, which decide whether an empty result proves that there is no record. */
 export interface Witnessed {
   readonly respondents: readonly NodeId[];
   /** With a partial view, the nodes that would store the record if all machines were up. */

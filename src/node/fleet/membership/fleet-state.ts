@@ -44,7 +44,7 @@ export interface OwnState {
    * membership protocol has dropped it.
    */
   readonly forgotten: readonly Pick<NamedNode, "id" | "name">[];
-  /** Subscribed nodes whose lookup has not completed. They count as suspects. */
+  /** Subscribed nodes whose lookup has not completed, and which count as suspects. */
   readonly pending?: readonly NamedNode[];
   readonly lastSeenMs?: (id: NodeId) => number | undefined;
 }

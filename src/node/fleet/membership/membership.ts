@@ -272,7 +272,7 @@ export class Membership {
     return this.#lists.known();
   }
 
-  /** Returns this node and its neighbours of any status, sorted by ID. Those only in the cache count as dead. */
+  /** Returns this node and its neighbours of any status, sorted by ID. Cached-only members count as dead. */
   leafSet(): readonly MemberRecord[] {
     return this.#lists.leafSet();
   }
