@@ -9,11 +9,14 @@
  * - With partial views, a node renews each subscription every 3 s. Any member in its view may be one.
  * - Every 10 s, each holder reports to its leader and reads the directory record. Only large fleets have
  *   enough holders to need an allowance for that.
+ * - A holder renews the lease of each exclusive replica every 2.5 s. A holder outside the Raft group does not
+ *   remember the leader, so a voter may first redirect the request.
  *
  * All other traffic is rare.
  */
 import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
 import { directoryDefaults } from "../../src/core/directory/protocol.ts";
+import { supervisorDefaults } from "../../src/core/supervisor/options.ts";
 import { nearestOnRing } from "../../src/model/fleet/ring.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -56,7 +59,7 @@ export class QuietChecker {
       const limits: Reading = {
         datagrams: datagramsPerSecondMax + subscriptions * renewalsPerSecond,
         posts: Math.max(before.due, expectedPostRateOf(node)) + otherPostsPerSecondMax,
-        calls: callsPerSecondMax,
+        calls: callsPerSecondMax + leaseCallRateOf(this.#world, node),
       };
       const perScan = holderTrafficOf(this.#world, node);
       for (const kind of ["datagrams", "posts", "calls"] as const) {
@@ -70,6 +73,11 @@ export class QuietChecker {
     }
     return found;
   }
+}
+
+function leaseCallRateOf(world: World, holder: SimulatedNode): number {
+  const leased = world.running().filter(({ node, token }) => node === holder && token !== undefined);
+  return (2 * new Set(leased.map(({ promise }) => promise)).size * 1_000) / supervisorDefaults.leaseRenewMs;
 }
 
 /** Returns the messages that a leader or a directory node of a large fleet sends for one scan of all holders. */
