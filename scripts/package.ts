@@ -2,7 +2,7 @@
  * `bun run package` builds the installable packages in dist/: `muster_VERSION_ARCH.deb` for Debian and its
  * derivatives, and `muster-VERSION.tgz` for npm. Debian's tools build the .deb from packaging/debian; this
  * script supplies the binary, the systemd unit, the shell completions and the man pages. The packages are
- * reproducible from a commit.
+ * reproducible from a commit, and `SHA256SUMS` lists their checksums and the binary's.
  */
 import { cp, mkdir, readdir, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
@@ -32,6 +32,7 @@ await import("./build.ts");
 const tempDirectory = join(dist, `.package-${process.pid}`);
 const tree = join(tempDirectory, "muster");
 const program = join(tree, "muster");
+const built: string[] = ["muster"];
 try {
   // A fixed environment keeps the builder's variables out of the help text from which the man pages are
   // generated.
@@ -60,6 +61,7 @@ try {
     if (name.endsWith(".deb") && !name.includes("-dbgsym_")) await keep(join(tempDirectory, name), name);
   await run(["npm", "pack", "--pack-destination", tempDirectory]);
   await keep(join(tempDirectory, `muster-${version}.tgz`), `muster-${version}.tgz`);
+  await Bun.write(join(dist, "SHA256SUMS"), await run(["sha256sum", ...built], { cwd: dist }));
 } finally {
   await rm(tempDirectory, { recursive: true, force: true });
 }
@@ -67,6 +69,7 @@ try {
 async function keep(path: string, name: string): Promise<void> {
   const target = join(dist, name);
   await rename(path, target);
+  built.push(name);
   console.log(`${target}: ${(Bun.file(target).size / 2 ** 20).toFixed(1)} MiB`);
 }
 

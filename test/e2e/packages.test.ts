@@ -130,6 +130,12 @@ describe.skipIf(isSkipped)("packages", () => {
     expect(packed.toSorted()).toEqual([...reached].toSorted());
   });
 
+  test("SHA256SUMS has the checksums of both packages", async () => {
+    const { out } = await run(["env", "--chdir", dist, "LC_ALL=C", "sha256sum", "--check", "SHA256SUMS"]);
+    expect(out).toContain(`${archive}: OK`);
+    expect(out).toContain(".deb: OK");
+  });
+
   test("the system has no Bun", async () => {
     expect((await debian.run("sh", "-c", "command -v bun muster")).out).toBe("");
   });
