@@ -37,6 +37,7 @@ const volumesSchema = v.array(
   v.object({ name: v.optional(v.string()), volume: v.string(), node: v.string() }),
 );
 const eventSchema = v.object({ kind: v.string(), index: v.number() });
+const chainedEventSchema = v.object({ number: v.number(), hash: v.string() });
 
 export class Lab {
   readonly #program: string;
@@ -139,6 +140,7 @@ export class Lab {
       ),
       kept: await this.inReplicas("grep -r . /kept | sort"),
       ...(protocol < 3 ? {} : await this.#addedInVersion3()),
+      ...(protocol < 4 ? {} : await this.#addedInVersion4()),
     };
   }
 
@@ -159,6 +161,15 @@ export class Lab {
       quota: await json("namespace quota office"),
       volumes: v.parse(volumesSchema, await json("volume ls")),
     };
+  }
+
+  /** Returns the stored Kubernetes objects, and the hashes of a verified history. */
+  async #addedInVersion4() {
+    await this.on("n1", "events", "web", "--verify");
+    const events = (await this.on("n1", "events", "web", "--json")).trim().split("\n");
+    const chain = events.map((line) => v.parse(chainedEventSchema, JSON.parse(line)));
+    const documents: unknown = JSON.parse(await this.on("n1", "document", "ls", "--json"));
+    return { documents, hashes: Object.fromEntries(chain.map(({ number, hash }) => [number, hash])) };
   }
 
   #lab(command: string, ...words: readonly string[]): Promise<string> {

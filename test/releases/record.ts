@@ -96,6 +96,7 @@ async function fill(lab: Lab, release: Release, layout: string): Promise<void> {
     'for volume in /kept/*/; do [ ! -d "$volume" ] || echo "written by $HOSTNAME" >"$volume/word"; done',
   );
   if (release.protocol >= 3) await fillVersion3(lab);
+  if (release.protocol >= 4) await fillVersion4(lab);
 }
 
 /** Adds a secret's second version, a moved volume, a job's run, a store, grants and a quota. */
@@ -112,6 +113,36 @@ async function fillVersion3(lab: Lab): Promise<void> {
   await muster("namespace quota office --replicas 7");
 }
 
+/** Adds Kubernetes objects, and flushes the replicated volume, which loses unsynced writes with the power. */
+async function fillVersion4(lab: Lab): Promise<void> {
+  const labels = { app: "shop" };
+  const container = {
+    name: "shop",
+    image,
+    command: ["sh", "-c", "trap 'exit 0' TERM; sleep 86400 & wait"],
+    volumeMounts: [
+      { name: "busybox", mountPath: "/bin/busybox", readOnly: true },
+      { name: "settings", mountPath: "/kept/settings" },
+    ],
+  };
+  const volumes = [
+    { name: "busybox", hostPath: { path: "/bin/busybox" } },
+    { name: "settings", configMap: { name: "shop" } },
+  ];
+  const template = { metadata: { labels }, spec: { containers: [container], volumes } };
+  const objects = [
+    { apiVersion: "v1", kind: "ConfigMap", data: { colour: "green\n" } },
+    {
+      apiVersion: "v1",
+      kind: "Service",
+      spec: { selector: labels, ports: [{ port: 80, targetPort: 8000 }] },
+    },
+    { apiVersion: "apps/v1", kind: "Deployment", spec: { selector: { matchLabels: labels }, template } },
+  ].map((object) => JSON.stringify({ ...object, metadata: { name: "shop" } }));
+  await lab.withInput(objects.join("\n---\n"), "apply", "--wait", "-f", "-");
+  await lab.on("n1", "exec", "ledger", "--", "busybox", "sync", "-f", "/kept/rows");
+}
+
 /**
  * Archives the disks as they are after the power loss, except for container files, which contain paths of
  * this machine.
@@ -126,9 +157,16 @@ async function pack(lab: Lab, archive: string): Promise<void> {
     "network/netns/*",
     "network/questions",
   ];
-  const flags = ["--xattrs", "--numeric-owner", "--sort=name", ...left.map((path) => `--exclude=n?/${path}`)];
+  const flags = [
+    "--xattrs",
+    "--sparse",
+    "--numeric-owner",
+    "--sort=name",
+    ...left.map((path) => `--exclude=n?/${path}`),
+  ];
   await mustRun(["tar", "-C", lab.directory, ...flags, "-czf", archive, ...machines]);
-  const content = await mustRun(["tar", "-xOzf", archive]);
+  // Search the archive itself, because its sparse disk images expand to gigabytes.
+  const content = await mustRun(["gzip", "-dc", archive]);
   const named = [lab.directory, root].filter((path) => content.includes(path));
   if (named.length > 0)
     throw new Error(`${archive} names ${named.join(" and ")}: leave out the files that do`);
