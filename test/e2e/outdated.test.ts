@@ -52,13 +52,13 @@ test.skipIf(isSkipped)(
     const lab = (fleet = await Fleet.up("outd", 3, { programs, productionTimers: true }));
     for (const flags of ["--name web -r 3", "--name db -v data:/data"])
       await mustRun([old, "run", lab.image, "--wait", ...flags.split(" ")], lab.environment("n1"));
-    await lab.text("n1", "exec", "db", "--", "sh", "-c", "echo kept >/data/word");
+    await mustRun([old, "exec", "db", "--", "sh", "-c", "echo kept >/data/word"], lab.environment("n1"));
     const containers = () => [...lab.containers("web"), ...lab.containers("db")];
     const before = containers();
 
     for (const program of [await buildRelease(), binaryPath])
       for (const machine of lab.machines) {
-        await lab.text(machine, "down", "--keep");
+        await mustRun([program, "down", "--keep"], lab.environment(machine));
         await waitFor(`the agent of ${machine} has exited`, () => lab.agentPids(machine).length === 0);
         await lab.lab("start-agent", machine, "--program", program);
         await lab.untilAllAlive();
