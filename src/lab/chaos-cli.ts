@@ -128,7 +128,7 @@ function rounded(round: ChaosRound): ChaosRound {
   };
 }
 
-export function summaries(rounds: readonly ChaosRound[]): readonly Summary[] {
+function summaries(rounds: readonly ChaosRound[]): readonly Summary[] {
   return victims.flatMap((killed) => {
     const same = rounds.filter((round) => round.killed === killed);
     const times = same.map((round) => Math.round(round.wholeAfterMs)).toSorted((a, b) => a - b);

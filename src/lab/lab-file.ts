@@ -44,7 +44,7 @@ const labSchema = v.object({
 
 export type LabFile = Readonly<v.InferOutput<typeof labSchema>>;
 
-export function labFilePath(directory: string): string {
+function labFilePath(directory: string): string {
   return join(directory, "lab.json");
 }
 

@@ -28,7 +28,7 @@ export function machineAddress4(index: number): string {
   return `10.99.0.${index}`;
 }
 
-export function machineAddress6(index: number): string {
+function machineAddress6(index: number): string {
   return `fd99::1:${index.toString(16)}`;
 }
 

@@ -2,7 +2,7 @@
  * Assertions stay enabled in production. A broken invariant is a programming error, and stopping is safer
  * than continuing in an unforeseen state.
  */
-export class AssertionFailure extends Error {
+class AssertionFailure extends Error {
   override readonly name = "AssertionFailure";
 }
 

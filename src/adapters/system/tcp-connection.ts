@@ -40,7 +40,7 @@ function connected(host: string, port: number): Promise<Socket> {
 }
 
 /** Wraps a connected socket, whether outgoing or accepted. */
-export function sessionOver(socket: Socket): ExecSession {
+function sessionOver(socket: Socket): ExecSession {
   const end = Promise.withResolvers<number>();
   // Treat a reset like a normal close. Readers and writers notice it themselves.
   socket.on("error", () => socket.destroy());

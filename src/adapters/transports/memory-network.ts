@@ -48,7 +48,7 @@ export const perfectLink: LinkConditions = {
 export type HostState = "up" | "agent-down" | "off";
 
 /** Time until a stream notices that its other end has silently disappeared. */
-export const streamBreakMs = 1_000;
+const streamBreakMs = 1_000;
 
 /** Marks the address that a NAT router has mapped to a host. */
 const natPrefix = "nat-";

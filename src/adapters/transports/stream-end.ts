@@ -21,7 +21,7 @@ export interface StreamEndPorts {
 }
 
 /** The number of bytes by which a writer may be ahead of its reader. */
-export const streamWindowBytes = 1024 * 1024;
+const streamWindowBytes = 1024 * 1024;
 
 /** A queued write. An undefined `chunk` is the finish signal. */
 interface Waiter {

@@ -90,7 +90,7 @@ export interface DesiredStateInputs {
   readonly certified?: Certified | undefined;
 }
 
-export function digest(...parts: readonly unknown[]): string {
+function digest(...parts: readonly unknown[]): string {
   return createHash("sha256").update(JSON.stringify(parts)).digest("hex").slice(0, 20);
 }
 

@@ -111,7 +111,7 @@ function formatUnencrypted(nodes: readonly NodeNetworkView[]): readonly string[]
   return [...together, ...pairs];
 }
 
-export function formatRoundTrip(milliseconds: number): string {
+function formatRoundTrip(milliseconds: number): string {
   return `${milliseconds.toFixed(milliseconds < 10 ? 2 : 0)} ms`;
 }
 

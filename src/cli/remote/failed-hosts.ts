@@ -8,7 +8,7 @@ import type { CliContext } from "../terminal/console.ts";
 import { replaceFile, userFile } from "./contexts-file.ts";
 
 /** After this time, a failed machine is tried in its normal position in the context's list again. */
-export const failureKeptMs = 3_600_000;
+const failureKeptMs = 3_600_000;
 
 const fileSchema = v.record(v.string(), v.number());
 

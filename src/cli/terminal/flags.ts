@@ -138,17 +138,6 @@ export function listenAddressOf(address: string): ListenAddress {
   return { hostname: address.slice(0, at).replace(/^\[|\]$/g, ""), port: Number(address.slice(at + 1)) };
 }
 
-/** Parses a comma-separated list of addresses. */
-export function parseAddresses(text: string): Outcome<readonly string[], string> {
-  const addresses: string[] = [];
-  for (const part of text.split(",")) {
-    const address = parseAddress(part.trim());
-    if (!address.ok) return address;
-    addresses.push(address.value);
-  }
-  return { ok: true, value: addresses };
-}
-
 export const logLevels = ["error", "warn", "info", "debug"] as const;
 export const logFormats = ["json", "text"] as const;
 export type LogLevel = (typeof logLevels)[number];

@@ -14,7 +14,7 @@ export interface Target {
  * Converts a Compose service or project name to its Muster name, such as `my_db` to `my-db`. Returns any
  * other text unchanged.
  */
-export function asDeclared(text: string): string {
+function asDeclared(text: string): string {
   const name = /^[a-z0-9][\w.-]*$/i.test(text) && /[A-Z_.]/.test(text) ? labelOf(text) : text;
   return namePattern.test(name) ? name : text;
 }

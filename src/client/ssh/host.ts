@@ -18,7 +18,7 @@ export interface Host {
 export const hostForm = "ssh://[USER@]MACHINE[:PORT][/SOCKET]";
 
 /** Size of `sun_path`, without the terminating zero. */
-export const socketPathMax = 107;
+const socketPathMax = 107;
 
 /** Parses an `ssh://` URL. Errors are complete sentences, and never quote a password. */
 export function parseHost(url: string): Outcome<Host, string> {

@@ -53,9 +53,9 @@ export interface RunResult {
  * Default ConnectTimeout, unless the user's configuration sets one. With a proxy, it includes the time for
  * the proxy's prompts.
  */
-export const connectSeconds = { direct: 4, byProxy: 20 } as const;
+const connectSeconds = { direct: 4, byProxy: 20 } as const;
 /** ssh exits after the remote machine has been unresponsive for this long. */
-export const silenceSeconds = { withOthers: 6, alone: 16 } as const;
+const silenceSeconds = { withOthers: 6, alone: 16 } as const;
 const aliveSeconds = 2;
 const pollIntervalMs = 5;
 const stderrLinesMax = 50;

@@ -88,7 +88,7 @@ export function declarationIn({
 }
 
 /** Returns the directory record through which the fleet finds this cohort. */
-export function charterOf(state: CohortState): Charter {
+function charterOf(state: CohortState): Charter {
   return {
     deployment: state.deployment,
     namespace: state.spec.namespace,

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { Awareness } from "./awareness.ts";
-import { pushPullIntervalMs, remainingSuspicionMs, retransmitLimit, suspicionTimeoutMs } from "./timing.ts";
+import { pushPullIntervalMs, suspicionDurationMs, retransmitLimit, suspicionTimeoutMs } from "./timing.ts";
 
 test.each([
   [5, 1.0],
@@ -43,12 +43,12 @@ test.each([
   "after %d confirmations and %d ms a suspicion of 2 s to 30 s has %d ms left",
   (confirmations, elapsedMs, leftMs) => {
     const bounds = { minMs: 2_000, maxMs: 30_000, confirmationsWanted: 3 };
-    expect(Math.abs(remainingSuspicionMs(bounds, confirmations, elapsedMs) - leftMs)).toBeLessThan(10);
+    expect(Math.abs(suspicionDurationMs(bounds, confirmations) - elapsedMs - leftMs)).toBeLessThan(10);
   },
 );
 
 test("a suspicion that no member can confirm uses the minimum timeout", () => {
-  expect(remainingSuspicionMs({ minMs: 500, maxMs: 3_000, confirmationsWanted: 0 }, 0, 0)).toBe(500);
+  expect(suspicionDurationMs({ minMs: 500, maxMs: 3_000, confirmationsWanted: 0 }, 0)).toBe(500);
 });
 
 test("the health score stays in 0..7 and stretches timeouts by score + 1", () => {

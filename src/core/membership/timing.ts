@@ -32,15 +32,6 @@ export function suspicionDurationMs(bounds: SuspicionBounds, confirmations: numb
   return Math.max(bounds.minMs, Math.floor(bounds.maxMs - share * (bounds.maxMs - bounds.minMs)));
 }
 
-/** Returns the time left until a suspicion times out, negative if it is overdue. */
-export function remainingSuspicionMs(
-  bounds: SuspicionBounds,
-  confirmations: number,
-  elapsedMs: number,
-): number {
-  return suspicionDurationMs(bounds, confirmations) - elapsedMs;
-}
-
 /** Returns how many times an update is sent in a fleet of n: mult * ceil(log10(n + 1)). */
 export function retransmitLimit(mult: number, n: number): number {
   return mult * Math.ceil(Math.log10(n + 1));

@@ -32,7 +32,7 @@ export interface Sample {
 export type HeldInZones = ReadonlyMap<string | undefined, number>;
 
 /** Maximum number of nodes to query in one round. */
-export const queriedMax = 500;
+const queriedMax = 500;
 
 export const sampleSize = ({ count }: PlacementRequest): number => Math.min(2 * count + 3, queriedMax);
 

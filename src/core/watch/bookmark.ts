@@ -18,9 +18,9 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
  * Maximum number of lineages in a bookmark. The limit exceeds the number of ancestor lineages that a cohort
  * remembers.
  */
-export const marksMax = 12;
+const marksMax = 12;
 /** Maximum number of events returned by one history fetch. */
-export const excerptMax = 200;
+const excerptMax = 200;
 /** Maximum number of event checksums in a mark's `trail`. Each checksum takes `digits` hex digits. */
 const trailMax = 8;
 const digits = 4;

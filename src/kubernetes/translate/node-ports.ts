@@ -6,7 +6,7 @@ import { Field } from "./field.ts";
 import { digestOf } from "./names.ts";
 
 /** Lists the ports of a LoadBalancer that are also published under their own number, as in `80/tcp,53/udp`. */
-export const publishedAnnotation = "muster/published-ports";
+const publishedAnnotation = "muster/published-ports";
 
 const nodePortMin = 30_000;
 const nodePortMax = 32_767;

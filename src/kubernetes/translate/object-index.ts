@@ -25,7 +25,7 @@ export class MultiMap<Key, Value> {
 /** The API server indexes the same objects again for each write. */
 const defaultedFormOf = memoized(withDefaults);
 
-export function rootOf(object: KubernetesObject, diagnostics: Diagnostic[]): Field {
+function rootOf(object: KubernetesObject, diagnostics: Diagnostic[]): Field {
   // An object without a spec has no defaults that matter here, and may be large.
   return new Field("spec" in object ? defaultedFormOf(object) : object, keyOf(object), diagnostics);
 }

@@ -86,7 +86,7 @@ export function parseTaint(text: string): Outcome<string, string> {
       );
 }
 
-export function parsePerNode(text: string): Outcome<number, string> {
+function parsePerNode(text: string): Outcome<number, string> {
   const count = Number(text);
   return /^\d+$/.test(text) && count >= 1 && count <= replicasMax
     ? ok(count)

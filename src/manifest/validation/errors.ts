@@ -66,7 +66,7 @@ function faultOf(issue: v.BaseIssue<unknown>, document: SourceDocument): Fault {
 }
 
 /** Returns the path of an issue's value. */
-export function pathOf(issue: v.BaseIssue<unknown>): readonly PathKey[] {
+function pathOf(issue: v.BaseIssue<unknown>): readonly PathKey[] {
   return (issue.path ?? []).map((item) => (typeof item.key === "number" ? item.key : String(item.key)));
 }
 

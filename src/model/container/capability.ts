@@ -45,7 +45,7 @@ const names = [
 ] as const;
 
 /** The name that means every capability, in a list of capabilities to add or drop. */
-export const allCapabilities = "ALL";
+const allCapabilities = "ALL";
 
 export const capabilityNames: readonly string[] = names;
 

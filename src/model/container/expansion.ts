@@ -3,7 +3,7 @@
 /** Linux allows 128 KiB for one argument, or for one variable with its name (MAX_ARG_STRLEN). */
 export const variableBytesMax = 127 * 1024;
 /** Limit on all values that are inserted for one container or probe. Linux usually allows 2 MiB (ARG_MAX). */
-export const expandedBytesMax = 1024 * 1024;
+const expandedBytesMax = 1024 * 1024;
 
 export interface ExpansionValue {
   readonly text: string;

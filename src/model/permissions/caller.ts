@@ -26,7 +26,7 @@ export const rootCaller: Caller = { name: "root", role: "operator" };
  * The permission that a request needs. `look`: read. `change`: write within a namespace. `enter`: access a
  * container. `reveal`: read a value's content. `operate`: manage nodes or the whole fleet.
  */
-export const needs = ["look", "change", "enter", "reveal", "operate"] as const;
+const needs = ["look", "change", "enter", "reveal", "operate"] as const;
 export type Need = (typeof needs)[number];
 
 export const leastRole: Readonly<Record<Need, Role>> = {

@@ -26,7 +26,7 @@ export interface GrowthSymptom {
 }
 
 /** Every start of a replica includes a resync, so a resync needs attention only after this time. */
-export const resyncGraceMs = 60_000;
+const resyncGraceMs = 60_000;
 
 export function availableCopies({ copies, isUnusable }: CopiesView): readonly CopyView[] {
   if (isUnusable === true) return [];

@@ -136,12 +136,12 @@ export interface Circumstances {
  * How long a transitional state, such as starting, is rated `time`. After that, the state is rated
  * `attention`.
  */
-export const transitionGraceMs = 15_000;
+const transitionGraceMs = 15_000;
 /**
  * A restarted container is healthy again once it has run this long per restart, counting at most
  * `restartsCountedMax` restarts.
  */
-export const healthyAgainMs = 60_000;
+const healthyAgainMs = 60_000;
 const restartsCountedMax = 10;
 /**
  * How long a scheduled job may wait for other deployments before it needs attention. The schedule is inactive

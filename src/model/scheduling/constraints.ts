@@ -218,7 +218,7 @@ export function parsePlaceText(text: string): Place {
   };
 }
 
-export function isPriority(text: string | undefined): text is Priority {
+function isPriority(text: string | undefined): text is Priority {
   return priorities.some((one) => one === text);
 }
 

@@ -6,7 +6,7 @@
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
 import { csiSecretsOf } from "./csi.ts";
 
-export const configKinds = ["config", "secret"] as const;
+const configKinds = ["config", "secret"] as const;
 export type ConfigKind = (typeof configKinds)[number];
 
 /** Accepts Docker's secret names. */

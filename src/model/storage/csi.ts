@@ -41,7 +41,7 @@ export interface CsiSource extends CsiDefaults {
 
 export type CsiMount = Extract<Mount, { kind: "volume" }> & { readonly csi: CsiSource };
 
-export function csiMountsIn({ mounts }: Pick<ContainerTemplate, "mounts">): readonly CsiMount[] {
+function csiMountsIn({ mounts }: Pick<ContainerTemplate, "mounts">): readonly CsiMount[] {
   return mounts.filter((mount): mount is CsiMount => mount.kind === "volume" && mount.csi !== undefined);
 }
 

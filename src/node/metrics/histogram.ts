@@ -2,7 +2,7 @@
 import type { HistogramSample, MetricLabels } from "../../model/usage/metric.ts";
 
 /** Bucket upper bounds in seconds, from a fast fsync to a delay that users notice. */
-export const durationBuckets: readonly number[] = [
+const durationBuckets: readonly number[] = [
   0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10,
 ];
 

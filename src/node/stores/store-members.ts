@@ -140,7 +140,7 @@ export class StoreMembers {
  * Confirms leadership with a quorum. Returns true if the member's state has every write that was acknowledged
  * before the call (invariant V2).
  */
-export async function isConfirmed(member: Group): Promise<boolean> {
+async function isConfirmed(member: Group): Promise<boolean> {
   return (
     member.isCurrentSteward && (await member.confirmations.confirmLeadership()) && member.isCurrentSteward
   );
@@ -150,7 +150,7 @@ export async function isConfirmed(member: Group): Promise<boolean> {
  * Returns the state for a stale read. If the store has a sole voter, the state includes uncommitted entries,
  * because that voter may have died before announcing that its last entry is committed (invariant V5).
  */
-export function newestOf(member: Group): CohortState | undefined {
+function newestOf(member: Group): CohortState | undefined {
   return member.status().voters.length === 1 ? member.remains()?.state : member.state;
 }
 

@@ -62,7 +62,7 @@ export function body<T>(schema: Checked<T>, rules?: BodyRules): RequestInput<"bo
   return { kind: "body", body: schema, read: (request) => jsonOfBody(request, schema, rules) };
 }
 
-export const archiveType = "application/x-tar";
+const archiveType = "application/x-tar";
 
 /** The input of a request that has a query, and a tar archive of any length as its body. */
 export function archive<T>(

@@ -52,7 +52,7 @@ export async function serveUserSockets(
   return sockets;
 }
 
-export class UserSockets {
+class UserSockets {
   readonly #users: UserGrants;
   readonly #parts: UserSocketParts;
   readonly #accounts: Required<UserSocketsOptions>["accounts"];

@@ -18,7 +18,7 @@ export interface CniTarget {
 export type CniResult = Readonly<Record<string, unknown>>;
 
 /** Name of the interface inside the replica. `eth0` is the veth pair to the node. */
-export const cniInterface = "net1";
+const cniInterface = "net1";
 
 const timeoutMs = 60_000;
 const outputBytesLimit = 1024 * 1024;

@@ -33,7 +33,7 @@ const referenceSchema = v.object({
 
 const bytesSchema = v.custom<Uint8Array>((value) => value instanceof Uint8Array, "bytes");
 
-export const pushedImageSchema = v.object({
+const pushedImageSchema = v.object({
   manifest: manifestSchema,
   manifestBytes: bytesSchema,
   /** Paths of the blobs by digest. */

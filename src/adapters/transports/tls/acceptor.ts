@@ -57,7 +57,7 @@ export interface ServerCredentials {
  */
 const unauthenticatedMax = 128;
 const authTimeoutMs = 5_000;
-export const joinBytesMax = 8 * 1024;
+const joinBytesMax = 8 * 1024;
 const idleMs = 90_000;
 const quietStreamMs = 4_000;
 /** Retry delay if another process took the port while the listener was being replaced. */

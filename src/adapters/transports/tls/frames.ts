@@ -52,7 +52,7 @@ export const frameHeaderBytes = 9;
 /** Maximum body size of a frame. Larger messages are fragmented to limit head-of-line blocking. */
 export const fragmentBytes = 64 * 1024;
 /** Maximum size of a message body: the payload plus the channel or method name before it. */
-export const messageBodyMax = frameBytesMax + 256;
+const messageBodyMax = frameBytesMax + 256;
 /**
  * Maximum number of partly received messages. A sender has at most two in progress, one for each priority
  * lane (outbox.ts). The rest is headroom.

@@ -85,7 +85,7 @@ function day(ms: number): string {
 }
 
 /** Returns the 32-byte public key of an Ed25519 public or private key. */
-export function rawPublicKey(key: KeyObject): Uint8Array {
+function rawPublicKey(key: KeyObject): Uint8Array {
   const publicKey = key.type === "private" ? createPublicKey(key) : key;
   const { x } = publicKey.export({ format: "jwk" });
   return new Uint8Array(Buffer.from(x ?? "", "base64url"));

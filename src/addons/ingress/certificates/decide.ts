@@ -15,7 +15,7 @@ const minuteMs = 60_000;
 const hourMs = 60 * minuteMs;
 export const ordersMax = 250;
 export const ordersWindowMs = 3 * hourMs;
-export const unwantedMs = 7 * dayMs;
+const unwantedMs = 7 * dayMs;
 /** Backoff after the first failure, the second, and so on. */
 const backoffMs = [minuteMs, 5 * minuteMs, 30 * minuteMs, 2 * hourMs, 6 * hourMs];
 /** Backoff after each failed order for a host that also fails the self-check. */

@@ -21,7 +21,7 @@ export interface PairFault {
  * Size limit of a key and its chain. A command to HAProxy's runtime API, including the key and the chain,
  * must fit into one 16 KiB buffer.
  */
-export const pairBytesMax = 15 * 1024;
+const pairBytesMax = 15 * 1024;
 const certificatesMax = 200;
 const keyAndChainHint = "provide both the key and the chain: cat privkey.pem fullchain.pem";
 

@@ -44,7 +44,7 @@ export function refusalOf({ kind, name }: ObjectKey): StatusError {
 }
 
 /** Returns whether a computed object stands for a whole deployment. */
-export function isWholeDeployment({ kind, metadata }: KubernetesObject): boolean {
+function isWholeDeployment({ kind, metadata }: KubernetesObject): boolean {
   return (
     ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"].includes(kind) &&
     !metadata.ownerReferences?.length

@@ -124,7 +124,7 @@ function formatErrorPrefix(path: readonly PathKey[]): string {
 }
 
 /** Derives a deployment name from an image: `registry.example.com/team/my_app:1.2` becomes `my-app`. */
-export function nameOfImage(image: string): string {
+function nameOfImage(image: string): string {
   const path = image.replace(/@.*$/, "").split("/").at(-1) ?? "";
   const name = path.replace(/:.*$/, "").replace(/[._]+/g, "-").slice(0, 63).replace(/-+$/, "");
   if (namePattern.test(name)) return name;

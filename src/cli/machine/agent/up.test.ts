@@ -2,14 +2,7 @@ import { describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
-import {
-  parseAddress,
-  parseAddresses,
-  parseBind,
-  parseLabel,
-  parseListen,
-  parseRegistry,
-} from "../../terminal/flags.ts";
+import { parseAddress, parseBind, parseLabel, parseListen, parseRegistry } from "../../terminal/flags.ts";
 import { environmentConfig, flagsConfig, settingNames, type UpConfig } from "./up-config.ts";
 import { parseUpConfig } from "./up-file.ts";
 import { defaultLayer, mergeLayers, nodeOptions, shownSettings, withInvite } from "./up-settings.ts";
@@ -262,8 +255,6 @@ describe("flags", () => {
     ]);
     for (const text of ["", ":1", "h:70000", "h:x", "http://h", "a b", "[::1", "h:1:2"])
       expect([text, parseAddress(text).ok]).toEqual([text, false]);
-    expect(parseAddresses("a:1, b")).toEqual({ ok: true, value: ["a:1", "b:7440"] });
-    expect(parseAddresses("a,,b").ok).toBe(false);
   });
 
   test("labels and registries are validated", () => {

@@ -51,7 +51,7 @@ const apiGraceMs = 1000;
  */
 const fileMask = 0o022;
 /** The settings file that is read if it exists and no other file is specified. */
-export const defaultConfigPath = "/etc/muster/muster.yaml";
+const defaultConfigPath = "/etc/muster/muster.yaml";
 
 interface UpFlags extends AgentFlags {
   readonly json?: true;

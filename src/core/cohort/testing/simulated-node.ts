@@ -15,7 +15,7 @@ import type { CohortMachine } from "../machine.ts";
 import type { CohortInput } from "../messages.ts";
 
 export const deployment = "d".repeat(32);
-export const mebibyte = 1024 * 1024;
+const mebibyte = 1024 * 1024;
 
 export function specOf(replicas: number, version: number, hasPort = false): DeploymentSpec {
   return {

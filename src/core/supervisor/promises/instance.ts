@@ -243,7 +243,7 @@ export function setExit(
 }
 
 /** Returns true if the promise has no container, network endpoint, mount or pending operation left. */
-export function isGone(instance: Instance): boolean {
+function isGone(instance: Instance): boolean {
   return (
     instance.inFlight === undefined &&
     instance.endpoint === "none" &&
@@ -256,7 +256,7 @@ export function isGone(instance: Instance): boolean {
  * Returns true if an init container has failed and will not be retried. The other containers then never
  * start.
  */
-export function hasFailedInit(instance: Instance): boolean {
+function hasFailedInit(instance: Instance): boolean {
   return instance.parts.some((part) => {
     if (!part.isInit) return false;
     const { isDone, exitCode } = entryOf(instance, part);

@@ -22,7 +22,7 @@ import { timeoutReason } from "../sleep/listening.ts";
 import { awaitsPorts } from "../sleep/stages.ts";
 import { updateSleepStatus } from "../sleep/status.ts";
 
-export function reportOf(entry: PromiseEntry): InstanceReport {
+function reportOf(entry: PromiseEntry): InstanceReport {
   const problems = (entry.reported?.problems ?? []).concat(entry.sleepProblem ?? []);
   const { chosenPorts, network, containers, phase, ready, sinceMs, sleep } = entry;
   const isStopping = phase === "stopping";

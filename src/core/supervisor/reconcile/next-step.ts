@@ -100,7 +100,7 @@ function isVm({ entry }: Instance): boolean {
  * Returns true if `part` may start according to the start order. Each init container must finish before the
  * next container starts. Every other container waits until all earlier containers have started.
  */
-export function isTurnOf(instance: Instance, part: Part): boolean {
+function isTurnOf(instance: Instance, part: Part): boolean {
   return instance.parts.every((earlier) => {
     if (!startsBefore(earlier, part)) return true;
     if (earlier.isInit) return entryOf(instance, earlier).isDone;

@@ -22,7 +22,7 @@ const guardKinds = /^(?:basicauth|chain|ipallowlist|ipwhitelist|redirectregex|re
 const chainedMax = 64;
 const regexLengthMax = 1024;
 
-export function kindOf({ labels }: Part): string {
+function kindOf({ labels }: Part): string {
   return [...labels.keys()][0]?.split(".")[0] ?? "";
 }
 

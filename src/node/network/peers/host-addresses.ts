@@ -3,7 +3,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Instant } from "../../../core/machine.ts";
 
 /** Interval between DNS lookups of a host name. Lookups repeat because the address can change. */
-export const lookUpIntervalMs = 60_000;
+const lookUpIntervalMs = 60_000;
 
 export interface HostAddressesPorts {
   readonly clock: Clock;

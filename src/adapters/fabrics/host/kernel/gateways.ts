@@ -22,7 +22,7 @@ export interface Gateway {
 /**
  * Parses the default gateways from /proc/net/route (proc_net(5)), which prints addresses in host byte order.
  */
-export function parseGateways(table: string): readonly Gateway[] {
+function parseGateways(table: string): readonly Gateway[] {
   return table
     .split("\n")
     .slice(1)
@@ -35,7 +35,7 @@ export function parseGateways(table: string): readonly Gateway[] {
 }
 
 /** Returns true if the gateway's entry in /proc/net/arp has no flags, which means that it did not reply. */
-export function isUnresponsive({ link, address }: Gateway, table: string): boolean {
+function isUnresponsive({ link, address }: Gateway, table: string): boolean {
   const fields = table
     .split("\n")
     .map((line) => line.trim().split(/\s+/))

@@ -19,7 +19,7 @@ import { bitmapOf, blockNodes, type StorageDaemon } from "./storage-daemon.ts";
 
 /** Each is a block node, a socket and a socat. A backup job cannot write to a child of the quorum. */
 const connections = ["link", "resync"] as const;
-export const linkProcesses = [...connections, "sink"] as const;
+const linkProcesses = [...connections, "sink"] as const;
 
 const connectTimeoutMs = 10_000;
 /** Waiting requests fail after this time. */

@@ -65,7 +65,7 @@ export function rlimitsOf(
   return { ok: true, limits };
 }
 
-export function amountOf(text: string): bigint {
+function amountOf(text: string): bigint {
   return text === unlimited ? infinity : BigInt(text);
 }
 

@@ -116,7 +116,7 @@ export async function launchGuest(
 }
 
 /** Reads a generated or declared file of the bundle directory. */
-export function readGuestFile(paths: BundlePaths, source: string): GuestFile {
+function readGuestFile(paths: BundlePaths, source: string): GuestFile {
   const { uid, gid, mode } = statSync(source);
   return { path: guestFilePath(paths, source), content: readFileSync(source), uid, gid, mode: mode & 0o7777 };
 }
