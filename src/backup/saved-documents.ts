@@ -1,8 +1,7 @@
 /** Collects a fleet's documents for a backup. */
 import type { DocumentsClient } from "../client/documents-client.ts";
-import { ProblemError } from "../model/problems/problem.ts";
+import { ignoreNotFound, ProblemError } from "../model/problems/problem.ts";
 import { formatDocument, type SavedDocument } from "../model/storage/document.ts";
-import { ignoreNotFound } from "./saved-stores.ts";
 
 interface SavedDocuments {
   readonly documents: SavedDocument[];

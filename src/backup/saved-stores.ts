@@ -1,5 +1,5 @@
 /** Collects the contents of a fleet's key-value stores for a backup. */
-import { ProblemError } from "../model/problems/problem.ts";
+import { ignoreNotFound, ProblemError } from "../model/problems/problem.ts";
 import { storeName, storeLabelPrefix, type SavedStore } from "../model/storage/store.ts";
 import type { StoreClient } from "../client/store-client.ts";
 
@@ -39,9 +39,4 @@ export async function savedStores(client: StoreClient, isPartial: boolean): Prom
     }
   }
   return result;
-}
-
-export function ignoreNotFound(error: unknown): undefined {
-  if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
-  throw error;
 }

@@ -3,7 +3,7 @@
  * the image's exposed port is used.
  */
 import { claimsOfSpec, hostItemsOf, lacksPort, withHosts } from "../../model/ingress/claims.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -91,9 +91,7 @@ async function declaredPort(
   spec: DeploymentSpec,
   host: string,
 ): Promise<readonly number[] | undefined> {
-  const view = await client.inspect(spec).catch((error: unknown) => {
-    if (!(error instanceof ProblemError)) throw error;
-  });
+  const view = await client.inspect(spec).catch(ignoreRefusal);
   const imagesOf = ({ template }: DeploymentSpec): string =>
     template.containers.map(({ image }) => image).join();
   if (view?.status !== "active" || imagesOf(view.spec) !== imagesOf(spec)) return undefined;

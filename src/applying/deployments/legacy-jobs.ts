@@ -5,7 +5,7 @@
  */
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { deploymentsIn } from "../../model/deployment/declaration.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreNotFound } from "../../model/problems/problem.ts";
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
@@ -36,10 +36,7 @@ async function storedFormOf(
   client: MusterClient,
   plain: DeploymentSpec,
 ): Promise<DeploymentSpec | undefined> {
-  const view = await client.inspect(plain).catch((error: unknown) => {
-    if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
-    throw error;
-  });
+  const view = await client.inspect(plain).catch(ignoreNotFound);
   if (view?.status !== "active" || workloadOf(view.spec).kind === "job") return undefined;
   for (const form of [plain, legacyFormOf(plain, "timeoutMs"), legacyFormOf(plain, "periodMs")]) {
     const { template } = hasSecrets(form.template) ? await client.sealed(form) : form;

@@ -12,7 +12,6 @@ import {
   type Pin,
   type ResolvedTag,
 } from "../../model/images/pin.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -23,6 +22,7 @@ import { templateHashOf } from "../../wire/encoding/digest.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
 import { isSuperseded, type LoadedImage } from "../../model/images/loaded-image.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 
 type PullOptions = Pick<ApplyOptions, "pull" | "built">;
 type ChosenImage = ResolvedTag & Pick<Pin, "origin">;
@@ -171,7 +171,7 @@ export async function tagsOfRestart(
   options: PullOptions,
 ): Promise<MovedTags> {
   const reading = client.inspect(key);
-  const view = await (options.pull === undefined ? reading.catch(undefinedIfRefused) : reading);
+  const view = await (options.pull === undefined ? reading.catch(ignoreRefusal) : reading);
   return view === undefined
     ? compareDigests([], [], [])
     : (await tagsOfRestarts(client, [view], options))(view);
@@ -201,7 +201,7 @@ async function resolveTags(
   // once.
   for (let from = 0; from < distinct.length; from += tagsPerRequestMax) {
     const pending = client.tags(distinct.slice(from, from + tagsPerRequestMax));
-    responses.push(...((await (pull === undefined ? pending.catch(undefinedIfRefused) : pending)) ?? []));
+    responses.push(...((await (pull === undefined ? pending.catch(ignoreRefusal) : pending)) ?? []));
   }
   return responses;
 }
@@ -232,9 +232,4 @@ function compareDigests(
     else notes.push({ kind: origin === "node" ? "image-loaded" : "image-not-brought", image, before, after });
   }
   return { pins, moved, notes };
-}
-
-export function undefinedIfRefused(error: unknown): undefined {
-  if (error instanceof ProblemError) return undefined;
-  throw error;
 }

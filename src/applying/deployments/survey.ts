@@ -14,7 +14,7 @@ import { colocationNotes } from "./notes/colocation.ts";
 import { specsForFleet } from "./legacy-jobs.ts";
 import { withImagePort } from "./image-ports.ts";
 import { findOrphans } from "./orphans.ts";
-import { tagsOfSpecs, undefinedIfRefused, type MovedTags } from "./moved-tags.ts";
+import { tagsOfSpecs, type MovedTags } from "./moved-tags.ts";
 import { networkFor, portNotes } from "./notes/ports.ts";
 import { scrapeNotes } from "./notes/scraping.ts";
 import { portsFreedFirst } from "./port-conflicts.ts";
@@ -28,6 +28,7 @@ import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
 import { taggedOf } from "../../model/images/pin.ts";
 import { allVolumeMountsOf } from "../../model/deployment/template.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
@@ -107,7 +108,7 @@ async function currentViews(
   const compared = specs.filter(
     ({ template }) => taggedOf(template).length + allVolumeMountsOf(template).length > 0,
   );
-  const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(undefinedIfRefused)));
+  const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(ignoreRefusal)));
   return new Map(
     views.flatMap((view) => (view?.status === "active" ? [[deploymentName(view), view] as const] : [])),
   );

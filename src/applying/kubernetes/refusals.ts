@@ -3,8 +3,8 @@ import type { FileObject } from "../../kubernetes/files/file-object.ts";
 import { keyOf, type Diagnostic, type KubernetesObject } from "../../kubernetes/object.ts";
 import type { CheckedChange } from "../../kubernetes/objects/dry-run.ts";
 import { podSpecPath } from "../../kubernetes/objects/records.ts";
-import { hasCode } from "../../kubernetes/objects/snapshot.ts";
 import { valueAt } from "../../kubernetes/schema/json.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 
 /** Words in the agent's message, and the pod field that they refer to. */
 const causes: readonly (readonly [RegExp, string])[] = [

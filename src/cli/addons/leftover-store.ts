@@ -6,7 +6,7 @@
  * `muster remove` therefore writes a removal marker under a key that only operators can write. If the marker
  * is still the newest value at the next `muster add`, the store was not changed in between.
  */
-import { ProblemError } from "../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { removalMarkerKey, type StoreKey, type ValueView } from "../../model/storage/store.ts";
@@ -50,9 +50,4 @@ async function valuesOf(client: MusterClient, store: StoreKey): Promise<readonly
     if (error instanceof ProblemError && error.problem.code === "not-found") return [];
     throw error;
   }
-}
-
-function ignoreRefusal(error: unknown): undefined {
-  if (error instanceof ProblemError) return undefined;
-  throw error;
 }

@@ -1,5 +1,4 @@
 /** Warns the user when a command changes a deployment that GitOps manages. */
-import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
@@ -9,6 +8,7 @@ import { managerOf } from "../../addons/gitops/status.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
 
 /** Prints a note for each write that has changed a managed deployment. */
 export type NoteGitops = (writes: readonly Pick<Write, "key" | "response">[]) => Promise<void>;
@@ -52,10 +52,4 @@ async function noteFor(client: MusterClient, manager: DeploymentView): Promise<s
     return `GitOps is paused, and will revert this change after muster gitops resume -n ${namespace}`;
   const when = isStopped(spec) ? " when it runs again" : "";
   return `GitOps manages this deployment and will revert this change${when}; change the repository, or first run muster gitops pause -n ${namespace}`;
-}
-
-/** The note is optional, so a rejected query does not fail the command. */
-function ignoreRefusal(error: unknown): undefined {
-  if (error instanceof ProblemError) return undefined;
-  throw error;
 }

@@ -3,7 +3,7 @@
  * agent.
  */
 import type { Route } from "../../api/routes.ts";
-import { ProblemError, withNext, type ProblemCode } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError, withNext } from "../../model/problems/problem.ts";
 import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
 import type { Resuming } from "../streams/resumed.ts";
 import type { AgentConnection, Connector } from "./connector.ts";
@@ -93,10 +93,6 @@ function isGone(error: unknown): boolean {
 
 function isRefusal(error: unknown): boolean {
   return hasCode(error, "stopping");
-}
-
-function hasCode(error: unknown, code: ProblemCode): boolean {
-  return error instanceof ProblemError && error.problem.code === code;
 }
 
 function afterAttemptAt(host: string, error: unknown): unknown {

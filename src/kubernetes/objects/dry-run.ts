@@ -4,11 +4,11 @@ import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import type { HostPort } from "../../model/network/host-port.ts";
 import { claimedPlaces, isCovered } from "../../model/network/port-claims.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { planChanges } from "./changes.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { checkDeployment } from "./reconcile.ts";
-import { hasCode, type ChangeContext, type NamespaceSnapshot } from "./snapshot.ts";
+import type { ChangeContext, NamespaceSnapshot } from "./snapshot.ts";
 
 export interface CheckedChange extends DeploymentChange {
   readonly refusal?: ProblemError;

@@ -1,8 +1,9 @@
 /** Runs one writer's changes to a namespace in order, and reconciles the namespace when they pause. */
 import type { MusterClient } from "../../client/muster-client.ts";
 import { errorMessage } from "../../model/error-message.ts";
+import { hasCode } from "../../model/problems/problem.ts";
 import { reconcile } from "./reconcile.ts";
-import { hasCode, type NamespaceSnapshot } from "./snapshot.ts";
+import type { NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
 
 /** A reconciliation between a ConfigMap's write and its workload's write would cause two updates. */

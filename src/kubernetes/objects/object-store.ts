@@ -2,7 +2,7 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { keyOf, type Diagnostic, type ObjectKey } from "../object.ts";
 import { isWorkload } from "../resources.ts";
 import { planChanges, type DocumentChange, type PlannedChanges } from "./changes.ts";
@@ -11,7 +11,6 @@ import { isConcurrentWrite, writeDeployment } from "./reconcile.ts";
 import { documentKeyOf, objectInDeployment, objectInDocument, revisionOf } from "./records.ts";
 import {
   findDeployment,
-  hasCode,
   isHelmRelease,
   NamespaceSnapshot,
   readChangeContext,

@@ -2,12 +2,12 @@
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { planChanges } from "./changes.ts";
 import type { DeploymentChange } from "./deployment-change.ts";
 import { objectInDeployment, specOf } from "./records.ts";
-import { hasCode, readChangeContext, readNamespace, type NamespaceSnapshot } from "./snapshot.ts";
+import { readChangeContext, readNamespace, type NamespaceSnapshot } from "./snapshot.ts";
 import { InvalidObject } from "./stored-object.ts";
 
 const passesMax = 8;

@@ -4,7 +4,7 @@ import { readAll } from "../../client/queries/known-views.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { claimedPlaces } from "../../model/network/port-claims.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
+import { hasCode, ProblemError } from "../../model/problems/problem.ts";
 import type { Document, DocumentKey } from "../../model/storage/document.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
@@ -140,10 +140,6 @@ export async function findDeployment(
     if ((await allDeployments(client, key.namespace)).some(({ name }) => name === key.name)) throw error;
     return undefined;
   }
-}
-
-export function hasCode(error: unknown, ...codes: readonly ProblemError["problem"]["code"][]): boolean {
-  return error instanceof ProblemError && codes.includes(error.problem.code);
 }
 
 /** The facts from outside the namespace that a change depends on. */

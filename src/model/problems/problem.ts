@@ -63,6 +63,21 @@ export class ProblemError extends Error {
   }
 }
 
+/** Returns whether a caught value is a `ProblemError` with one of the codes. */
+export function hasCode(error: unknown, ...codes: readonly ProblemCode[]): boolean {
+  return error instanceof ProblemError && codes.includes(error.problem.code);
+}
+
+/** A `catch` handler that rethrows every error except the problem `not-found`. */
+export function ignoreNotFound(error: unknown): undefined {
+  if (!hasCode(error, "not-found")) throw error;
+}
+
+/** A `catch` handler that rethrows every error except a `ProblemError`. */
+export function ignoreRefusal(error: unknown): undefined {
+  if (!(error instanceof ProblemError)) throw error;
+}
+
 /**
  * The error for a request whose caller has disconnected. No client receives this error, so it only shows up
  * in response metrics.

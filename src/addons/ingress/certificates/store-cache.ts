@@ -5,7 +5,7 @@
 import { sleep } from "../../../client/sleep.ts";
 import type { StoreClient } from "../../../client/store-client.ts";
 import type { Holding } from "../../../model/storage/lock.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreNotFound, ProblemError } from "../../../model/problems/problem.ts";
 import type { StoreKey } from "../../../model/storage/store.ts";
 import { keyOf, kindOf, readStored, type Kind, type Stored } from "./stored.ts";
 
@@ -45,10 +45,7 @@ export class Mirror {
    */
   refresh(wanted: readonly Kind[], reading: { readonly stale?: boolean } = {}): Promise<void> {
     return this.#serialized(async () => {
-      const listing = await this.#stores.values(this.#store, reading).catch((error: unknown) => {
-        if (error instanceof ProblemError && error.problem.code === "not-found") return undefined;
-        throw error;
-      });
+      const listing = await this.#stores.values(this.#store, reading).catch(ignoreNotFound);
       this.isStale = listing?.freshness.source === "member";
       const values = listing?.values ?? [];
       this.used = { keys: values.length, bytes: values.reduce((sum, { bytes }) => sum + bytes, 0) };

@@ -1,7 +1,6 @@
 /** Serves gets, lists and watches with one caller's permissions. */
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { KubernetesObject, ObjectKey } from "../../../kubernetes/object.ts";
-import { hasCode } from "../../../kubernetes/objects/snapshot.ts";
 import { resourceOf } from "../../../kubernetes/resources.ts";
 import type { Caller } from "../../../model/permissions/caller.ts";
 import { denialOf } from "../authorization.ts";
@@ -9,6 +8,7 @@ import { flagIn } from "../query.ts";
 import type { PodLocation, Reader, Target } from "../reader.ts";
 import { notFound, withWarnings } from "../responses.ts";
 import { StatusError } from "../status-error.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
 import { ObjectCache } from "./cache/object-cache.ts";
 import { metricsVersion } from "./extra-resources.ts";
 import { nodeMetricsOf, podMetricsOf, UsageSampler } from "./metrics.ts";

@@ -1,9 +1,9 @@
 /** Writes to objects that are not stored: Nodes, replicas, and deployments that have no Kubernetes object. */
 import * as v from "valibot";
 import { keyOf, type Diagnostic, type KubernetesObject, type ObjectKey } from "../../../kubernetes/object.ts";
-import { hasCode } from "../../../kubernetes/objects/snapshot.ts";
 import { valueAt } from "../../../kubernetes/schema/json.ts";
 import { StatusError } from "../status-error.ts";
+import { hasCode } from "../../../model/problems/problem.ts";
 import { applyEdit, difference, type Edit } from "./edits.ts";
 import { checkPreconditions, preconditionsIn, withRevision, type WriteRequest } from "./write-request.ts";
 

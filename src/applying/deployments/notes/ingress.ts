@@ -6,7 +6,7 @@ import { claimsOfSpec } from "../../../model/ingress/claims.ts";
 import { blockOf, namespaceOf, settle, type Owners } from "../../../model/ingress/owners.ts";
 import { ingressProgram } from "../../../model/ingress/site.ts";
 import { ingressKey } from "../../../model/ingress/status.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ignoreRefusal, ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
@@ -43,8 +43,8 @@ export async function surveyHosts(
   const store = new OwnersStore(client.stores, ingressKey);
   const [{ role }, views] = await Promise.all([
     client.self(),
-    Promise.all(namespaces.map((namespace) => client.deployments(namespace).catch(undefinedIfRefused))),
-    store.read().catch(undefinedIfRefused),
+    Promise.all(namespaces.map((namespace) => client.deployments(namespace).catch(ignoreRefusal))),
+    store.read().catch(ignoreRefusal),
   ]);
   const live = views
     .flatMap((some) => some ?? [])
@@ -62,11 +62,6 @@ function lacksIngress(client: MusterClient): Promise<boolean> {
       throw error;
     },
   );
-}
-
-function undefinedIfRefused(error: unknown): undefined {
-  if (error instanceof ProblemError) return undefined;
-  throw error;
 }
 
 /**

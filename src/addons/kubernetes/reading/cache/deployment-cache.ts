@@ -4,7 +4,7 @@
  */
 import type { DeploymentKey } from "../../../../api/deployments.ts";
 import type { MusterClient } from "../../../../client/muster-client.ts";
-import { findDeployment, hasCode } from "../../../../kubernetes/objects/snapshot.ts";
+import { findDeployment } from "../../../../kubernetes/objects/snapshot.ts";
 import { isKnown } from "../../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../../model/deployment/spec.ts";
 import { withheld } from "../../../../model/permissions/redaction.ts";
@@ -13,6 +13,7 @@ import type { DeploymentLine, WatchedDeployment } from "../../../../model/watch/
 import type { DeploymentState } from "../objects/deployment-objects.ts";
 import type { Needs } from "../objects/kinds.ts";
 import { isStuck } from "../objects/workload.ts";
+import { hasCode } from "../../../../model/problems/problem.ts";
 import { readEach, Slots, type Slot } from "./slots.ts";
 
 const eventsMax = 100;
