@@ -8,6 +8,7 @@ import { composeNames, findFiles, overrideNames } from "../manifest/compose/file
 import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { manifestProblem } from "../manifest/manifest.ts";
+import { errorCode } from "../model/error-message.ts";
 import type { Declared } from "./declared.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
 import { isLfsPointer } from "./prune-guard.ts";
@@ -186,7 +187,7 @@ async function readPath(path: string, options: ReadOptions): Promise<readonly In
     }
     return files;
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT")
+    if (errorCode(error) === "ENOENT")
       throw usageError(`there is no file ${current}`, await nearbyFilesHint(current, options));
     if (error instanceof Error && "code" in error && typeof error.code === "string")
       throw usageError(`cannot read ${current}: ${error.message}`);

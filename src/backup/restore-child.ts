@@ -5,7 +5,7 @@
  */
 import { closeSync, constants, fstatSync, openSync, readFileSync } from "node:fs";
 import * as v from "valibot";
-import { errorMessage } from "../model/error-message.ts";
+import { errorCode, errorMessage } from "../model/error-message.ts";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
 import { issueNodeCertificate } from "../node/identity/certificates.ts";
 import { createAuthority } from "../node/identity/bootstrap-fleet.ts";
@@ -118,7 +118,7 @@ async function throwIfMembersAlive(
       () => true,
       // `dial` sends the (empty, and therefore invalid) join request only after the peer has proved that it
       // belongs to the backed-up fleet. A `refused` error thus comes from a live node of that fleet.
-      (error: unknown) => error instanceof Error && "code" in error && error.code === "refused",
+      (error: unknown) => errorCode(error) === "refused",
     );
   const probes = members.flatMap(({ name, addresses }) => addresses.map((address) => ({ name, address })));
   const results = await Promise.all(probes.map(({ address }) => isMember(address)));

@@ -5,6 +5,7 @@ import type { CliContext } from "./terminal/console.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
 import { withEscapes } from "../manifest/yaml/decoding.ts";
 import type { ReportedProblem } from "../client/failures.ts";
+import { errorCode } from "../model/error-message.ts";
 import { exitCodeOf, exitCodes, formatProblem, reportsOf, usageFailure } from "./terminal/failure.ts";
 import {
   unsupportedCommands,
@@ -26,7 +27,7 @@ export async function runCli(argv: readonly string[], baseContext: CliContext): 
     return await runCommand(argv, context);
   } catch (error) {
     // The reader of the output has closed the pipe, so exit without printing an error.
-    if (error instanceof Error && "code" in error && error.code === "EPIPE") return exitCodes.brokenPipe;
+    if (errorCode(error) === "EPIPE") return exitCodes.brokenPipe;
     throw error;
   } finally {
     await context.remote?.close();
@@ -52,7 +53,7 @@ async function runCommand(argv: readonly string[], context: CliContext): Promise
       });
     return context.exitCode;
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "EPIPE") throw error;
+    if (errorCode(error) === "EPIPE") throw error;
     const cause = error instanceof CommanderError ? usageOf(error, errorOutput, program?.args ?? []) : error;
     const reports = reportsOf(cause);
     const end = argv.indexOf("--");

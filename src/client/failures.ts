@@ -1,6 +1,7 @@
 /** Errors for API calls that fail without a response. */
 import { accessSync, constants } from "node:fs";
 import { ProblemError, type Problem } from "../model/problems/problem.ts";
+import { errorCode } from "../model/error-message.ts";
 
 /** The caller cancelled the request. The request may have been applied, or may still be. */
 export class Interrupted extends Error {
@@ -63,6 +64,6 @@ export function isForbidden(path: string): boolean {
     accessSync(path, constants.W_OK);
     return false;
   } catch (error) {
-    return error instanceof Error && "code" in error && error.code === "EACCES";
+    return errorCode(error) === "EACCES";
   }
 }

@@ -6,6 +6,7 @@ import { timingSafeEqual } from "node:crypto";
 import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { rootCaller } from "../model/permissions/caller.ts";
 import { ProblemError } from "../model/problems/problem.ts";
+import { errorCode } from "../model/error-message.ts";
 import type { Authenticator } from "./http/requests.ts";
 
 const tokenPattern = /^[\w-]{43}$/;
@@ -30,7 +31,7 @@ function readToken(path: string): string | undefined {
     const text = readFileSync(path, "utf8").trim();
     return tokenPattern.test(text) ? text : undefined;
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    if (errorCode(error) === "ENOENT") return undefined;
     throw error;
   }
 }

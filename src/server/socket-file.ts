@@ -3,6 +3,7 @@
  */
 import { existsSync, lstatSync, unlinkSync } from "node:fs";
 import { ProblemError } from "../model/problems/problem.ts";
+import { errorCode } from "../model/error-message.ts";
 
 /** sun_path holds 108 bytes, the last of them NUL (unix(7)). */
 const pathBytesMax = 107;
@@ -26,7 +27,7 @@ export async function isListening(path: string): Promise<boolean> {
     socket.end();
     return true;
   } catch (error) {
-    return !["ECONNREFUSED", "ENOENT", "ENOTDIR"].includes(String(codeOf(error)));
+    return !["ECONNREFUSED", "ENOENT", "ENOTDIR"].includes(String(errorCode(error)));
   }
 }
 
@@ -49,10 +50,6 @@ export async function clearSocketFile(path: string): Promise<void> {
       });
     unlinkSync(path);
   } catch (error) {
-    if (codeOf(error) !== "ENOENT") throw error;
+    if (errorCode(error) !== "ENOENT") throw error;
   }
-}
-
-function codeOf(error: unknown): unknown {
-  return error instanceof Error && "code" in error ? error.code : undefined;
 }

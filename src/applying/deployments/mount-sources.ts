@@ -4,6 +4,7 @@ import { dirname } from "node:path";
 import { ProblemError, type ProblemCode } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MissingPath } from "../../manifest/compose/volumes/inline-files.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 /** Error codes after which the write may still have taken effect. */
 const indeterminateCodes: ReadonlySet<ProblemCode> = new Set([
@@ -75,7 +76,7 @@ async function createFile(path: string, content: string): Promise<boolean> {
     await writeFile(path, content, { flag: "wx" });
     return true;
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "EEXIST") return false;
+    if (errorCode(error) === "EEXIST") return false;
     throw error;
   }
 }

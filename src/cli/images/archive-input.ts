@@ -4,6 +4,7 @@ import { untilInterrupted } from "../../client/bounded-input.ts";
 import { packLocal } from "../replicas/local-archive.ts";
 import type { Console } from "../terminal/console.ts";
 import { usageFailure } from "../terminal/failure.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 export function pipedArchive(console: Console): AsyncIterable<Uint8Array> {
   if (console.terminal !== undefined)
@@ -19,7 +20,7 @@ export function archiveAt(path: string): ReadableStream<Uint8Array> {
   try {
     accessSync(path, constants.R_OK);
   } catch (error) {
-    const why = error instanceof Error && "code" in error ? String(error.code) : "";
+    const why = errorCode(error) ?? "";
     throw usageFailure(
       `the archive ${path} cannot be read: ${why}`,
       "specify a path on the computer that runs this command; Muster uploads the archive to the node",

@@ -12,6 +12,7 @@ import {
 import { basename, dirname, join, resolve } from "node:path";
 import { runProgram } from "../../linux/run-program.ts";
 import { CommandFailure } from "../../client/failures.ts";
+import { errorCode } from "../../model/error-message.ts";
 import { sanitize, type SanitizeReport } from "./sanitize-archive.ts";
 import { inDirectory, resolveParentLinks } from "./safe-path.ts";
 
@@ -134,7 +135,7 @@ async function moveIntoPlace(from: Buffer, directory: string, name: Buffer): Pro
     renameSync(from, to);
   } catch (error) {
     // EXDEV means that the target is on another file system, so copy instead of renaming.
-    if (!(error instanceof Error && "code" in error && error.code === "EXDEV")) throw error;
+    if (errorCode(error) !== "EXDEV") throw error;
     rmSync(to, { force: true });
     await copyRecursively(from.toString(), to.toString());
   }

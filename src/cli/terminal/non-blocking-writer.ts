@@ -1,5 +1,6 @@
 import { constants, openSync, writeSync } from "node:fs";
 import { sleep } from "../../client/sleep.ts";
+import { errorCode } from "../../model/error-message.ts";
 import type { Console } from "./console.ts";
 
 const retryMs = 10;
@@ -23,7 +24,7 @@ export function nonBlockingWriter(): Console["write"] | undefined {
       try {
         at += writeSync(descriptor, bytes, at);
       } catch (error) {
-        if (!(error instanceof Error && "code" in error && error.code === "EAGAIN")) throw error;
+        if (errorCode(error) !== "EAGAIN") throw error;
         await sleep(retryMs);
       }
     }

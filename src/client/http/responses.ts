@@ -2,6 +2,7 @@
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { AgentUnresponsive, AgentUnreachable, Interrupted } from "../failures.ts";
 import type { AgentConnection } from "../connection/connector.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 export function valueIn<T>(line: string): T {
   const value: T & { readonly problem?: Problem } = JSON.parse(line);
@@ -67,7 +68,7 @@ export function brokenCopy(cause: unknown): ProblemError {
 
 export function isReset(error: unknown): boolean {
   const cause = error instanceof AgentUnreachable ? error.cause : undefined;
-  return cause instanceof Error && "code" in cause && cause.code === "ECONNRESET";
+  return errorCode(cause) === "ECONNRESET";
 }
 
 /** Returns the error handler for an image archive that ends early. */

@@ -3,6 +3,7 @@
  * so the messages quote only its status and redirect target.
  */
 import type { Problem } from "../../model/problems/problem.ts";
+import { errorCode } from "../../model/error-message.ts";
 import { newTokenHint } from "./credentials.ts";
 import type { HttpsHost } from "./https-host.ts";
 
@@ -11,7 +12,7 @@ function problem(message: string, next: string): Problem {
 }
 
 function codeOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
+  return errorCode(error) ?? "";
 }
 
 export function noAddress({ name }: HttpsHost, error: unknown): Problem {

@@ -4,7 +4,7 @@
  */
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
-import { errorMessage } from "../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../model/error-message.ts";
 import { formatOutdated, oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
 import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
@@ -279,7 +279,7 @@ async function completeJoin(
 }
 
 function codeOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "unreachable";
+  return errorCode(error) ?? "unreachable";
 }
 
 /**

@@ -22,6 +22,7 @@ import { savedStoreSchema } from "./saved-store.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { SavedDocument } from "../../model/storage/document.ts";
 import { savedDocumentEntries } from "../../wire/views/documents.ts";
+import { errorCode } from "../../model/error-message.ts";
 
 /** A deployment as its leader reported it for a backup. */
 export interface SavedDeployment {
@@ -95,7 +96,7 @@ export function readRestored(dataDirectory: string): Restored | undefined {
   try {
     text = readFileSync(pathIn(dataDirectory), "utf8");
   } catch (error) {
-    if (error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    if (errorCode(error) === "ENOENT") return undefined;
     throw error;
   }
   return v.parse(restoredSchema, JSON.parse(text));

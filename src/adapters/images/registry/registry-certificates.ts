@@ -5,6 +5,7 @@
  */
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
+import { errorCode } from "../../../model/error-message.ts";
 
 export interface CertificateOptions {
   /**
@@ -91,6 +92,6 @@ export class RegistryCertificates {
 
 /** Returns whether `fetch` failed because the server's certificate is not trusted. */
 export function isCertificateFailure(error: unknown): boolean {
-  const code = error instanceof Error && "code" in error ? String(error.code) : "";
+  const code = errorCode(error) ?? "";
   return /CERT|SIGNATURE|ISSUER|SELF_SIGNED/.test(code);
 }

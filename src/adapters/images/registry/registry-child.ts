@@ -17,6 +17,7 @@ import { parseJson } from "../../../wire/encoding/json.ts";
 import { SystemClock } from "../../system/system-clock.ts";
 import { SystemEntropy } from "../../system/system-entropy.ts";
 import { asFiles } from "../oci/blob-file.ts";
+import { errorCode } from "../../../model/error-message.ts";
 import { DockerCredentials } from "./credentials.ts";
 import { MirroredSource } from "./mirrored-source.ts";
 import { RegistryCertificates, systemBundlesDefault } from "./registry-certificates.ts";
@@ -165,7 +166,7 @@ function sendReport(report: Report): void {
 function failureOf(error: unknown): Failure {
   const { name, message } = error instanceof Error ? error : new Error(String(error));
   if (error instanceof ImageError) return { name, message, info: error.info };
-  const code = error instanceof Error && "code" in error ? String(error.code) : undefined;
+  const code = errorCode(error);
   return { name, message, ...omitUndefined({ code }) };
 }
 

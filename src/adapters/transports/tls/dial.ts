@@ -1,6 +1,6 @@
 /** A connection attempt to one address: TCP or WebSocket, TLS, peer verification and the hello frame. */
 import type { X509Certificate } from "node:crypto";
-import { errorMessage } from "../../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../../model/error-message.ts";
 import { isWebSocketAddress } from "../../../model/fleet/websocket-address.ts";
 import type { Address } from "../../../ports/transport.ts";
 import { parseAddress } from "./address.ts";
@@ -169,7 +169,7 @@ function connectTcp(options: DialOptions, attempt: SocketAttempt, isSecond: bool
       connectError: () => undefined,
     },
   }).catch((error: unknown) => {
-    const code = error instanceof Error && "code" in error ? String(error.code) : String(error);
+    const code = errorCode(error) ?? String(error);
     const isRefused = code === "ECONNREFUSED" || code === "ECONNRESET";
     if (isRefused && !isSecond) {
       attempt.refusedOnce?.();

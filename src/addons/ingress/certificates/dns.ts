@@ -3,6 +3,7 @@
  * lookups that must be fresh go to the zone's authoritative servers.
  */
 import { Resolver } from "node:dns/promises";
+import { errorCode } from "../../../model/error-message.ts";
 
 /**
  * The result of a lookup. `failure` is the error code if the query failed. NXDOMAIN and an empty response are
@@ -27,7 +28,7 @@ async function toLookupResult(lookup: Promise<readonly string[]>): Promise<Looku
  */
 export function codeOf(error: unknown): string {
   if (error instanceof Error && error.name === "TimeoutError") return "ETIMEDOUT";
-  const code = error instanceof Error && "code" in error ? String(error.code) : "";
+  const code = errorCode(error) ?? "";
   return /^\w{1,60}$/.test(code) ? code : "failed";
 }
 

@@ -12,6 +12,7 @@ import { parseImage } from "../../../manifest/values/fields.ts";
 import { RunFailure, usageFailure } from "../../terminal/failure.ts";
 import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
+import { errorCode } from "../../../model/error-message.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
@@ -40,9 +41,7 @@ export function registerRun(program: Program, context: CliContext): void {
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
         else context.exitCode = await runOneOff(connect(flags, context), context, { ...run, timeoutMs });
       } catch (error) {
-        throw error instanceof Error && "code" in error && error.code === "EPIPE"
-          ? error
-          : new RunFailure(error);
+        throw errorCode(error) === "EPIPE" ? error : new RunFailure(error);
       }
       return;
     }

@@ -1,4 +1,4 @@
-import { errorMessage } from "../../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../../model/error-message.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import {
   closeSync,
@@ -149,7 +149,7 @@ function formatResult({
 async function keysOf(client: MusterClient, dataDirectory: string): Promise<FleetKeys> {
   const { id } = await client.status();
   const identity = await loadIdentity(dataDirectory).catch((cause: unknown) => {
-    if (!(cause instanceof Error && "code" in cause && cause.code === "EACCES")) throw cause;
+    if (errorCode(cause) !== "EACCES") throw cause;
     const message = `a backup contains the fleet's keys, but this account cannot read them in ${dataDirectory}`;
     throw new ProblemError(
       { code: "forbidden", message, next: "run the command as root, for example with sudo" },

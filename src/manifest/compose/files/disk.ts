@@ -2,6 +2,7 @@
 import { readdirSync, readFileSync, realpathSync, statSync } from "node:fs";
 import { dirname, join, relative, resolve } from "node:path";
 import { ok, refused } from "../../../model/outcome.ts";
+import { errorCode } from "../../../model/error-message.ts";
 import type { ComposeHost } from "./compose-host.ts";
 
 /** Maximum size of a file to read, far above that of any valid file. */
@@ -46,7 +47,7 @@ export function diskHost(env: ComposeHost["env"], folder = ".", within?: string)
         if (stat.size > fileBytesMax) return refused({ isMissing: false, message: "is larger than 8 MiB" });
         return ok(readFileSync(path));
       } catch (error) {
-        const code = error instanceof Error && "code" in error ? String(error.code) : "";
+        const code = errorCode(error) ?? "";
         if (code === "ENOENT" || code === "ENOTDIR")
           return refused({ isMissing: true, message: "does not exist" });
         return refused({ isMissing: false, message: `cannot be read${code === "" ? "" : `: ${code}`}` });

@@ -13,6 +13,7 @@ import { ImageError } from "../../../../ports/image-store.ts";
 import { diskFull, isDiskFull } from "../layers/layer-store.ts";
 import { magicByteCount, type Compression, compressionOf } from "../../../../model/images/compression.ts";
 import { wasmHeaderBytes, wasmKindOf } from "../../../../model/images/wasm.ts";
+import { errorCode } from "../../../../model/error-message.ts";
 import { type ArchiveFiles, DirectoryFiles, TarFiles } from "./archive-files.ts";
 import { wasmLayout } from "./wasm-file.ts";
 
@@ -58,7 +59,7 @@ export async function openArchive(
   } catch (error) {
     await rm(plain, { force: true });
     if (isDiskFull(error)) throw diskFull(staging);
-    const code = error instanceof Error && "code" in error ? String(error.code) : "";
+    const code = errorCode(error) ?? "";
     if (/^(Z_|ERR_ZSTD|ZSTD)/.test(code)) throw notAnArchive(path, `decompression failed: ${code}`);
     throw error;
   }

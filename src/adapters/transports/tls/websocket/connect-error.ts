@@ -1,11 +1,11 @@
 /** Messages for a failed WebSocket handshake. Bun reports the HTTP status only in the text of its error. */
-import { errorMessage } from "../../../../model/error-message.ts";
+import { errorCode, errorMessage } from "../../../../model/error-message.ts";
 import type { HttpProxy } from "./proxy.ts";
 
 /** Returns an error that names the failed hop and the remedy. The error keeps the system's error code. */
 export function connectError(error: unknown, target: URL, proxy: HttpProxy | undefined): Error {
   const reason = errorMessage(error).replace(/^.*?' failed: /, "");
-  const systemCode = error instanceof Error && "code" in error ? String(error.code) : undefined;
+  const systemCode = errorCode(error);
   const code = systemCode ?? (reason === "Connection ended" ? "ECONNRESET" : undefined);
   return Object.assign(new Error(explain(reason, code, target, proxy)), { code });
 }
