@@ -8,9 +8,10 @@ import { serverSideApply } from "../../src/kubernetes/patch/server-side-apply.ts
 import { strategicPatch } from "../../src/kubernetes/patch/strategic-patch.ts";
 import { resourceOf } from "../../src/kubernetes/resources.ts";
 import { withDefaults } from "../../src/kubernetes/schema/defaults.ts";
-import { isMap, valueAt } from "../../src/kubernetes/schema/json.ts";
+import { valueAt } from "../../src/kubernetes/schema/json.ts";
 import { normalizeObject } from "../../src/kubernetes/schema/normalize.ts";
 import { validateObject, validateUpdate } from "../../src/kubernetes/schema/validate.ts";
+import { isMap } from "../../src/model/is-map.ts";
 import type { ReferenceServer } from "./reference-server.ts";
 import type { Upgrade } from "./upgrades.ts";
 

@@ -1,8 +1,9 @@
 /** Pairs of manifests for comparing patches, and their systematic generation. */
 import { parseAllDocuments } from "yaml";
 import type { KubernetesObject } from "../../src/kubernetes/object.ts";
-import { isMap, mapValues } from "../../src/kubernetes/schema/json.ts";
+import { mapValues } from "../../src/kubernetes/schema/json.ts";
 import { childField, type Field, rootField } from "../../src/kubernetes/schema/type-table.ts";
+import { isMap } from "../../src/model/is-map.ts";
 
 export interface Upgrade {
   readonly label: string;

@@ -6,6 +6,7 @@ import { asRegistryImage } from "../../model/images/own-image.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import type { ManifestFields } from "../addon.ts";
+import { isMap } from "../../model/is-map.ts";
 
 const states = { pending: 0, scheduled: 1, running: 2, completed: 3, failed: 4 } as const;
 /** Go's zero time. */
@@ -43,20 +44,18 @@ const isText = (value: unknown): value is string => typeof value === "string";
 const isName = (value: unknown): value is string => isText(value) && value.length <= 255;
 const isAmount = (value: unknown): value is number => typeof value === "number" && value >= 0;
 const isBytes = (value: unknown): value is number => isAmount(value) && Number.isSafeInteger(value);
-const isObject = (value: unknown): value is object =>
-  typeof value === "object" && value !== null && !Array.isArray(value);
 const isStringArray = (value: unknown): value is string[] => Array.isArray(value) && value.every(isText);
 const isMapOf =
   <T>(is: (value: unknown) => value is T) =>
   (value: unknown): value is Record<string, T> =>
-    isObject(value) && Object.keys(value).length <= entriesMax && Object.values(value).every(is);
+    isMap(value) && Object.keys(value).length <= entriesMax && Object.values(value).every(is);
 
 /**
  * Parses a task as Go's JSON decoder would: field names are case-insensitive, the last duplicate wins, and
  * `null` and unknown fields are ignored. Throws ProblemError.
  */
 export function readTask(json: unknown, id: string, now: string): Task {
-  if (!isObject(json)) throw invalid("expected a JSON object");
+  if (!isMap(json)) throw invalid("expected a JSON object");
   const fields = new Map<string, unknown>(
     Object.entries(json).map(([name, value]) => [name.toLowerCase(), value]),
   );
@@ -68,7 +67,7 @@ export function readTask(json: unknown, id: string, now: string): Task {
   const text = (name: keyof Task): string => field(name, isName, "a string of at most 255 characters") ?? "";
   const bytes = (name: keyof Task): number => field(name, isBytes, "a whole number of bytes") ?? 0;
   const texts = `an object with at most ${entriesMax} short strings`;
-  const exposed = field("ExposedPorts", isMapOf(isObject), `an object such as {"80/tcp": {}}`);
+  const exposed = field("ExposedPorts", isMapOf(isMap), `an object such as {"80/tcp": {}}`);
   return {
     ID: id,
     Name: text("Name"),

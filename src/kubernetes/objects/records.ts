@@ -6,6 +6,7 @@ import type { DocumentKey, DocumentSpec } from "../../model/storage/document.ts"
 import { idOf, keyOf, type KubernetesObject, type ObjectKey } from "../object.ts";
 import { isWorkload, resourceOf } from "../resources.ts";
 import { validateObject } from "../schema/validate.ts";
+import { isMap } from "../../model/is-map.ts";
 import type { ObjectRecord, StoredObject } from "./stored-object.ts";
 
 /** The namespace that stores cluster-scoped objects. A Namespace is stored in itself, for its editors. */
@@ -27,10 +28,6 @@ export function objectKeyOf(document: DocumentKey): ObjectKey | undefined {
 /** Returns JSON with sorted keys, so that equal values give equal text. */
 export function canonicalJson(value: unknown): string {
   return JSON.stringify(value, (_key, member: unknown) => (isMap(member) ? sortedByKey(member) : member));
-}
-
-function isMap(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 export function specOf({ spec }: KubernetesObject): Readonly<Record<string, unknown>> {

@@ -1,9 +1,10 @@
 /** Edits of a stored object, which has no defaults, by clients that see it with defaults. */
 import type { KubernetesObject } from "../object.ts";
 import { withDefaults } from "../schema/defaults.ts";
-import { isMap, listAt, mapAt, mapValues, valueAt } from "../schema/json.ts";
+import { listAt, mapAt, mapValues, valueAt } from "../schema/json.ts";
 import { normalizeObject } from "../schema/normalize.ts";
 import { childField, type Field, rootField } from "../schema/type-table.ts";
+import { isMap } from "../../model/is-map.ts";
 import { itemsById } from "./keyed-lists.ts";
 
 /** Defaults that apply only with some value of another field, and that go when that value changes. */

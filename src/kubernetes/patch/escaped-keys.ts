@@ -2,7 +2,7 @@
  * Escaping of map keys for the patch libraries, which refuse or skip keys such as `constructor`. These are valid
  * keys of labels and ConfigMaps.
  */
-import { isMap } from "../schema/json.ts";
+import { isMap } from "../../model/is-map.ts";
 
 /** Leaves a key that could be a list index unchanged, so that a JSON pointer's segments can be escaped too. */
 export function escapeKey(key: string): string {

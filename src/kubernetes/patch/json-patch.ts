@@ -2,7 +2,8 @@
 import { applyOperation, getValueByPointer, type Operation } from "fast-json-patch";
 import * as v from "valibot";
 import type { KubernetesObject } from "../object.ts";
-import { depthMax, isMap } from "../schema/json.ts";
+import { depthMax } from "../schema/json.ts";
+import { isMap } from "../../model/is-map.ts";
 import { editWithDefaults } from "./edit-with-defaults.ts";
 import { escapeKey, escapeKeys, unescapeKeys } from "./escaped-keys.ts";
 import { checkDepth, copiedCharactersMax, operationsMax } from "./limits.ts";

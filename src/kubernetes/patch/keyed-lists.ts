@@ -1,6 +1,7 @@
 /** The identity and the order of the items in a merged list. */
-import { isMap, listAt, valueAt } from "../schema/json.ts";
+import { listAt, valueAt } from "../schema/json.ts";
 import { childField, type Field } from "../schema/type-table.ts";
+import { isMap } from "../../model/is-map.ts";
 
 /** Returns the values of an item's `keys` as text. An omitted key counts as its default, such as a port's protocol. */
 export function itemKey(item: unknown, keys: readonly string[], field: Field | undefined): string {

@@ -1,9 +1,10 @@
 /** The annotation in which kubectl and `muster apply` record the manifest that they applied last. */
 import { canonicalJson } from "../../wire/encoding/digest.ts";
 import type { KubernetesObject } from "../object.ts";
-import { isMap, type JsonMap, mapAt, mapValues, valueAt } from "../schema/json.ts";
+import { type JsonMap, mapAt, mapValues, valueAt } from "../schema/json.ts";
 import { normalizeObject } from "../schema/normalize.ts";
 import { annotationBytesMax, lastAppliedKey } from "../schema/rules/metadata-rules.ts";
+import { isMap } from "../../model/is-map.ts";
 
 /** Returns the recorded manifest. An unreadable record counts as absent, so that the next apply replaces it. */
 export function lastAppliedManifest(object: unknown): unknown {

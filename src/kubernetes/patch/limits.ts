@@ -1,5 +1,6 @@
 /** The limits of patches. The caller limits their size in bytes. */
-import { depthMax, isMap, isTooDeep, type JsonMap } from "../schema/json.ts";
+import { depthMax, isTooDeep, type JsonMap } from "../schema/json.ts";
+import { isMap } from "../../model/is-map.ts";
 import { PatchError } from "./patch-error.ts";
 
 export const operationsMax = 1_000;

@@ -1,7 +1,8 @@
 /** Strategic merge patches: merge patches with directives, in which some lists merge by a key. */
 import type { KubernetesObject } from "../object.ts";
-import { isMap, type JsonMap, listAt, mapAt, valueAt } from "../schema/json.ts";
+import { type JsonMap, listAt, mapAt, valueAt } from "../schema/json.ts";
 import { childField, type Field, rootField } from "../schema/type-table.ts";
+import { isMap } from "../../model/is-map.ts";
 import { editWithDefaults } from "./edit-with-defaults.ts";
 import { itemKey, itemsById, strategicOrder } from "./keyed-lists.ts";
 import { readLastApplied } from "./last-applied.ts";

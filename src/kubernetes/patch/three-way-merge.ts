@@ -1,8 +1,9 @@
 /** The merge behind both kinds of apply: remove the fields that a manifest no longer has, and set the rest. */
 import type { KubernetesObject } from "../object.ts";
 import { fillField } from "../schema/defaults.ts";
-import { isMap, mapValues, valueAt } from "../schema/json.ts";
+import { mapValues, valueAt } from "../schema/json.ts";
 import { childField, type Field, rootField } from "../schema/type-table.ts";
+import { isMap } from "../../model/is-map.ts";
 import { editWithDefaults } from "./edit-with-defaults.ts";
 import { itemsById, serverSideOrder, strategicOrder } from "./keyed-lists.ts";
 import { isDataField } from "./last-applied.ts";

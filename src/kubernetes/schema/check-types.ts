@@ -1,8 +1,9 @@
 /** The check of a value's fields and JSON types against the type table. Messages never quote a value. */
 import type { PathKey } from "../../manifest/field-path.ts";
 import { nearest } from "../../manifest/validation/nearest.ts";
+import { isMap } from "../../model/is-map.ts";
 import { type Findings, messagesMax, refuseAt } from "./findings.ts";
-import { isMap, mapValues } from "./json.ts";
+import { mapValues } from "./json.ts";
 import { quantityNanos } from "./quantity.ts";
 import { type Field, type Fields, fieldsOf } from "./type-table.ts";
 

@@ -1,6 +1,7 @@
 /** The defaults that kube-apiserver adds. Allocated values, such as a cluster IP, are not defaults. */
 import type { KubernetesObject } from "../object.ts";
-import { isMap, type JsonMap, listAt, mapAt, mapValues, valueAt } from "./json.ts";
+import { isMap } from "../../model/is-map.ts";
+import { type JsonMap, listAt, mapAt, mapValues, valueAt } from "./json.ts";
 import { canonicalQuantity } from "./quantity.ts";
 import { type Field, fieldsOf, isZero, rootField } from "./type-table.ts";
 

@@ -1,13 +1,10 @@
 /** Access to JSON values of unknown shape, in which keys such as `__proto__` are ordinary keys. */
+import { isMap } from "../../model/is-map.ts";
 
 export type JsonMap = Record<string, unknown>;
 
 /** The deepest nesting of an object or a patch. */
 export const depthMax = 64;
-
-export function isMap(value: unknown): value is JsonMap {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
-}
 
 /** Returns the value at a path of own keys, or undefined. */
 export function valueAt(value: unknown, ...path: readonly string[]): unknown {

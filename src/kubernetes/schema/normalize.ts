@@ -1,9 +1,10 @@
 /** The first stage of validation, which also accepts the partial objects of a server-side apply. */
 import type { KubernetesObject } from "../object.ts";
 import { resourceOf } from "../resources.ts";
+import { isMap } from "../../model/is-map.ts";
 import { checkType } from "./check-types.ts";
 import { type Findings, refuseAt } from "./findings.ts";
-import { depthMax, isMap, isTooDeep, type JsonMap, mapAt, mapValues } from "./json.ts";
+import { depthMax, isTooDeep, type JsonMap, mapAt, mapValues } from "./json.ts";
 import { convertVersion, isPredecessor } from "./old-versions.ts";
 import { describeUnsupportedKind, isMonitoringKind } from "./other-kinds.ts";
 import { rootField } from "./type-table.ts";

@@ -1,6 +1,7 @@
 /** Conversion from old API versions. The input is unchecked, and malformed parts are left for validation. */
 import type { FieldMessage } from "../object.ts";
-import { isMap, type JsonMap, listAt, mapAt, valueAt } from "./json.ts";
+import { isMap } from "../../model/is-map.ts";
+import { type JsonMap, listAt, mapAt, valueAt } from "./json.ts";
 
 const workloadVersions = ["extensions/v1beta1", "apps/v1beta1", "apps/v1beta2"];
 

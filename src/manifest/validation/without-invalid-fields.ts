@@ -1,5 +1,6 @@
 /** Removes invalid fields from a manifest, so that the rest can be validated. */
 import type { PathKey } from "../field-path.ts";
+import { isMap } from "../../model/is-map.ts";
 
 /** Placeholder for an invalid required field, chosen not to collide with real names. */
 const placeholder = "stand-in";
@@ -61,8 +62,4 @@ function removeField(
   else if (isMap(value) && typeof inner === "string" && looseMaps.has(key))
     Reflect.deleteProperty(value, inner);
   else Reflect.deleteProperty(map, key);
-}
-
-function isMap(value: unknown): value is object {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }

@@ -12,6 +12,7 @@ import {
   otherDeployment,
 } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { isMap } from "../../model/is-map.ts";
 
 /**
  * Patterns for messages that name another deployment because that deployment holds a port, has an
@@ -53,7 +54,7 @@ function readerOf(caller: Caller, namespace: string | undefined): Reader {
 function redactedValue(outer: Reader, value: unknown): unknown {
   if (typeof value === "string") return redactedText(outer, value);
   if (Array.isArray(value)) return value.map((item: unknown) => redactedValue(outer, item));
-  if (!isRecord(value)) return value;
+  if (!isMap(value)) return value;
   const namespace = namespaceOf(value);
   const reader = namespace === undefined ? outer : readerOf(outer.caller, namespace);
   if (isSpec(value)) return redactedSpec(reader, value);
@@ -87,7 +88,7 @@ function redactedField(reader: Reader, field: string, value: unknown): unknown {
  * one placeholder, so that its length is hidden too.
  */
 function withheldValue(field: string, value: unknown): unknown {
-  if (isRecord(value)) return mapValues(value, () => withheld);
+  if (isMap(value)) return mapValues(value, () => withheld);
   if (!Array.isArray(value)) return withheld;
   if (field !== "env") return value.slice(0, 1).map(() => withheld);
   return value.map((line) => String(line).replace(/=[^]*/, `=${withheld}`));
@@ -112,11 +113,7 @@ function namespaceOf({ namespace, deployment }: Readonly<Record<string, unknown>
 }
 
 function isSpec(value: object): value is DeploymentSpec {
-  return "template" in value && isRecord(value.template) && Array.isArray(value.template["containers"]);
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  return "template" in value && isMap(value.template) && Array.isArray(value.template["containers"]);
 }
 
 function mapValues(

@@ -7,6 +7,7 @@ import { artifactPath, isWasmPlatform } from "../../../model/images/wasm.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { HealthCheck } from "../../../model/container/health-check.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { isMap } from "../../../model/is-map.ts";
 import { parseHealthCheck } from "./health-check.ts";
 import { isDigest } from "./reference.ts";
 
@@ -131,7 +132,7 @@ export function parseManifest(
   | { readonly kind: "manifest"; readonly manifest: Manifest }
   | { readonly kind: "index"; readonly index: Index } {
   const json = parseJson(bytes, "the manifest", reference);
-  if (isRecord(json)) {
+  if (isMap(json)) {
     if (json["schemaVersion"] === 1)
       throw badManifest(reference, "it uses Docker's deprecated schema 1; push it again");
     if ("manifests" in json)
@@ -165,7 +166,7 @@ function checkWasmLayers({ layers }: Manifest, reference: string): void {
 function readConfig(bytes: Uint8Array, reference: string): v.InferOutput<typeof configSchema> {
   const what = "the image's configuration";
   const json = parseJson(bytes, what, reference);
-  if (!isRecord(json) || "rootfs" in json || json["architecture"] !== "wasm")
+  if (!isMap(json) || "rootfs" in json || json["architecture"] !== "wasm")
     return check(configSchema, json, what, reference);
   const { layerDigests, ...rest } = check(wasmConfigSchema, json, what, reference);
   const image = { ...rest, rootfs: { diff_ids: layerDigests }, config: { Entrypoint: [artifactPath] } };
@@ -220,7 +221,7 @@ export function diffIdsOf(bytes: Uint8Array, reference: string): readonly string
 /** Returns a manifest's media type, which defaults to the OCI type. */
 export function mediaTypeOf(manifest: Uint8Array): string {
   const json = parseJson(manifest, "the manifest", "the image");
-  const type = isRecord(json) ? json["mediaType"] : undefined;
+  const type = isMap(json) ? json["mediaType"] : undefined;
   return typeof type === "string" && type !== "" ? type : ociTypes.manifest;
 }
 
@@ -238,10 +239,6 @@ function parseJson(bytes: Uint8Array, what: string, reference: string): unknown 
   } catch {
     throw badManifest(reference, `${what} is not JSON`);
   }
-}
-
-function isRecord(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function check<T extends v.GenericSchema>(

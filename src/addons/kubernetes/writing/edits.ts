@@ -3,8 +3,8 @@ import type { KubernetesObject } from "../../../kubernetes/object.ts";
 import { jsonPatch } from "../../../kubernetes/patch/json-patch.ts";
 import { mergePatch } from "../../../kubernetes/patch/merge-patch.ts";
 import { strategicPatch } from "../../../kubernetes/patch/strategic-patch.ts";
-import { isMap } from "../../../kubernetes/schema/json.ts";
 import { StatusError } from "../status-error.ts";
+import { isMap } from "../../../model/is-map.ts";
 import { mediaTypeOf, readBody } from "./request-body.ts";
 
 export interface Edit {

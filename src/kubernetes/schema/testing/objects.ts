@@ -1,8 +1,8 @@
 /** Small manifests for the tests of validation and patches. */
 import fc from "fast-check";
 import type { KubernetesObject } from "../../object.ts";
-import { isMap } from "../json.ts";
 import { validateObject } from "../validate.ts";
+import { isMap } from "../../../model/is-map.ts";
 
 export function manifest(apiVersion: string, kind: string, fields: object): KubernetesObject {
   return { apiVersion, kind, metadata: { name: "web" }, ...fields };

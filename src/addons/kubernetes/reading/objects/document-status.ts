@@ -1,7 +1,8 @@
 /** The status of claims, autoscalers and disruption budgets. */
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
-import { isMap, mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
+import { mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
 import { matchesLabels, requirementsOf } from "../selectors.ts";
+import { isMap } from "../../../../model/is-map.ts";
 import { shareOf } from "./controllers.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
 import { condition } from "./metadata.ts";
