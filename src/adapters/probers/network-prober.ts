@@ -4,6 +4,7 @@
  */
 import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeResult, Prober } from "../../ports/prober.ts";
+import { formatHostAddress } from "../../model/network/host-port.ts";
 import { probeGrpc } from "./grpc-health.ts";
 import { probeTcp } from "./tcp-connect.ts";
 
@@ -67,7 +68,7 @@ async function probeHttp(
   address: string,
   signal: AbortSignal,
 ): Promise<Attempt> {
-  const response = await fetch(`${scheme}://${hostOf(address)}:${port}${path}`, {
+  const response = await fetch(`${scheme}://${formatHostAddress(address)}:${port}${path}`, {
     headers: { "user-agent": "muster-probe", connection: "close", ...headers },
     redirect: "manual",
     keepalive: false,
@@ -93,8 +94,4 @@ function failureOf(error: unknown): Attempt {
   if (refusals.has(code)) return { isHealthy: false, detail: "connection refused", isRefused: true };
   const message = errorMessage(error);
   return { isHealthy: false, detail: message.split("\n")[0] ?? "" };
-}
-
-function hostOf(address: string): string {
-  return address.includes(":") ? `[${address}]` : address;
 }

@@ -17,6 +17,7 @@ import type { DeploymentView } from "../../model/views.ts";
 import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { writeEach, type SeveralWrites } from "../batch-writes.ts";
+import { isPublished } from "../../client/queries/diagnosis-context.ts";
 import type { DeploymentWrite } from "./writes.ts";
 
 const readyWithinMs = 300_000;
@@ -127,9 +128,7 @@ export function hostMovesOf({
  * its replicas until the move ends, unless a successor may need their published ports.
  */
 function interimReplicas(from: DeploymentSpec, view: DeploymentView, to: readonly DeploymentSpec[]): number {
-  const publishes = ({ template }: DeploymentSpec): boolean =>
-    portsOf(template).some(({ published }) => published !== undefined);
-  return from.replicas > 0 || (publishes(view.spec) && to.some(publishes))
+  return from.replicas > 0 || (isPublished(view.spec) && to.some(isPublished))
     ? from.replicas
     : view.spec.replicas;
 }

@@ -11,7 +11,3 @@ export function formatSize(bytes: number): string {
   }
   return `${unit === 0 || value >= 99.5 ? Math.round(value) : value.toFixed(1)} ${units[unit]}`;
 }
-
-export function shortDigest(digest: string): string {
-  return digest.replace("sha256:", "").slice(0, 12);
-}

@@ -5,13 +5,14 @@ import type { Image, PullProgress } from "../../model/images/image.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { ImageCommand } from "./image-command.ts";
-import { formatSize, shortDigest } from "./image-format.ts";
+import { formatSize } from "./image-format.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import { connect, show } from "../root.ts";
 import type { ImageDistribution } from "../../model/images/loaded-image.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { canonicalReference } from "../../model/images/image-name.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
+import { shortDigest } from "../../model/images/pin.ts";
 
 export function registerImagePull(image: ImageCommand, context: CliContext): void {
   image

@@ -4,12 +4,13 @@ import type { CliContext } from "../terminal/console.ts";
 import { registerImageArchives } from "./image-archive.ts";
 import { createImageCommand, type ImageCommand } from "./image-command.ts";
 import { registerImagePull } from "./image-pull.ts";
-import { formatSize, shortDigest } from "./image-format.ts";
+import { formatSize } from "./image-format.ts";
 import { connect, type Program, show } from "../root.ts";
 import { formatFacts, formatTable } from "../terminal/table.ts";
 import { formatAge } from "../../format/duration.ts";
 import type { LoadedImage } from "../../model/images/loaded-image.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
+import { shortDigest } from "../../model/images/pin.ts";
 
 export function registerImage(program: Program, context: CliContext): void {
   const image = createImageCommand(program);

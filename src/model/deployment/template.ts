@@ -260,7 +260,10 @@ export function sharedVolumesOf({
  * per-replica volume gets a suffix such as `.0`. The suffixed name cannot collide with another, because
  * users' volume names contain no dot.
  */
-export function volumeName({ volume, perReplica }: VolumeMount, replica: number): string {
+export function volumeName(
+  { volume, perReplica }: Pick<VolumeMount, "volume" | "perReplica">,
+  replica: number,
+): string {
   return perReplica === true ? `${volume}.${replica}` : volume;
 }
 

@@ -218,7 +218,7 @@ function problem(symptom: Symptom, need: Need, ...helps: readonly Help[]): Deplo
 }
 
 /** Returns whether the replica is being removed, and so does not count towards its deployment. */
-function isBeingRemoved({ phase }: ReplicaView): boolean {
+export function isBeingRemoved({ phase }: ReplicaView): boolean {
   return phase === "releasing" || phase === "stopping" || phase === "stopped";
 }
 

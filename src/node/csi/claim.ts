@@ -5,10 +5,11 @@ import type { ConfigCopy } from "../../model/storage/config.ts";
 import { csiNeedOf, type CsiAttachment, type CsiMount, type CsiRecord } from "../../model/storage/csi.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
+import { volumeName } from "../../model/deployment/template.ts";
 import { isForgotten, requireDetachable, type AttachmentPorts } from "./attachments.ts";
 import type { LocalDriver } from "./drivers.ts";
 import { topologyProblem } from "./placement.ts";
-import { digestOf, recordKeyOfId, volumeNameOf, type CsiRecords, type RecordKey } from "./records.ts";
+import { digestOf, recordKeyOfId, type CsiRecords, type RecordKey } from "./records.ts";
 
 export interface ClaimPorts extends AttachmentPorts {
   readonly records: CsiRecords;
@@ -111,7 +112,7 @@ function describeVolume(
   const need = csiNeedOf(terms, mount);
   const common = {
     owner: need.owner,
-    name: volumeNameOf(need, terms.replica),
+    name: volumeName(need, terms.replica),
     driver: spec.name,
     ...omitUndefined({ secret }),
   };

@@ -7,6 +7,7 @@ import { csiKeyPrefix, csiStoreName as name, type CsiNeed, type CsiRecord } from
 import type { Entropy } from "../../ports/entropy.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { csiRecordSchema } from "../../wire/schemas/csi.ts";
+import { volumeName } from "../../model/deployment/template.ts";
 
 export interface RecordKey {
   readonly namespace: string;
@@ -20,13 +21,9 @@ export interface CsiRecordsPorts {
 
 const attemptsMax = 10;
 
-export function volumeNameOf({ volume, perReplica }: CsiNeed, replica: number): string {
-  return perReplica === true ? `${volume}.${replica}` : volume;
-}
-
 export function recordKeyOf(namespace: string, need: CsiNeed, replica: number): RecordKey {
   return need.id === undefined
-    ? { namespace, key: `${need.owner}:${volumeNameOf(need, replica)}` }
+    ? { namespace, key: `${need.owner}:${volumeName(need, replica)}` }
     : recordKeyOfId(namespace, need.driver, need.id);
 }
 

@@ -5,6 +5,7 @@ import { describe } from "../../validation/check.ts";
 import { expectText } from "../files/expect.ts";
 import { shownPath } from "../files/shown-path.ts";
 import { memberOf, textOf, type MapTree, type TextTree } from "../files/tree.ts";
+import { shellQuote } from "../../../format/shell-quote.ts";
 import { buildOf } from "./build.ts";
 import type { ServiceContext } from "./service-context.ts";
 
@@ -52,5 +53,5 @@ export function imageOf(name: string, service: MapTree, context: ServiceContext)
 }
 
 function quotedWord(text: string): string {
-  return /^[\w./:@%+=-]+$/.test(text) ? text : `'${text.replaceAll("'", String.raw`'\''`)}'`;
+  return /^[\w./:@%+=-]+$/.test(text) ? text : shellQuote(text);
 }

@@ -3,7 +3,7 @@
  * is stored once under an ID, however many replicas use it.
  */
 import { formatPortRange, type PortRange } from "../../../../model/network/reach.ts";
-import { netPort } from "../services/service-elements.ts";
+import { portBytes } from "../nft-table.ts";
 import { portSets } from "./rule-table.ts";
 
 const idDigits = 8;
@@ -27,7 +27,7 @@ export class PortLists {
         for (const { first, last, protocol } of ranges)
           this.elements.push({
             set: portSets[protocol],
-            key: `${form}${netPort(first)}-${form}${netPort(last)}`,
+            key: `${form}${portBytes(first)}-${form}${portBytes(last)}`,
           });
       }
       return id;

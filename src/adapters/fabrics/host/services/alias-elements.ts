@@ -2,8 +2,9 @@
 import type { NodeId } from "../../../../model/ids.ts";
 import type { OverlayAlias, OverlayReplica } from "../../../../ports/overlay.ts";
 import { ipv4Bytes } from "../../../../linux/network/addresses.ts";
+import { portBytes } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
-import { markOf, netPort, parseMark, portKey, type ElementsOf } from "./service-elements.ts";
+import { markOf, parseMark, portKey, type ElementsOf } from "./service-elements.ts";
 import { aliasSets, fabricSets } from "./service-tables.ts";
 import { arrangeSlots, replicasFor } from "./slots.ts";
 
@@ -33,7 +34,7 @@ export function aliasElements(alias: OverlayAlias, ipv4: string, node: NodeId): 
   for (const port of alias.ports)
     backends.set(
       address + portKey(port.protocol, port.port),
-      replicasFor(node, port.backends).map((one) => hexOf(one) + netPort(one.target)),
+      replicasFor(node, port.backends).map((one) => hexOf(one) + portBytes(one.target)),
     );
   const all = [...alias.replicas, ...alias.ports.flatMap((port) => port.backends)];
   // While every mapped port has a backend, clients of other ports have nothing to wait for.
@@ -113,7 +114,7 @@ export function routesUdp(
 ): boolean {
   const mapped = backends.get(address + portKey("udp", port));
   return (
-    mapped?.includes(replica + netPort(target)) ??
+    mapped?.includes(replica + portBytes(target)) ??
     (port === target && backends.get(address)?.includes(replica) === true)
   );
 }

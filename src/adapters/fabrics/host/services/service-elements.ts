@@ -5,6 +5,7 @@
 import type { PortSpec, Protocol } from "../../../../model/deployment/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
+import { portBytes } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
 
@@ -119,8 +120,8 @@ export function portElements(service: AddressPair, ports: readonly PortSpec[]): 
     if (published === undefined) return [];
     if (at !== undefined) {
       const version = at.includes(":") ? 1 : 0;
-      const value = hexPair(service)[version] + netPort(container);
-      const key = addressBytes(at).toString("hex") + netPort(published);
+      const value = hexPair(service)[version] + portBytes(container);
+      const key = addressBytes(at).toString("hex") + portBytes(published);
       return [{ set: machineSets.at[protocol][version], key, value }];
     }
     const key = portKey(protocol, published);
@@ -128,7 +129,7 @@ export function portElements(service: AddressPair, ports: readonly PortSpec[]): 
       ...hexPair(service).map((address, index) => ({
         set: machineSets.port[index === 0 ? 0 : 1],
         key,
-        value: address + netPort(container),
+        value: address + portBytes(container),
       })),
       ...(local === true ? [{ set: machineSets.local, key, value: "" }] : []),
     ];
@@ -136,11 +137,7 @@ export function portElements(service: AddressPair, ports: readonly PortSpec[]): 
 }
 
 export function portKey(protocol: Protocol, port: number): string {
-  return (protocol === "tcp" ? "06" : "11") + "000000" + netPort(port);
-}
-
-export function netPort(port: number): string {
-  return port.toString(16).padStart(4, "0") + "0000";
+  return (protocol === "tcp" ? "06" : "11") + "000000" + portBytes(port);
 }
 
 /** Marks are in host byte order, unlike all other values here. */

@@ -13,7 +13,7 @@ import {
   type PacketStep,
   type PacketTarget,
 } from "../../../../ports/overlay.ts";
-import { ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
+import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import type { KernelHandles } from "../kernel-handles.ts";
 import { interfacePrefix } from "../kernel-names.ts";
 import type { Balancer } from "../services/balancer.ts";
@@ -159,7 +159,7 @@ export class PacketTrace {
     const { kernel, problem } = this.#ports;
     const socket = kernel.space.routing;
     const routes = [to.ipv6, ...(to.ipv4 === undefined ? [] : [to.ipv4])].flatMap((address) => {
-      const link = socket && linkTowards(socket, bytesOf(address));
+      const link = socket && linkTowards(socket, addressBytes(address));
       const isRemote = Object.values<string | undefined>(tunnelLinks).includes(link);
       const isReplica = link?.startsWith(interfacePrefix) === true;
       return isRemote || isReplica || link === loopback ? [{ address, isRemote, isReplica }] : [];
@@ -275,10 +275,6 @@ async function connectionTo(
   );
   const passes = results.some(({ isTaken }) => isTaken);
   return { passes, detail: `TCP connection: ${results.map(({ text }) => text).join(", ")}` };
-}
-
-function bytesOf(address: string): Buffer {
-  return address.includes(":") ? ipv6Bytes(address) : ipv4Bytes(address);
 }
 
 function hexOf(ipv6: string): string {

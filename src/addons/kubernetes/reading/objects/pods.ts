@@ -4,10 +4,11 @@ import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { listAt, mapAt, valueAt } from "../../../../kubernetes/schema/json.ts";
 import { podIndexLabel, podNameLabel } from "../../../../kubernetes/translate/workload.ts";
 import type { ReplicaView } from "../../../../model/views.ts";
+import { isBeingRemoved } from "../../../../model/problems/diagnosis.ts";
 import { versionHeader, versionLabels } from "./controllers.ts";
 import { ownedBy, timestampOf, uidOf } from "./metadata.ts";
 import { pendingStatus, podStatus, type Instance } from "./pod-status.ts";
-import { activeReplicas, findVersion, isTerminating, type Version, type Workload } from "./workload.ts";
+import { activeReplicas, findVersion, type Version, type Workload } from "./workload.ts";
 
 export interface ReplicaPod {
   readonly object: KubernetesObject;
@@ -57,7 +58,7 @@ export function singlePodOf(workload: Workload): ReplicaPod {
 /** Sorts terminating instances last, and otherwise the oldest first. A promise's id ends in a counter. */
 function byPrecedence(a: ReplicaView, b: ReplicaView): number {
   return (
-    Number(isTerminating(a)) - Number(isTerminating(b)) ||
+    Number(isBeingRemoved(a)) - Number(isBeingRemoved(b)) ||
     a.promise.localeCompare(b.promise, "en", { numeric: true })
   );
 }
@@ -82,7 +83,7 @@ export function podsOf(workload: Workload): readonly ReplicaPod[] {
     const [first, ...others] = instances.toSorted(byPrecedence);
     return [
       replicaPod(workload, replica, first, ""),
-      ...others.map((one) => replicaPod(workload, replica, one, isTerminating(one) ? "-old" : "-next")),
+      ...others.map((one) => replicaPod(workload, replica, one, isBeingRemoved(one) ? "-old" : "-next")),
     ];
   });
 }
@@ -107,7 +108,7 @@ function replicaPod(
     },
     ownerReferences: ownedBy(owner.kind === "Deployment" ? versionHeader(workload, version) : owner),
     ...(instance &&
-      isTerminating(instance) && {
+      isBeingRemoved(instance) && {
         deletionTimestamp: timestampOf(instance.sinceMs),
         deletionGracePeriodSeconds: Math.ceil(view.spec.template.stopTimeoutMs / 1_000),
       }),

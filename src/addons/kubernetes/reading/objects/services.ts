@@ -3,10 +3,10 @@ import type { KubernetesObject } from "../../../../kubernetes/object.ts";
 import { mapAt } from "../../../../kubernetes/schema/json.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { NodeView } from "../../../../model/views.ts";
+import { isBeingRemoved } from "../../../../model/problems/diagnosis.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
 import { ownedBy, referenceTo, uidOf } from "./metadata.ts";
 import { loadBalancerStatus } from "./nodes.ts";
-import { isTerminating } from "./workload.ts";
 
 /** A Service's address differs between nodes, but clients wait for one. RFC 7600 reserves this dummy address. */
 const placeholderAddress = "192.0.0.8";
@@ -38,7 +38,8 @@ function backendsOf(deployments: readonly DeploymentState[]) {
         protocol: protocol.toUpperCase(),
       })),
       members: deploymentObjectsOf(state).pods.flatMap(({ object, instance }) => {
-        if (instance?.ipv4 === undefined || isTerminating(instance) || instance.phase === "broken") return [];
+        if (instance?.ipv4 === undefined || isBeingRemoved(instance) || instance.phase === "broken")
+          return [];
         const address = { ip: instance.ipv4, nodeName: instance.nodeName, targetRef: referenceTo(object) };
         return [{ address, ready: instance.ready || unready }];
       }),

@@ -11,6 +11,7 @@ import type { DeploymentSpec } from "../../../../model/deployment/spec.ts";
 import type { VersionDocument } from "../../../../model/deployment/template-document.ts";
 import { readyWithinMsDefault } from "../../../../model/deployment/update-policy.ts";
 import type { DeploymentView, ReplicaView } from "../../../../model/views.ts";
+import { isBeingRemoved } from "../../../../model/problems/diagnosis.ts";
 import { workloadFromSpec } from "./from-spec.ts";
 import { timestampOf, uidOf, type Cause } from "./metadata.ts";
 
@@ -118,13 +119,9 @@ export function findVersion({ versions, current }: Workload, templateHash: strin
   return versions.find(({ hashes }) => hashes.includes(hash)) ?? { ...current, suffix: suffixOf(hash) };
 }
 
-export function isTerminating({ phase }: ReplicaView): boolean {
-  return phase === "releasing" || phase === "stopping" || phase === "stopped";
-}
-
 /** Returns the replicas that Kubernetes counts: those that are neither terminating nor lost. */
 export function activeReplicas({ replicas }: DeploymentView): readonly ReplicaView[] {
-  return replicas.filter((one) => !isTerminating(one) && one.phase !== "broken");
+  return replicas.filter((one) => !isBeingRemoved(one) && one.phase !== "broken");
 }
 
 /**
