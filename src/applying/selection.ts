@@ -1,6 +1,7 @@
 /** Selects declarations by name. */
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
+import { shortList } from "../model/short-list.ts";
 import type { Declared } from "./declared.ts";
 import { usageError } from "./failures.ts";
 
@@ -60,7 +61,8 @@ function findDeclaration(declarations: readonly Candidate[], name: string): Cand
 }
 
 function namesOf(declarations: readonly Candidate[]): string {
-  const names = declarations.slice(0, namedMax).map(({ spec }) => deploymentName(spec));
-  const more = declarations.length - names.length;
-  return `${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  return shortList(
+    declarations.map(({ spec }) => deploymentName(spec)),
+    namedMax,
+  );
 }

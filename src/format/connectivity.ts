@@ -3,6 +3,7 @@
  * fix it.
  */
 import type { NodeNetworkView, UnresponsivePeerView } from "../model/network/network-views.ts";
+import { shortList } from "../model/short-list.ts";
 
 const namedMax = 5;
 
@@ -101,6 +102,5 @@ function groupByNode(pairs: readonly Pair[]): readonly {
 }
 
 export function listed(names: readonly string[]): string {
-  const more = names.length - namedMax;
-  return names.slice(0, namedMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
+  return shortList(names, namedMax);
 }

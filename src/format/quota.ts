@@ -3,6 +3,7 @@ import { advise, brieflyForEach } from "../model/problems/advice-text.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import { sumOf, type QuotaResource } from "../model/quota/quota.ts";
 import type { Breach } from "../model/quota/verdict.ts";
+import { shortList } from "../model/short-list.ts";
 import { formatMemory } from "./bytes.ts";
 import { formatCpu } from "./cpu.ts";
 
@@ -69,8 +70,7 @@ function formatBreach(breach: Breach): string {
 }
 
 function someOf(all: readonly string[]): string {
-  const named = all.slice(0, namedMax).join(", ");
-  return all.length > namedMax ? `${named} and ${all.length - namedMax} more` : named;
+  return shortList(all, namedMax);
 }
 
 export function unknownUseProblem(namespace: string, machines: readonly string[]): Problem {

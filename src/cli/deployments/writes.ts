@@ -16,6 +16,7 @@ import { formatNote, formatKeptUpdate } from "./apply/notes.ts";
 import { printCrashOutput } from "./status/crash-output.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import type { DeploymentWrite } from "../../applying/deployments/writes.ts";
+import { shortList } from "../../model/short-list.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -87,9 +88,7 @@ function jsonOf({ write }: Arrived): object {
 const namedMax = 8;
 
 function someOf(keys: readonly Key[]): string {
-  const more = keys.length - namedMax;
-  const named = keys.slice(0, namedMax).map(deploymentName).join(", ");
-  return more > 0 ? `${named} and ${more} more` : named;
+  return shortList(keys.map(deploymentName), namedMax);
 }
 
 function lineOf({ write, reached }: Arrived): string {

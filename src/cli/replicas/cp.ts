@@ -12,6 +12,7 @@ import { untilInterrupted } from "../../client/bounded-input.ts";
 import { isReset } from "../../client/http/responses.ts";
 import { packLocal, unpackLocal } from "./local-archive.ts";
 import { connect, show, type Program } from "../root.ts";
+import { shortList } from "../../model/short-list.ts";
 
 type InContainer = Extract<CopyEndpoint, { kind: "container" }>;
 
@@ -86,8 +87,7 @@ async function copyOut(
 const namesMax = 5;
 
 function listed(names: readonly string[]): string {
-  const more = names.length - namesMax;
-  return `${names.slice(0, namesMax).join(", ")}${more > 0 ? ` and ${more} more` : ""}`;
+  return shortList(names, namesMax);
 }
 
 async function copyIn(

@@ -2,6 +2,7 @@
 import { ProblemError } from "../../model/problems/problem.ts";
 import { storeName } from "../../model/storage/store.ts";
 import type { MusterClient } from "../muster-client.ts";
+import { shortList } from "../../model/short-list.ts";
 
 /**
  * Returns the names of the stores in which the node is a voter and the other live voters are not a majority.
@@ -21,6 +22,5 @@ export async function storesNeeding(client: MusterClient, machine: string): Prom
 }
 
 export function formatStores(names: readonly string[]): string {
-  const more = names.length > 3 ? ` and ${names.length - 3} more` : "";
-  return `the ${names.length === 1 ? "store" : "stores"} ${names.slice(0, 3).join(", ")}${more}`;
+  return `the ${names.length === 1 ? "store" : "stores"} ${shortList(names, 3)}`;
 }

@@ -6,6 +6,7 @@
 import type { Problem } from "../problems/problem.ts";
 import { deploymentName } from "../deployment/spec.ts";
 import type { PromiseView } from "../views.ts";
+import { shortList } from "../short-list.ts";
 
 export interface DiscardOption {
   /** Proceeds even if replicas lose their unnamed data. */
@@ -27,10 +28,9 @@ export function unnamedDataProblem(
     unnamedData.map((path) => `${JSON.stringify(path)} of ${deploymentName(one)}/${one.replica}`),
   );
   if (places.length === 0) return undefined;
-  const more = places.length > namedMax ? ` and ${places.length - namedMax} more` : "";
   return {
     code: "conflict",
-    message: `${action} would destroy the files in ${places.slice(0, namedMax).join(", ")}${more}: the image declares a VOLUME there, and no volume is mounted`,
+    message: `${action} would destroy the files in ${shortList(places, namedMax)}: the image declares a VOLUME there, and no volume is mounted`,
     next: "copy the files out of the replica, mount a volume at that path and copy them back; or add --discard-unnamed to lose them",
   };
 }
@@ -38,10 +38,9 @@ export function unnamedDataProblem(
 /** Returns the refusal if machines that count as alive have not reported their unnamed data. `action` is as in `unnamedDataProblem`. */
 export function uncheckedDataProblem(action: string, machines: readonly string[]): Problem | undefined {
   if (machines.length === 0) return undefined;
-  const more = machines.length > namedMax ? ` and ${machines.length - namedMax} more` : "";
   return {
     code: "unreachable",
-    message: `${action} may destroy files in an image's VOLUME without a mount: ${machines.slice(0, namedMax).join(", ")}${more} did not respond to the check for such files`,
+    message: `${action} may destroy files in an image's VOLUME without a mount: ${shortList(machines, namedMax)} did not respond to the check for such files`,
     next: "try again when each machine responds or counts as dead; or add --discard-unnamed to lose any such files",
   };
 }

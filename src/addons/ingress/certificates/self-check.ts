@@ -14,6 +14,7 @@ import { randomBytes } from "node:crypto";
 import { BlockList, connect, isIP, type Socket } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { CertificateObstacle } from "../../../model/ingress/status.ts";
+import { shortList } from "../../../model/short-list.ts";
 import { challengePath } from "./challenges.ts";
 import type { SelfCheck } from "./decide.ts";
 import { codeOf, type Dns, type LookupResult } from "./dns.ts";
@@ -226,6 +227,5 @@ function deadMachineAt(
 }
 
 function formatAddresses(addresses: readonly string[]): string {
-  const more = addresses.length > 4 ? ` and ${addresses.length - 4} more` : "";
-  return `${addresses.slice(0, 4).join(", ")}${more}`;
+  return shortList(addresses, 4);
 }

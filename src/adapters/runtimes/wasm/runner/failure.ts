@@ -1,5 +1,6 @@
 /** The runner's errors and their exit codes. */
 import { errorMessage } from "../../../../model/error-message.ts";
+import { shortList } from "../../../../model/short-list.ts";
 
 /** The first two are a shell's codes. A trap is reported like SIGABRT. */
 export const exitCodes = { cannotRun: 126, notFound: 127, trap: 134 } as const;
@@ -34,8 +35,7 @@ export function unsupportedImports(path: string, names: readonly string[], provi
 }
 
 export function formatNames(names: readonly string[]): string {
-  const more = names.length > listedMax ? ` and ${names.length - listedMax} more` : "";
-  return names.length === 0 ? "nothing" : `${names.slice(0, listedMax).join(", ")}${more}`;
+  return names.length === 0 ? "nothing" : shortList(names, listedMax);
 }
 
 /** Prints an error to the container's log, and returns the exit code for it. */
