@@ -268,7 +268,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "image",
     group: groups.files,
-    description: "pull, push, list, load, save and remove the images on this node",
+    description: "pull, push, list, load, save and remove images",
     register: registerImage,
   },
   {

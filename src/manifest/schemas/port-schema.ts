@@ -30,7 +30,7 @@ const portSchema = shortOrLong(
         field(parsedText("a port number or auto", parsePublishedPort), {
           type: "port number, or auto",
           meaning:
-            "Port to open on every node for external clients. With `auto`, the replica's node picks a free port, which `muster inspect` shows.",
+            "Port to open on every node for external clients, or only on nodes with a replica in a fleet with partial views. With `auto`, the replica's node picks a free port, which `muster inspect` shows.",
           example: "8080",
           absent: "not published",
         }),

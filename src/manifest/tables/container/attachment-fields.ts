@@ -40,7 +40,7 @@ export const attachmentFields = {
     notOfInit: true,
     type: "list of [PUBLISHED:]CONTAINER[/PROTOCOL], or of maps",
     meaning:
-      "Ports that the container listens on. A published port is open on every node, routes to any ready replica, and can belong to only one deployment. With `auto`, the node of each replica picks a free port for it.",
+      "Ports that the container listens on. A published port is open on every node, routes to any ready replica, and can belong to only one deployment. In a fleet with partial views, only nodes with a replica open and reserve the port. With `auto`, the node of each replica picks a free port for it.",
     example: "[8080:80, 53/udp]",
     flags: portFlags,
     compose: undefined,
