@@ -5,6 +5,8 @@ import { showLines } from "../addons/ui/terminal/line-mode.ts";
 import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
 import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
+import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
+import { gitopsNote } from "./deployments/gitops-notes.ts";
 import { callersSocket, connect, explicitNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
@@ -67,7 +69,14 @@ async function showInTerminal(
     return showLines({ ...subject, signal, write });
   remote?.keepOffTerminal();
   const device = { ...terminal, write: nonBlockingWriter() ?? write, input: () => console.input() };
-  await runTerminalDashboard({ ...subject, signal, device, hasColour: (env["NO_COLOR"] ?? "") === "" });
+  await runTerminalDashboard({
+    ...subject,
+    signal,
+    device,
+    hasColour: (env["NO_COLOR"] ?? "") === "",
+    yamlOf: (spec) => manifestText(shortManifest(spec)),
+    gitopsNote: (key) => gitopsNote(subject.client, key),
+  });
 }
 
 export function parsePort(text: string): Outcome<number, string> {

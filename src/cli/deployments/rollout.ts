@@ -1,7 +1,7 @@
 /** `muster rollout`: shows, pauses, resumes and rolls back the updates of a deployment. */
 import type { RolloutChange } from "../../api/deployments.ts";
 import type { WriteResponse } from "../../api/writes.ts";
-import { formatCopy, kindOf } from "../../model/storage/config.ts";
+import { returnedValueNotes } from "../../format/rollback-notes.ts";
 import { pinFor, pinsField, shortDigest, type Pin } from "../../model/images/pin.ts";
 import { isReadyOrDone } from "../../model/cohort/promise.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
@@ -115,19 +115,6 @@ export function registerRollout(program: Program, context: CliContext): void {
     .option("--wait", "wait until all replicas run the declared version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, _options, command) => changeRollout(name, command.optsWithGlobals(), { kind: "resume" }));
-}
-
-/**
- * Returns a note for each secret or config for which the rollback restored an older value instead of the
- * newest one.
- */
-function returnedValueNotes(view: DeploymentView | undefined): readonly string[] {
-  return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
-    declined === undefined
-      ? []
-      : `rolls back to ${formatCopy(copy)}, although version ${declined.version} is the newest; ` +
-        `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
-  );
 }
 
 /**

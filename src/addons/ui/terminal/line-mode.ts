@@ -132,7 +132,14 @@ function nameFact(row: NameRow): Fact {
 
 function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const { label, is, job, on, needsAttention, problems, dataText } = row;
-  const leaderText = dataText === undefined ? row.cohortText : `${dataText}; ${row.cohortText}`;
+  const version = is?.rollout?.version ?? 1;
+  const details = [
+    ...(version > 1 ? [`version ${version}`] : []),
+    ...row.ports.map((port) => `port ${port}`),
+    ...(is?.outline.dataVolumes ?? []).map((name) => `volume ${sanitize(name)}`),
+    ...(dataText === undefined ? [] : [dataText]),
+    row.cohortText,
+  ].join("; ");
   const removalText = `${label} was deleted.`;
   const where = is === undefined || is.running === 0 ? "" : ` on ${on.join(", ")}`;
   const runs =
@@ -142,10 +149,10 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
         ? [`${is.running} of ${is.desired} ${row.sleep ?? "running"}${where}`]
         : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
   if (!needsAttention) {
-    const text = `${label}: ${[...runs, leaderText].join("; ")}.`;
+    const text = `${label}: ${[...runs, details].join("; ")}.`;
     return { key: text, text, removalText };
   }
-  const leaderSentence = leaderText.charAt(0).toUpperCase() + leaderText.slice(1);
+  const detailsSentence = details.charAt(0).toUpperCase() + details.slice(1);
   const seriousProblems = problems.filter(({ needs }) => needs !== "time");
   const reasons = seriousProblems.map(({ what, next }) =>
     next === "" ? what : `${what}. Next: ${aimed(next)}`,
@@ -157,10 +164,10 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
       kind === "restarted" || kind === "not-ready" ? "backoff" : `${kind}${id}`,
     ),
   );
-  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${leaderText}`;
+  const key = `${[...kinds].join()} ${kinds.has("backoff") ? is?.desired : row.runs} ${is?.job?.last?.number} ${is?.job?.unmet?.number} ${details}`;
   return {
     key,
-    text: `${label} needs attention: ${[...reasons, ...runs, leaderSentence].join(". ")}.`,
+    text: `${label} needs attention: ${[...reasons, ...runs, detailsSentence].join(". ")}.`,
     removalText,
   };
 }

@@ -2,21 +2,24 @@
  * The terminal dashboard's driver, which connects the pure UI state to the fleet, the terminal and process
  * signals.
  */
-import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { Interrupted } from "../../../client/failures.ts";
-import type { MusterClient } from "../../../client/muster-client.ts";
-import { counted } from "../../../format/counting.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { sendChange, type ChangeOptions } from "./changes.ts";
 import { formatFailure } from "./format-failure.ts";
 import { followLog } from "./logs/follow.ts";
 import { withBatch } from "./logs/log-keys.ts";
 import { frameOf } from "./screens/frame.ts";
+import { manifestOf } from "./screens/manifest.ts";
+import { undoOf } from "./undo.ts";
 import { runShell } from "./shell.ts";
-import { firstState, withFleet, type Change, type Effect, type State } from "./state.ts";
+import { firstState, withFleet, type Effect, type Load, type State } from "./state.ts";
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
 
-export interface ScreenOptions extends WatchOptions {
+export interface ScreenOptions extends WatchOptions, ChangeOptions {
+  /** Formats a spec as `muster inspect --manifest` does. */
+  readonly yamlOf: (spec: DeploymentSpec) => string;
   readonly device: Device;
   readonly hasColour: boolean;
   readonly signal: AbortSignal;
@@ -32,18 +35,17 @@ export async function runTerminalDashboard(options: ScreenOptions): Promise<void
 
 class View {
   readonly #options: ScreenOptions;
-  readonly #watching: FleetWatcher;
   readonly #tty: Tty;
   readonly #stopped = new AbortController();
   readonly #ended = Promise.withResolvers<void>();
   #state: State;
+  #watchStream: AbortController | undefined;
   #logStream: AbortController | undefined;
 
   constructor(options: ScreenOptions) {
     const { device } = options;
     this.#options = options;
-    this.#watching = new FleetWatcher(options);
-    this.#state = firstState(this.#watching.fleet());
+    this.#state = firstState(new FleetWatcher(options).fleet());
     this.#tty = new Tty(
       device,
       {
@@ -82,11 +84,7 @@ class View {
     for (const [event, listener] of listeners) process.on(event, listener);
     signal.addEventListener("abort", quit);
     const close = this.#tty.open();
-    this.#watching
-      .run(["deployment", "node", "event", "usage"], this.#stopped.signal, () =>
-        this.#show(withFleet(this.#state, this.#watching.fleet())),
-      )
-      .catch(this.#end);
+    this.#watch(this.#options.namespace);
     try {
       await this.#ended.promise;
     } finally {
@@ -108,6 +106,44 @@ class View {
     };
     this.#tty.suspend(stop).catch(this.#end);
   };
+
+  /** Replaces the watch, so that the agent sends only the deployments of this namespace. */
+  #watch(namespace: string | undefined): void {
+    this.#watchStream?.abort();
+    this.#watchStream = new AbortController();
+    const signal = AbortSignal.any([this.#stopped.signal, this.#watchStream.signal]);
+    const watcher = new FleetWatcher({ ...this.#options, self: this.#state.fleet.self, namespace });
+    const show = (): void => {
+      if (!signal.aborted) this.#show(withFleet(this.#state, watcher.fleet()));
+    };
+    show();
+    watcher
+      .run(["deployment", "node", "event", "usage"], signal, show)
+      .catch((error: unknown) => signal.aborted || this.#end(error));
+  }
+
+  /** Returns the part of the state that shows the manifest or the rollback prompt. */
+  async #load(request: Load): Promise<Partial<State>> {
+    const { client, yamlOf, gitopsNote, aimed: withTarget } = this.#options;
+    const view = await client.inspect(request.key);
+    if (request.purpose === "manifest")
+      return { page: "manifest", firstLine: 0, manifest: manifestOf(request, view.spec, yamlOf) };
+    const note = await gitopsNote(request.key);
+    const undo = undoOf(request, view, note && withTarget(note));
+    return undo.ok ? { prompt: undo.value } : { notice: { text: undo.error, isBad: true } };
+  }
+
+  async #listNamespaces(): Promise<void> {
+    const listed = await this.#options.client.deployments(undefined).catch(this.#failure);
+    const { prompt } = this.#state;
+    if (prompt?.kind !== "namespace") return;
+    if (!Array.isArray(listed)) return this.#show({ ...this.#state, prompt: undefined, ...listed });
+    this.#show({ ...this.#state, prompt: { ...prompt, names: listed.map(({ namespace }) => namespace) } });
+  }
+
+  readonly #failure = (error: unknown): Pick<State, "notice"> => ({
+    notice: { text: this.#options.aimed(formatFailure(error)), isBad: true },
+  });
 
   #show(state: State): void {
     this.#setState(state);
@@ -157,27 +193,24 @@ class View {
             code === undefined || code === 0 ? "The shell exited." : `The shell exited with code ${code}.`,
           );
         }
+        case "watch":
+          return this.#watch(effect.namespace);
+        case "list-namespaces":
+          return await this.#listNamespaces();
+        case "load": {
+          const loaded = await this.#load(effect).catch(this.#failure);
+          if (this.#state.prompt === effect) this.#show({ ...this.#state, prompt: undefined, ...loaded });
+          return;
+        }
         case "scale":
         case "restart":
-          return showNotice(withTarget(await change(client, effect)));
+        case "undo": {
+          const { text, isBad } = await sendChange(this.#options, effect);
+          return showNotice(withTarget(text), isBad);
+        }
       }
     } catch (error) {
-      showNotice(withTarget(formatFailure(error)), true);
+      this.#show({ ...this.#state, ...this.#failure(error) });
     }
   }
-}
-
-/**
- * Scales or restarts a deployment, as `muster scale` and `muster restart` do. Resolves with the message to
- * show.
- */
-async function change(client: MusterClient, wanted: Change): Promise<string> {
-  const { key, label } = wanted;
-  if (wanted.kind === "scale") {
-    const { desired, notes } = await client.scale(key, wanted.to);
-    return [`${label} is scaled to ${counted(desired, "replica")}.`, ...notes].join(" ");
-  }
-  const { pins } = await tagsOfRestart(client, key, {});
-  const { notes } = await client.restart(key, pins);
-  return [`${label} is being restarted.`, ...notes].join(" ");
 }

@@ -6,8 +6,14 @@ import { canOpenShell, type DeploymentRow, type ReplicaRow } from "../state/depl
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
+import type { NamespacePrompt } from "./namespaces.ts";
+import { sorted, type Sort } from "./sorting.ts";
+import type { Undo } from "./undo.ts";
 
 type Key = DeploymentRow["key"];
+
+/** The deployment that an action applies to. */
+export type Target = Pick<DeploymentRow, "key" | "label">;
 
 export interface Fleet {
   readonly viewModel: FleetViewModel;
@@ -17,7 +23,7 @@ export interface Fleet {
     hasGap(deployment: DeploymentName): boolean;
   };
   readonly self: SelfView;
-  /** The namespace given with `-n`, or undefined for all namespaces. */
+  /** The watched namespace, or undefined for all namespaces. */
   readonly namespace: string | undefined;
   /** Set while no node responds. `viewModel` then shows the last known state. */
   readonly silence: { readonly forMs: number; readonly reason: string } | undefined;
@@ -25,7 +31,8 @@ export interface Fleet {
   readonly aimed: (advice: string) => string;
 }
 
-export type Page = "fleet" | "matrix" | "deployment" | "machines" | "promises" | "entrance" | "keys";
+export type Page =
+  "fleet" | "matrix" | "deployment" | "manifest" | "machines" | "promises" | "entrance" | "keys";
 
 export interface State {
   readonly fleet: Fleet;
@@ -35,6 +42,10 @@ export interface State {
   readonly replica: number | undefined;
   /** The filter text for the deployment list. */
   readonly find: string;
+  /** Undefined for the default order, which has problems first. */
+  readonly sort: Sort | undefined;
+  /** The content of the manifest page. */
+  readonly manifest: Manifest | undefined;
   /** The scroll offsets of a long page and of a wide matrix. */
   readonly firstLine: number;
   readonly firstMachine: number;
@@ -43,7 +54,22 @@ export interface State {
   /** The active prompt, which occupies the footer and receives all keys. */
   readonly prompt: Prompt | undefined;
   /** A message that occupies the footer until the next key. */
-  readonly notice: { readonly text: string; readonly isBad: boolean } | undefined;
+  readonly notice: Notice | undefined;
+}
+
+export interface Notice {
+  readonly text: string;
+  readonly isBad: boolean;
+}
+
+export interface Manifest {
+  readonly label: string;
+  /** The watch's `specTag` when the manifest was requested. Another tag means that the spec has changed. */
+  readonly specTag: string | undefined;
+  /** The lines without the values that may hold passwords. */
+  readonly redacted: readonly string[];
+  readonly full: readonly string[];
+  readonly isRevealed: boolean;
 }
 
 /** Identifies a log. Replacing this object restarts the log stream. */
@@ -76,14 +102,32 @@ export type Change =
       readonly from: number;
       readonly to: number;
     }
-  | { readonly kind: "restart"; readonly key: Key; readonly label: string };
+  | { readonly kind: "restart"; readonly key: Key; readonly label: string }
+  | Undo;
 
-export type Prompt = { readonly kind: "find" | "search" } | Change;
+/** A pending request for a deployment's spec and versions. Any key cancels the request. */
+export interface Load extends Target, Pick<Manifest, "specTag"> {
+  readonly kind: "load";
+  readonly purpose: "manifest" | "undo";
+}
+
+export type Prompt = { readonly kind: "find" | "search" } | NamespacePrompt | Load | Change;
+
+export function isChange(prompt: Prompt | undefined): prompt is Change {
+  return prompt?.kind === "scale" || prompt?.kind === "restart" || prompt?.kind === "undo";
+}
 
 export type Effect =
   | Change
+  | Load
+  | { readonly kind: "watch"; readonly namespace: string | undefined }
   | { readonly kind: "shell"; readonly key: Key; readonly replica: number; readonly title: string }
-  | { readonly kind: "quit" | "suspend" | "redraw" };
+  | { readonly kind: "quit" | "suspend" | "redraw" | "list-namespaces" };
+
+export interface Stepped {
+  readonly state: State;
+  readonly effect?: Effect;
+}
 
 export function firstState(fleet: Fleet): State {
   return withFleet(
@@ -93,6 +137,8 @@ export function firstState(fleet: Fleet): State {
       selected: undefined,
       replica: undefined,
       find: "",
+      sort: undefined,
+      manifest: undefined,
       firstLine: 0,
       firstMachine: 0,
       logs: undefined,
@@ -117,9 +163,9 @@ export function withFleet(state: State, fleet: Fleet): State {
 }
 
 /** Returns the deployments that match `find` by name, image, label, node or host. */
-export function listedRows({ fleet, find }: State): readonly DeploymentRow[] {
+export function listedRows({ fleet, find, sort }: State): readonly DeploymentRow[] {
   const pattern = patternOf(find);
-  if (pattern === undefined) return fleet.viewModel.rows;
+  if (pattern === undefined) return sorted(fleet.viewModel.rows, sort);
   const named = fleet.viewModel.rows.filter(({ label }) => pattern.test(label));
   const others = fleet.viewModel.rows.filter(
     (row) =>
@@ -128,7 +174,7 @@ export function listedRows({ fleet, find }: State): readonly DeploymentRow[] {
         pattern.test(text),
       ),
   );
-  return [...named, ...others];
+  return sorted([...named, ...others], sort);
 }
 
 export function selectedRow(state: State): DeploymentRow | undefined {

@@ -4,6 +4,9 @@ import { replicasMax } from "../../../model/deployment/spec.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import type { Input } from "./keys.ts";
 import { logsOf, searched, stepInLogs } from "./logs/log-keys.ts";
+import { openNamespacePrompt, stepInNamespacePrompt, switchNamespace } from "./namespaces.ts";
+import { nextSort, sortKeys } from "./sorting.ts";
+import { withOtherVersion } from "./undo.ts";
 import { rowsMovedBy } from "./scroll-keys.ts";
 import type { Size } from "./screen.ts";
 import { bodySize, sheetOf } from "./screens/frame.ts";
@@ -14,17 +17,14 @@ import {
   enterable,
   listedRows,
   type Change,
-  type Effect,
+  isChange,
+  type Load,
+  type Stepped,
   type Page,
   type State,
 } from "./state.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { formatAutoscaled } from "../../../model/deployment/autoscaling.ts";
-
-export interface Stepped {
-  readonly state: State;
-  readonly effect?: Effect;
-}
 
 const typedLengthMax = 200;
 
@@ -40,7 +40,7 @@ export function step(before: State, input: Exclude<Input, { kind: "receipt" }>, 
   const state = { ...before, notice: undefined };
   const { prompt, logs } = state;
   const body = bodySize(size);
-  const isTyping = prompt?.kind === "find" || prompt?.kind === "search";
+  const isTyping = prompt?.kind === "find" || prompt?.kind === "search" || prompt?.kind === "namespace";
   if (input.kind === "paste")
     return {
       state: isTyping ? typed(state, (text) => text + input.text.replace(/\p{Cc}/gu, ""), body) : before,
@@ -48,8 +48,13 @@ export function step(before: State, input: Exclude<Input, { kind: "receipt" }>, 
   const { key } = input;
   if (key === "interrupt") return { state, effect: { kind: "quit" } };
   if (key === "suspend" || key === "redraw") return { state, effect: { kind: key } };
+  if (prompt?.kind === "namespace")
+    return stepInNamespacePrompt(state, prompt, key) ?? { state: whileTyping(state, key, body) };
   if (isTyping) return { state: whileTyping(state, key, body) };
-  if (prompt?.kind === "scale" || prompt?.kind === "restart") return handleConfirmation(state, prompt, key);
+  if (isChange(prompt)) return handleConfirmation(state, prompt, key);
+  if (prompt?.kind === "load")
+    return { state: { ...state, prompt: undefined, notice: { text: "Cancelled.", isBad: false } } };
+  if (key === ":") return openNamespacePrompt(state);
   if (key === "q") return { state, effect: { kind: "quit" } };
   if (state.page === "keys" && (key === "escape" || key === "?")) return { state: withPage(state, "fleet") };
   if (logs !== undefined && state.page !== "keys") {
@@ -88,18 +93,40 @@ function onPage(state: State, key: string, body: Size): Stepped {
         prompt: { kind: "find" },
       },
     };
+  if (key === "0") return switchNamespace(state, undefined);
+  if (page === "manifest") return onManifest(state, key);
+  const sort = isList ? sortKeys[key] : undefined;
+  if (sort !== undefined) return { state: moved({ ...state, sort: nextSort(state.sort, sort) }, -Infinity) };
   if (!isList && page !== "deployment") return { state };
   const row = selectedRow(state);
   if (key === "left" || key === "right" || key === "tab")
     return { state: sideways(state, key === "left" ? -1 : 1, body) };
-  if (key === "enter" && row !== undefined)
+  if ((key === "enter" || key === "d") && row !== undefined)
     return { state: withPage(state, page === "deployment" ? "fleet" : "deployment") };
   if (key === "l" && row !== undefined) return { state: { ...state, logs: logsOf(row) } };
+  if (key === "y" && row !== undefined) return load(state, row, "manifest");
   return handleAction(state, key, row);
 }
 
+function onManifest(state: State, key: string): Stepped {
+  const { manifest, fleet } = state;
+  const row = fleet.viewModel.rows.find(({ label }) => label === manifest?.label);
+  if (key === "y" && row !== undefined) return load(state, row, "manifest");
+  if (key !== "x" || manifest === undefined) return handleAction(state, key, row);
+  return (
+    roleRefusal(state, { need: "change", text: "Showing values" }) ?? {
+      state: { ...state, manifest: { ...manifest, isRevealed: !manifest.isRevealed } },
+    }
+  );
+}
+
+function load(state: State, { key, label, is }: DeploymentRow, purpose: Load["purpose"]): Stepped {
+  const request: Load = { kind: "load", purpose, key, label, specTag: is?.specTag };
+  return { state: { ...state, prompt: request }, effect: request };
+}
+
 function withPage(state: State, page: Page): State {
-  return { ...state, page, firstLine: 0, firstMachine: 0 };
+  return { ...state, page, manifest: undefined, firstLine: 0, firstMachine: 0 };
 }
 
 function clamp(value: number, most: number): number {
@@ -143,6 +170,8 @@ function whileTyping(state: State, key: string, body: Size): State {
 
 function typed(state: State, edit: (text: string) => string, body: Size): State {
   const { logs, prompt } = state;
+  if (prompt?.kind === "namespace")
+    return { ...state, prompt: { ...prompt, text: edit(prompt.text).slice(0, typedLengthMax), at: 0 } };
   if (prompt?.kind === "search" && logs !== undefined)
     return { ...state, logs: searched(logs, edit(logs.search).slice(0, typedLengthMax), body) };
   const next = {
@@ -157,27 +186,39 @@ function typed(state: State, edit: (text: string) => string, body: Size): State 
   };
 }
 
-const actions: Readonly<Record<string, { readonly need: "change" | "enter"; readonly text: string }>> = {
+interface Action {
+  readonly need: "change" | "enter";
+  readonly text: string;
+}
+
+const actions: Readonly<Record<string, Action>> = {
   "+": { need: "change", text: "Scaling" },
   "-": { need: "change", text: "Scaling" },
   r: { need: "change", text: "A restart" },
+  u: { need: "change", text: "A rollback" },
   s: { need: "enter", text: "A shell" },
 };
 
 /**
- * Handles a key that scales, restarts or opens a shell. The agent enforces permissions. The role check here
+ * Returns a refusal if the user's role does not allow the action. The agent enforces permissions. This check
  * only avoids asking the user to confirm an action that would be denied.
  */
+function roleRefusal(state: State, action: Action): Stepped | undefined {
+  const { caller, role } = state.fleet.self;
+  const least = leastRole[action.need];
+  if (hasRole({ name: caller, role }, least)) return undefined;
+  const text = `${action.text} requires the ${least} role, but ${caller} has the ${role} role.`;
+  return { state: { ...state, notice: { text, isBad: true } } };
+}
+
+/** Handles a key that scales, restarts, rolls back or opens a shell. */
 function handleAction(state: State, key: string, row: DeploymentRow | undefined): Stepped {
   const action = actions[key];
   if (action === undefined || row === undefined) return { state };
-  const { self, silence } = state.fleet;
+  const { silence } = state.fleet;
   const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
-  const least = leastRole[action.need];
-  if (!hasRole({ name: self.caller, role: self.role }, least))
-    return refusal(
-      `${action.text} requires the ${least} role, but ${self.caller} has the ${self.role} role.`,
-    );
+  const denied = roleRefusal(state, action);
+  if (denied !== undefined) return denied;
   if (silence !== undefined) return refusal(`${action.text} is not possible until a node responds.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
@@ -187,6 +228,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
     const title = `A shell in ${label}/${one.replica} on ${one.nodeName}`;
     return { state, effect: { kind: "shell", key: row.key, replica: one.replica, title } };
   }
+  if (key === "u") return load(state, row, "undo");
   if (key === "r") return { state: { ...state, prompt: { kind: "restart", key: row.key, label } } };
   if (is.scale !== undefined && is.desired > 0)
     return refusal(`${formatRefusalMessage(formatAutoscaled(label, is.scale))}.`);
@@ -204,6 +246,8 @@ function handleConfirmation(state: State, change: Change, key: string): Stepped 
     return {
       state: { ...state, prompt: { ...change, to: clamp(change.to + (key === "+" ? 1 : -1), replicasMax) } },
     };
+  if (change.kind === "undo" && (key === "left" || key === "right"))
+    return { state: { ...state, prompt: withOtherVersion(change, key === "left" ? -1 : 1) } };
   const isConfirmed = key.toLowerCase() === "y" && !(change.kind === "scale" && change.from === change.to);
   const text = isConfirmed ? "Sending…" : "Nothing was changed.";
   const next = { ...state, prompt: undefined, notice: { text, isBad: false } };

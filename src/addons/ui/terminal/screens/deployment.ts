@@ -1,6 +1,6 @@
-/** Renders one deployment: its problems and hints, leader, replicas and timeline. */
+/** Renders one deployment: its problems and hints, replicas, ports, hosts, volumes, voters and timeline. */
 import { formatByteSize } from "../../../../format/bytes.ts";
-import { counted, joined } from "../../../../format/counting.ts";
+import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/timeline/incident.ts";
@@ -19,54 +19,71 @@ const twoColumnsMin = 150;
 export function deploymentBrief(state: State, row: DeploymentRow, { columns, rows }: Size): readonly Line[] {
   const isWide = columns >= twoColumnsMin;
   const half = Math.floor(columns * 0.45);
-  const head = [titleOf(row), ...aboutLines(state, row, isWide ? half - 3 : columns)];
-  const left = rows - head.length;
-  if (isWide)
-    return sideBySide(
-      [...head, ...replicaLines(state, row, left)],
-      timelineLines(state, row, { columns: columns - half, rows }),
-      half,
-    );
-  const top = [...head, ...replicaLines(state, row, Math.max(Math.min(left, 3), Math.floor(left / 3)))];
+  const width = isWide ? half - 3 : columns;
+  const head = [titleOf(row), ...problemLines(state, row, width)];
+  const facts = factLines(row, width);
+  const left = rows - head.length - facts.length;
+  const top = [
+    ...head,
+    ...replicaLines(
+      state,
+      row,
+      Math.max(2, isWide ? left - 1 : Math.max(Math.min(left, 4), Math.floor(left / 2))),
+    ),
+    ...facts,
+    ...paragraph([], [dim(row.cohortText)], width),
+  ];
+  if (isWide) return sideBySide(top, timelineLines(state, row, { columns: columns - half, rows }), half);
   return [...top, [], ...timelineLines(state, row, { columns, rows: rows - top.length - 1 })];
 }
 
 /** Returns all details of a deployment, for the scrolling page. */
 export function deploymentInFull(state: State, row: DeploymentRow, columns: number): readonly Line[] {
-  const facts = (name: string, values: readonly string[]): readonly Line[] =>
-    values.length === 0 ? [] : paragraph([dim(name.padEnd(8))], [span(values.join(", "))], columns);
   const messages = row.replicas.filter(
     ({ message }) => message !== "" && !row.problems.some(({ what }) => what.includes(message)),
   );
   return [
     [bold(row.label), span(`  ${row.job?.state ?? row.sleep ?? `${row.runs} running`}`)],
-    ...aboutLines(state, row, columns),
-    ...facts("images", row.images),
-    ...facts("ports", row.ports),
-    ...facts(
-      "hosts",
-      row.names.map(({ name }) => name),
-    ),
-    ...facts("labels", row.labels),
-    [],
+    ...problemLines(state, row, columns),
     ...replicaLines(state, row, Infinity),
     ...messages.flatMap(({ replica, message }) =>
       paragraph([dim(`  replica ${replica}: `)], [span(message)], columns),
     ),
+    ...factLines(row, columns),
+    ...fact("images", row.images, columns),
+    ...fact("version", row.is?.rollout === undefined ? [] : [`${row.is.rollout.version}`], columns),
+    ...fact("labels", row.labels, columns),
+    ...paragraph([], [dim(row.cohortText)], columns),
     [],
     ...timelineLines(state, row, { columns, rows: Infinity }),
   ];
 }
 
-function titleOf({ label, images, ports, names }: DeploymentRow): Line {
-  const published =
-    ports.length === 0 ? "" : `  ${ports.length === 1 ? "port" : "ports"} ${ports.join(", ")}`;
-  const hosts = names.length === 0 ? "" : `  ${joined(names.map(({ name }) => name))}`;
-  return [bold(label), span(`  ${images.join(" ")}${published}${hosts}`)];
+function titleOf({ label, images, is }: DeploymentRow): Line {
+  const version = is?.rollout === undefined ? "" : `  version ${is.rollout.version}`;
+  return [bold(label), span(`  ${images.join(" ")}`), dim(version)];
 }
 
-function aboutLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {
-  const problems = row.problems.flatMap((problem) => {
+function fact(name: string, values: readonly string[], columns: number): readonly Line[] {
+  return values.length === 0 ? [] : paragraph([dim(name.padEnd(9))], [span(values.join(", "))], columns);
+}
+
+function factLines({ job, ports, names, is, dataText }: DeploymentRow, columns: number): readonly Line[] {
+  return [
+    ...(job === undefined ? [] : jobLines(job, columns)),
+    ...fact("ports", ports, columns),
+    ...fact(
+      "hosts",
+      names.map(({ name }) => name),
+      columns,
+    ),
+    ...fact("volumes", is?.outline.dataVolumes ?? [], columns),
+    ...(dataText === undefined ? [] : paragraph([], [span(dataText)], columns)),
+  ];
+}
+
+function problemLines(state: State, row: DeploymentRow, columns: number): readonly Line[] {
+  return row.problems.flatMap((problem) => {
     if (problem.needs === "time") return paragraph([], [span(problem.what)], columns);
     const next = formatHint(problem, state);
     return [
@@ -74,12 +91,6 @@ function aboutLines(state: State, row: DeploymentRow, columns: number): readonly
       ...(next === "" ? [] : paragraph([span("→ ")], [span(next)], columns)),
     ];
   });
-  const facts = [row.dataText, row.cohortText].filter((text) => text !== undefined);
-  return [
-    ...problems,
-    ...(row.job === undefined ? [] : jobLines(row.job, columns)),
-    ...facts.flatMap((text) => paragraph([], [span(text)], columns)),
-  ];
 }
 
 function jobLines({ schedule, next, runs }: JobRow, columns: number): readonly Line[] {

@@ -1,6 +1,6 @@
 /**
- * Renders the table of deployments and the matrix next to it, which shows the replicas, voters and leader on
- * each node.
+ * Renders the table of deployments with their hosts, ports and volumes. If there is room, the matrix follows,
+ * which shows the replicas, voters and leader on each node.
  */
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
@@ -8,6 +8,7 @@ import type { Cell, DeploymentRow, ReplicaRow } from "../../state/deployment-row
 import type { NodeRow } from "../../state/view-model.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
+import type { SortColumn } from "../sorting.ts";
 import { selectedRow, listedRows, type State } from "../state.ts";
 
 const dotsMax = 3;
@@ -17,8 +18,9 @@ const machineNameMax = 16;
  * problem is shown in place of the deployment's matrix cells.
  */
 const statusColumnsMin = 36;
-/** Number of rows below the table for the selected deployment's details. */
-const detailRows = 12;
+/** Minimum number of rows below the table for the selected deployment's details. */
+const detailRows = 6;
+const summaryColumnsMax = 48;
 
 const marks: Readonly<Record<ReplicaRow["mark"], Span>> = {
   fails: bad("×"),
@@ -41,34 +43,63 @@ export function tableCapacity({ page }: State, { rows }: Size): number {
 interface Layout {
   readonly lead: readonly {
     readonly title: string;
+    readonly sortedBy: SortColumn;
     readonly width: number;
     readonly of: (row: DeploymentRow) => string;
   }[];
   readonly leadWidth: number;
+  /** The width of the summary column with its gap, or 0 if no row has a summary. */
+  readonly summaryWidth: number;
   readonly dots: number;
   /** The column width of each node. */
   readonly widths: readonly number[];
 }
 
-function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Layout {
+/** Returns a deployment's hosts, ports, volumes and next run, such as `shop.example.org :8080`. */
+function summaryOf({ names, ports, is, job }: DeploymentRow): string {
+  return [
+    ...names.map(({ name }) => name),
+    ...ports.map((port) => (port.includes(":") ? port : `:${port}`)),
+    ...(is?.outline.dataVolumes ?? []).map((name) => `volume ${name}`),
+    ...(job?.next === undefined ? [] : [`next run ${job.next}`]),
+  ].join(" ");
+}
+
+function layoutOf({ fleet: { viewModel }, page, sort }: State, { columns }: Size): Layout {
   const most = (measure: (row: DeploymentRow) => number, least: number): number =>
     viewModel.rows.reduce((widest, row) => Math.max(widest, measure(row)), least);
   const hasFigures = page === "fleet" && columns >= 64;
-  const lead = [
+  const lead: Layout["lead"] = [
     {
       title: "DEPLOYMENT",
+      sortedBy: "name",
       width: Math.min(
-        most(({ label }) => label.length, 10),
+        most(({ label }) => label.length, sort === undefined ? 10 : 11),
         Math.floor(columns / 3),
         48,
       ),
       of: (row: DeploymentRow) => row.label,
     },
-    { title: "RUNS", width: most(({ runs }) => runs.length, 4), of: (row: DeploymentRow) => row.runs },
+    {
+      title: "RUNS",
+      sortedBy: "runs",
+      width: most(({ runs }) => runs.length, sort === undefined ? 4 : 5),
+      of: (row: DeploymentRow) => row.runs,
+    },
     ...(hasFigures
       ? [
-          { title: "CPU", width: 6, of: (row: DeploymentRow) => formatCpuPercent(row.cpuMillis) },
-          { title: "MEMORY", width: 8, of: (row: DeploymentRow) => formatByteSize(row.memoryBytes) },
+          {
+            title: "CPU",
+            sortedBy: "cpu" as const,
+            width: 6,
+            of: (row: DeploymentRow) => formatCpuPercent(row.cpuMillis),
+          },
+          {
+            title: "MEMORY",
+            sortedBy: "memory" as const,
+            width: 8,
+            of: (row: DeploymentRow) => formatByteSize(row.memoryBytes),
+          },
         ]
       : []),
   ];
@@ -77,9 +108,14 @@ function layoutOf({ fleet: { viewModel }, page }: State, { columns }: Size): Lay
     1,
   );
   const dots = fullest <= dotsMax ? fullest : Math.max(dotsMax, `${fullest}`.length + 1);
+  const leadWidth = lead.reduce((sum, { width }) => sum + width + 2, 3);
+  const longest = page === "fleet" ? most((row) => summaryOf(row).length, 0) : 0;
+  // Round up, so that the matrix does not move with every second of a job's countdown.
+  const wanted = Math.min(summaryColumnsMax, Math.ceil(longest / 8) * 8);
   return {
     lead,
-    leadWidth: lead.reduce((sum, { width }) => sum + width + 2, 3),
+    leadWidth,
+    summaryWidth: wanted === 0 ? 0 : wanted + 1,
     dots,
     widths: viewModel.machines.map(
       ({ name }) => Math.max(dots + 3, Math.min(machineNameMax, name.length + 1)) + 1,
@@ -100,10 +136,11 @@ export function lastFirstMachine(state: State, size: Size): number {
 
 export function fleetTable(state: State, size: Size): Frame {
   const { machines } = state.fleet.viewModel;
-  const { lead, leadWidth, dots, widths } = layoutOf(state, size);
+  const { lead, leadWidth, summaryWidth, dots, widths } = layoutOf(state, size);
+  const nodeColumns = size.columns - leadWidth - summaryWidth;
   const isMatrixPage = state.page === "matrix";
   const first = isMatrixPage ? Math.max(0, Math.min(state.firstMachine, lastFirstMachine(state, size))) : 0;
-  const count = Math.max(isMatrixPage ? 1 : 0, countFitting(widths.slice(first), size.columns - leadWidth));
+  const count = Math.max(isMatrixPage ? 1 : 0, countFitting(widths.slice(first), nodeColumns));
   const hasMatrix = isMatrixPage || count === machines.length;
   const matrix = <T>(all: readonly T[], draw: (one: T) => Line): Line =>
     all
@@ -117,7 +154,14 @@ export function fleetTable(state: State, size: Size): Frame {
       gap(at === lead.length - 1 ? 1 : 2),
     ]);
   const heading = hasMatrix ? matrix(machines, machineHeading) : [dim("ON")];
-  const statusColumns = size.columns - leadWidth - widthOf(heading) - 2;
+  const statusColumns = nodeColumns - widthOf(heading) - 2;
+  const withSummary = (summary: Span, nodes: Line): Line => {
+    if (summaryWidth === 0) return nodes;
+    return hasMatrix || nodeColumns >= 5
+      ? [...fit([summary], summaryWidth - 1), gap(1), ...nodes]
+      : [summary];
+  };
+  const arrow = state.sort?.isDescending === true ? "↓" : "↑";
 
   const restOf = (row: DeploymentRow): Line => {
     const text = row.needsAttention
@@ -126,11 +170,12 @@ export function fleetTable(state: State, size: Size): Frame {
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
       return [text];
     const where = hasMatrix ? matrix(row.cells, (cell) => cellOf(cell, dots)) : [span(row.on.join(" "))];
-    const hasStatus = text.text !== "" && (!hasMatrix || statusColumns >= 10);
-    return [
+    const hasStatus = text.text !== "" && statusColumns >= (hasMatrix ? 10 : 20);
+    // Without room after the nodes, a status such as `asleep` takes the place of the summary.
+    return withSummary(text.text === "" || hasStatus ? span(summaryOf(row)) : text, [
       ...(row.isUnsure ? styled(where, "dim") : where),
       ...(hasStatus ? [gap(widthOf(where) === 0 ? 0 : 2), text] : []),
-    ];
+    ]);
   };
 
   const rows = listedRows(state);
@@ -162,11 +207,11 @@ export function fleetTable(state: State, size: Size): Frame {
       [
         gap(2),
         ...styled(
-          leadOf(({ title }) => title),
+          leadOf(({ title, sortedBy }) => (sortedBy === state.sort?.column ? `${title}${arrow}` : title)),
           "dim",
         ),
         gap(2),
-        ...heading,
+        ...withSummary(dim("SUMMARY"), heading),
       ],
       ...lines,
       fits

@@ -4,7 +4,10 @@ import { counted } from "../../../../format/counting.ts";
 import { justify, bad, bold, dim, paragraph, span, styled, widthOf, type Line } from "../line.ts";
 import { logPage } from "../logs/log-page.ts";
 import type { Frame, Size } from "../screen.ts";
-import { selectedRow, type Change, type State } from "../state.ts";
+import { namespacePromptLines } from "../namespaces.ts";
+import { undoQuestion, type Undo } from "../undo.ts";
+import { manifestSheet } from "./manifest.ts";
+import { isChange, selectedRow, type Change, type State } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
 import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";
@@ -72,6 +75,7 @@ function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, col
 
 export function sheetOf(state: State, { columns }: Size): Sheet {
   if (state.page === "keys") return keysSheet(columns);
+  if (state.page === "manifest") return manifestSheet(state, columns);
   if (state.page === "machines") return machinesSheet(state, columns);
   if (state.page === "promises") return promisesSheet(state);
   if (state.page === "entrance") return ingressSheet(state, columns);
@@ -133,8 +137,14 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
  */
 function footerOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
   const { prompt, notice, logs, find, fleet } = state;
-  if (prompt?.kind === "scale" || prompt?.kind === "restart") {
-    const lines = paragraph([], confirmationOf(prompt), columns - 1);
+  if (prompt?.kind === "load") return [[span("Loading…")]];
+  if (prompt?.kind === "namespace") return namespacePromptLines(prompt, state, columns);
+  if (isChange(prompt)) {
+    const parts =
+      prompt.kind === "undo"
+        ? [[dim("─".repeat(columns - 1))], ...undoQuestion(prompt, fleet.viewModel.nowMs)]
+        : [confirmationOf(prompt)];
+    const lines = parts.flatMap((part) => paragraph([], part, columns - 1));
     return [...lines.slice(0, -1), [...(lines.at(-1) ?? []), span(" ")]];
   }
   if (prompt !== undefined) return [[span(`/${prompt.kind === "find" ? find : logs?.search}`)]];
@@ -153,7 +163,7 @@ function footerOf(state: State, columns: number, hasMore: boolean): readonly Lin
   return [...(reason === undefined ? [] : [[span(reason)]]), lineOf(count)];
 }
 
-function confirmationOf(change: Change): Line {
+function confirmationOf(change: Exclude<Change, Undo>): Line {
   if (change.kind === "restart")
     return [bold(`Restart ${change.label}, one replica at a time?`), span(" y/n")];
   const { label, from, to } = change;
@@ -165,8 +175,8 @@ function confirmationOf(change: Change): Line {
 }
 
 /** Returns the key hints, most useful first, because the last ones are dropped on a narrow screen. */
-function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly string[] {
-  const actions = fleet.self.role === "viewer" ? [] : ["r restart", "s shell", "+- scale"];
+function hintsOf({ page, logs, find, fleet, manifest }: State, hasMore: boolean): readonly string[] {
+  const actions = fleet.self.role === "viewer" ? [] : ["r restart", "u undo", "s shell", "+- scale"];
   const scrolling = hasMore ? ["↓ more"] : [];
   if (page === "keys" || page === "machines" || page === "entrance") return ["esc back", ...scrolling];
   if (logs !== undefined) {
@@ -184,19 +194,25 @@ function hintsOf({ page, logs, find, fleet }: State, hasMore: boolean): readonly
       "↑↓ scroll",
     ];
   }
+  if (page === "manifest") {
+    const values = manifest?.isRevealed === true ? "x hide values" : "x show values";
+    return ["esc back", ...scrolling, ...(actions.length === 0 ? [] : [values, "u undo"]), "y reload"];
+  }
   const finding = find === "" ? [] : [`/${find}`];
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
-  if (page === "deployment") return ["esc back", ...scrolling, "l logs", ...actions];
-  if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter timeline", "l logs", "/ find"];
-  if (fleet.viewModel.rows.length === 0) return ["n nodes"];
-  const first = find === "" ? ["↑↓ select"] : [...finding, "esc all"];
+  if (page === "deployment") return ["esc back", ...scrolling, "l logs", "y manifest", ...actions];
+  if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter details", "l logs", "/ find"];
+  if (fleet.viewModel.rows.length === 0) return ["n nodes", ": namespace"];
+  const first = find === "" ? ["enter details"] : [...finding, "esc all"];
   const ingress = fleet.viewModel.entrance === undefined ? [] : ["e ingress"];
   return [
     ...first,
     "l logs",
-    ...actions,
+    "y manifest",
+    ": namespace",
     "/ find",
-    "enter timeline",
+    ...actions,
+    "N R C M sort",
     ...ingress,
     "m matrix",
     "n nodes",

@@ -148,10 +148,13 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
       "Deployments",
       [
         ["↑ ↓  j k", "select a deployment; PgUp, PgDn, g and G jump further"],
-        ["enter", "show its details and full timeline"],
+        ["enter  d", "show its details and full timeline"],
+        ["y", "show its manifest; x then shows the hidden values"],
         ["l", "show the logs of all its replicas"],
         ["s", "open a shell in the replica marked ›; ← and → select another"],
-        ["+ -  r", "scale up, scale down, restart; each asks for confirmation"],
+        ["+ -  r  u", "scale up, scale down, restart, undo an update; y confirms"],
+        ["N R C M", "sort by name, ready replicas, CPU, memory; repeat to reverse"],
+        [":  0", "switch to a namespace; show all namespaces"],
         ["/", "filter by name, image, label, node or host"],
       ],
     ],
@@ -176,8 +179,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
   ];
 
 export function keysSheet(columns: number): Sheet {
-  const lines = keys.flatMap(([title, rows], at) => [
-    ...(at === 0 ? [] : [[]]),
+  const lines = keys.flatMap(([title, rows]) => [
     [bold(title)],
     ...rows.flatMap(([key, words]) => paragraph([span(`  ${key.padEnd(11)}`)], [span(words)], columns)),
   ]);

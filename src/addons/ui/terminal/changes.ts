@@ -1,0 +1,54 @@
+/** Sends a confirmed change, as `muster scale`, `muster restart` and `muster rollout undo` do. */
+import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
+import { CommandFailure } from "../../../client/failures.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { counted } from "../../../format/counting.ts";
+import { returnedValueNotes } from "../../../format/rollback-notes.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { Change, Notice, Target } from "./state.ts";
+import type { Undo } from "./undo.ts";
+
+export interface ChangeOptions {
+  readonly client: MusterClient;
+  /** Returns a warning if GitOps manages the deployment, and so reverts manual changes. */
+  readonly gitopsNote: (key: Target["key"]) => Promise<string | undefined>;
+}
+
+/** Resolves with the message to show. */
+export async function sendChange({ client, gitopsNote }: ChangeOptions, change: Change): Promise<Notice> {
+  const { key, label } = change;
+  if (change.kind === "undo") return sendUndo(client, change);
+  if (change.kind === "scale") {
+    const warning = await gitopsNote(key);
+    const { desired, notes } = await client.scale(key, change.to);
+    return noticeOf(`${label} is scaled to ${counted(desired, "replica")}.`, notes, warning);
+  }
+  const { pins } = await tagsOfRestart(client, key, {});
+  const { notes } = await client.restart(key, pins);
+  return noticeOf(`${label} is being restarted.`, notes);
+}
+
+async function sendUndo(client: MusterClient, { key, label, view, to, gitopsNote }: Undo): Promise<Notice> {
+  // The API has no conditional rollback, so this check covers only the time for which the prompt was open.
+  if (declaredVersion(await client.inspect(key)) !== declaredVersion(view))
+    throw new CommandFailure({
+      code: "conflict",
+      message: `${label} was updated while the prompt was open, so nothing was rolled back`,
+      next: "press u to see its versions again",
+    });
+  const { changed, notes } = await client.steer(key, { kind: "undo", to });
+  if (!changed) return noticeOf("Nothing was changed.", notes);
+  if (to === view.rollout?.version)
+    return noticeOf(`The waiting update of ${label} is cancelled.`, notes, gitopsNote);
+  const valueNotes = returnedValueNotes(await client.inspect(key).catch(() => undefined));
+  return noticeOf(`${label} is rolling back to version ${to}.`, [...notes, ...valueNotes], gitopsNote);
+}
+
+function declaredVersion({ id, templateHash, heldUpdate }: DeploymentView): string {
+  return `${id} ${templateHash} ${heldUpdate?.templateHash}`;
+}
+
+function noticeOf(result: string, notes: readonly string[], warning?: string): Notice {
+  const remarks = warning === undefined ? notes : [warning, ...notes];
+  return { text: `${result} ${remarks.join("; ")}`.trimEnd(), isBad: warning !== undefined };
+}
