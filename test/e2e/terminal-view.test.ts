@@ -99,6 +99,38 @@ describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
     expect(await view.child.exited).toBe(0);
   });
 
+  test("switches the namespace, shows a manifest, and rolls back unless the prompt is outdated", async () => {
+    const apply = async (release: string): Promise<void> => {
+      const job = { schedule: "0 0 1 1 *" };
+      const manifest = { name: "report", image: fleet.image, job, env: { RELEASE: release } };
+      const { code } = await fleet.withInput(
+        "n1",
+        JSON.stringify(manifest),
+        "apply",
+        "-n",
+        "shop",
+        "-f",
+        "-",
+      );
+      expect(code).toBe(0);
+    };
+    await apply("one");
+    const view = start([binaryPath, "ui", "-n", "default"]);
+    await view.after("", /DEPLOYMENT/);
+    await view.after(":sh", /›shop/);
+    await view.after("\r", /-n shop[^]*shop\/report +job/);
+    await view.after("u", /nothing to undo/);
+    await apply("two");
+    await view.after("u", /Roll shop\/report back to version 1\?/);
+    await apply("three");
+    await view.after("y", /was updated while the prompt was open/);
+    await view.after("u", /back to version 2\?/);
+    await view.after(`${csi}Dy`, /is rolling back to version 1/);
+    await view.after("y", /RELEASE: \(hidden\)/);
+    await view.after("x", /RELEASE: one/);
+    await view.after("0", /shop\/report +job[^]*web/);
+  });
+
   test("restores the terminal after Ctrl-Z, Ctrl-C and signals", async () => {
     const shell = start(["bash", "--norc", "--noediting", "+o", "history"], { PS1: "$ ", NO_COLOR: "1" });
     // The dashboard is not a separate job, so the shell does not restore the terminal modes for it.

@@ -121,6 +121,8 @@ function onManifest(state: State, key: string): Stepped {
 }
 
 function load(state: State, { key, label, is }: DeploymentRow, purpose: Load["purpose"]): Stepped {
+  if (state.fleet.silence !== undefined)
+    return withError(state, "Nothing can be loaded until a node responds.");
   const request: Load = { kind: "load", purpose, key, label, specTag: is?.specTag };
   return { state: { ...state, prompt: request }, effect: request };
 }
@@ -207,7 +209,10 @@ function roleRefusal(state: State, action: Action): Stepped | undefined {
   const { caller, role } = state.fleet.self;
   const least = leastRole[action.need];
   if (hasRole({ name: caller, role }, least)) return undefined;
-  const text = `${action.text} requires the ${least} role, but ${caller} has the ${role} role.`;
+  return withError(state, `${action.text} requires the ${least} role, but ${caller} has the ${role} role.`);
+}
+
+function withError(state: State, text: string): Stepped {
   return { state: { ...state, notice: { text, isBad: true } } };
 }
 
@@ -216,7 +221,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   const action = actions[key];
   if (action === undefined || row === undefined) return { state };
   const { silence } = state.fleet;
-  const refusal = (text: string): Stepped => ({ state: { ...state, notice: { text, isBad: true } } });
+  const refusal = (text: string): Stepped => withError(state, text);
   const denied = roleRefusal(state, action);
   if (denied !== undefined) return denied;
   if (silence !== undefined) return refusal(`${action.text} is not possible until a node responds.`);

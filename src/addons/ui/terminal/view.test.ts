@@ -2,7 +2,10 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { rounds } from "../../../../test/rounds.ts";
-import type { ReplicaView } from "../../../model/views.ts";
+import { specOf } from "../../../core/cohort/testing/harness.ts";
+import { manifestOf } from "./screens/manifest.ts";
+import { undoOf } from "./undo.ts";
+import type { DeploymentView, ReplicaView } from "../../../model/views.ts";
 import type { WatchedDeployment, WatchLine } from "../../../model/watch/stream.ts";
 import { DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf } from "../state/view-model.ts";
@@ -46,7 +49,7 @@ function deployment(
     outline: { images: [], dataVolumes: [], canOverlap: true },
     ...fields,
   };
-  return { deployment: `default/${name}`, version: "1", is };
+  return { deployment: `${is.namespace}/${name}`, version: "1", is };
 }
 
 const failing = (message: string): Partial<ReplicaView> => ({
@@ -141,8 +144,8 @@ test("a problem is listed first with its hint, and the other deployments form a 
     "mailer  page:1",
     "! keeps restarting: exited with 1 (replica 0 on n3)",
     "→ press l for its logs",
-    "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
     "  0  n3  restarting    6m  3 restarts  exited with 1",
+    "leader n1, voters n1 n2 n3; tolerates the loss of one of them",
   ]);
   expect(harness.atCursor).toStartWith("! mailer");
 });
@@ -170,12 +173,12 @@ test("a shell opens in the selected replica, and an unavailable action explains 
   expect(harness.press("s").lines.at(-1)).toBe("! No replica of mailer is running; press l for the logs.");
   expect(harness.press("G", "left", "s").effects).toMatchObject([{ kind: "shell", replica: 2 }]);
   const viewer = new Harness(usual, { self: { caller: "eve", role: "viewer", node: "n1" } });
-  for (const key of ["r", "s", "+", "-"])
+  for (const key of ["r", "u", "s", "+", "-"])
     expect(viewer.press(key).lines.at(-1)).toEndWith(
       "requires the editor role, but eve has the viewer role.",
     );
-  expect(viewer.press("y").effects).toEqual([]);
-  expect(viewer.lines.at(-1)).not.toContain("restart");
+  expect(viewer.press("enter").lines.at(-1)).not.toContain("restart");
+  expect(viewer.press("r", "y").effects).toMatchObject([{ kind: "load", purpose: "manifest" }]);
 });
 
 test("while no node responds, the last state is dimmed and actions are disabled", () => {
@@ -246,7 +249,7 @@ const hostile = "\u001b[2J\u001b]0;x\u0007\u009b1m\r\n<b>日本語</b> \u202eש�
 
 test("no key, size or text breaks the layout or sends an escape sequence to the terminal", () => {
   const keys = [
-    ..."jkgGlsr+-/mnNpfec?y日",
+    ..."jkgGlsr+-/mnNpfec?yud:0RCM日",
     "enter",
     "escape",
     "left",
@@ -356,7 +359,7 @@ test("each problem that the replicas report is shown once, with its hint", () =>
   ];
   const harness = new Harness([...three, deployment("web", ["n1", "n2"], { problems })]);
   expect(harness.text).toContain(
-    "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ press l for its logs\nleader n1",
+    "! problem: mail is refused\n→ renew the key\n! problem: the queue is full\n→ press l for its logs\n› 0",
   );
 });
 
@@ -407,4 +410,144 @@ test("the list of machines shows the outages of an unreliable node", () => {
   if ("is" in line) Object.assign(line.is, { outages, isUnreliable: true });
   const { lines } = machinesSheet(new Harness([line]).state, 200);
   expect(lines.map(textOf).join()).toContain("unreliable: 2 outages, rebooted 5m ago");
+});
+
+test("at 80x24 the list has twelve rows, and ports and volumes come before the voters", () => {
+  const fields: Partial<WatchedDeployment> = {
+    ports: [{ container: 80, published: 8080, protocol: "tcp" }],
+    outline: { images: [], dataVolumes: ["data"], canOverlap: false },
+  };
+  const harness = new Harness([
+    ...three,
+    ...Array.from({ length: 20 }, (_, at) => deployment(`d${at}`, ["n1"], {}, fields)),
+  ]);
+  expect(harness.lines.filter((line) => line.includes(":8080 volume data"))).toHaveLength(12);
+  expect(harness.text).toMatch(/running.*\nports +8080\nvolumes +data\nleader n1/);
+  expect(new ChangeReporter().changes(harness.state.fleet).at(-1)).toContain(
+    "port 8080; volume data; leader",
+  );
+});
+
+test("a sort key sorts, reverses and restores the order, with unknown values last", () => {
+  const harness = new Harness(usual);
+  const { fleet } = harness.state;
+  const rows = fleet.viewModel.rows.map((row, at) => ({ ...row, memoryBytes: [undefined, 1, 2][at] }));
+  harness.state = withFleet(harness.state, { ...fleet, viewModel: { ...fleet.viewModel, rows } });
+  const after = (key: string): string =>
+    harness
+      .press(key)
+      .text.match(/\w+[↑↓]|\w+(?= +\d\/\d)/g)
+      ?.join(" ") ?? "";
+  expect([..."MMMNR"].map(after)).toEqual([
+    "MEMORY↓ web api mailer",
+    "MEMORY↑ api web mailer",
+    "mailer api web",
+    "DEPLOYMENT↑ api mailer web",
+    "RUNS↑ mailer api web",
+  ]);
+});
+
+test("the namespace prompt switches only to a namespace that the user can see", () => {
+  const lines = [
+    ...usual,
+    ...["my-shop", "shop"].map((namespace) => deployment("db", [], {}, { namespace })),
+  ];
+  const harness = new Harness(lines).press(...":ns sho", "enter", ":", "tab", "enter", ...":zz", "enter");
+  expect(harness.effects).toMatchObject([{ namespace: "shop" }, { namespace: "default" }]);
+  expect(harness.text).toContain("No namespace with deployments matches.");
+  expect(new Harness(lines, { namespace: "shop" }).press(":", "escape", "0").effects).toEqual([
+    { kind: "list-namespaces" },
+    { kind: "watch", namespace: undefined },
+  ]);
+  const editor = new Harness(usual, {
+    self: { caller: "ed", role: "editor", namespaces: ["default"], node: "n1" },
+  });
+  expect(editor.press(...":shop", "enter").text).toContain("ed has access only to default.");
+  expect(editor.effects).toEqual([]);
+});
+
+test("the manifest hides values until an editor asks for them, and never shows a secret", () => {
+  const spec = specOf(1);
+  const containers = spec.template.containers.map((one) => ({
+    ...one,
+    env: { PASSWORD: "hunter2", ODD: hostile },
+    files: [
+      { path: "/key", mode: 0o400, secret: true as const, content: `muster-sealed:${"k".repeat(128)}` },
+    ],
+  }));
+  const manifest = manifestOf(
+    { label: "web", specTag: undefined },
+    { ...spec, template: { ...spec.template, containers } },
+    ({ template }) =>
+      Bun.YAML.stringify(
+        template.containers.map(({ env, files }) => ({ env, files })),
+        null,
+        2,
+      ),
+  );
+  const [editor, viewer] = [
+    new Harness(usual),
+    new Harness(usual, { self: { caller: "eve", role: "viewer", node: "n1" } }),
+  ];
+  for (const harness of [editor, viewer]) harness.state = { ...harness.state, page: "manifest", manifest };
+  expect(viewer.press("x").text).toMatch(/PASSWORD: \(hidden\)[^]*requires the editor role/);
+  expect(editor.text).not.toContain("hunter2");
+  expect(editor.press("x").text).toMatch(/hunter2[^]*\(secret\)/);
+  expect(editor.lines.join("")).not.toMatch(/kkk|[\p{Cc}\u202e]/u);
+  expect(editor.hear(deployment("web", [], {}, { specTag: "new" })).text).toContain("outdated; press y");
+});
+
+/** Opens the rollback prompt of a deployment whose version 1 ran, and whose version 2 failed. */
+function undoPrompt(fields: Partial<DeploymentView>, gitopsNote?: string): Harness {
+  const harness = new Harness(usual);
+  const row = harness.state.fleet.viewModel.rows.at(-1);
+  if (row?.is === undefined) throw new Error("no deployment");
+  const former = ["ran", "failed"].map((outcome, at) => ({
+    version: at + 1,
+    declaredMs: nowMs,
+    templateHash: `t${at}`,
+    images: `web:${at + 1}`,
+    outcome,
+  }));
+  const rollout = { version: 3, declaredMs: nowMs, status: "done", former };
+  const freshness = { source: "steward", node: "n1", index: 1 } as const;
+  const undo = undoOf(
+    row,
+    { ...row.is, spec: specOf(3, "web:3"), epoch: 1, freshness, rollout, ...fields },
+    gitopsNote,
+  );
+  harness.state = { ...harness.state, prompt: undo.ok ? undo.value : undefined };
+  return harness;
+}
+
+test("undo offers the last working version, warns about GitOps, and sends the version that it showed", () => {
+  const harness = undoPrompt({}, "GitOps will revert this change");
+  expect(harness.press("left").text).toMatch(
+    /web:3\n.*web:1.*\n! GitOps will.*\nRoll web back to version 1\?/,
+  );
+  expect(harness.press("right").text).toMatch(/web:2.*failed/);
+  expect(harness.press("y").effects).toMatchObject([{ kind: "undo", to: 2 }]);
+  expect(undoPrompt({}).press("enter").effects).toEqual([]);
+});
+
+test("undo cancels a held update instead of rolling back the running version", () => {
+  const limits = { cpuMillis: 1, memoryBytes: 1 };
+  const heldUpdate = {
+    templateHash: "h",
+    declaredMs: nowMs,
+    images: "web:4",
+    desired: 3,
+    limits,
+    awaits: {},
+    reasons: [],
+  };
+  const harness = undoPrompt({ heldUpdate });
+  expect(harness.atCursor).toStartWith("Cancel the waiting update of web?");
+  expect(harness.press("y").effects).toMatchObject([{ kind: "undo", to: 3 }]);
+});
+
+test("y does not confirm a rollback before its prompt is shown", () => {
+  const { effects, state } = new Harness(usual).press("u", "y");
+  expect(effects).toMatchObject([{ kind: "load", purpose: "undo" }]);
+  expect(state.prompt).toBeUndefined();
 });

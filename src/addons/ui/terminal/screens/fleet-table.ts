@@ -170,7 +170,8 @@ export function fleetTable(state: State, size: Size): Frame {
     if (row.needsAttention && !isMatrixPage && (!hasMatrix || statusColumns < statusColumnsMin))
       return [text];
     const where = hasMatrix ? matrix(row.cells, (cell) => cellOf(cell, dots)) : [span(row.on.join(" "))];
-    const hasStatus = text.text !== "" && statusColumns >= (hasMatrix ? 10 : 20);
+    const hasStatus =
+      text.text !== "" && (summaryWidth > 0 ? statusColumns >= 20 : !hasMatrix || statusColumns >= 10);
     // Without room after the nodes, a status such as `asleep` takes the place of the summary.
     return withSummary(text.text === "" || hasStatus ? span(summaryOf(row)) : text, [
       ...(row.isUnsure ? styled(where, "dim") : where),

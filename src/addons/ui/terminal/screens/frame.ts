@@ -132,7 +132,7 @@ function emptyLines({ fleet, find }: State, columns: number): readonly Line[] {
 }
 
 /**
- * Returns the footer. A long notice is wrapped over up to four rows instead of being truncated, because a
+ * Returns the footer. A long notice is wrapped over up to six rows instead of being truncated, because a
  * notice usually ends with the suggested fix.
  */
 function footerOf(state: State, columns: number, hasMore: boolean): readonly Line[] {
@@ -153,7 +153,7 @@ function footerOf(state: State, columns: number, hasMore: boolean): readonly Lin
       notice.isBad
         ? paragraph([bad("! ")], [bad(notice.text)], columns)
         : paragraph([], [span(notice.text)], columns)
-    ).slice(0, 4);
+    ).slice(0, 6);
   const hints = hintsOf(state, hasMore);
   const last = ["? keys", "q quit"];
   const lineOf = (count: number): Line => [dim([...hints.slice(0, count), ...last].join("   "))];

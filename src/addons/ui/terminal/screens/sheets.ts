@@ -161,8 +161,8 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
     [
       "The fleet",
       [
-        ["m", "matrix: ● running z asleep ○ starting × failed · ending ◆ needed data"],
-        ["", "= current copy of a volume ~ outdated copy ? unknown state"],
+        ["m", "matrix: ● running z asleep ○ starting × failed · ending"],
+        ["", "volumes: ◆ needed data = current copy ~ outdated copy ? unknown"],
         ["", "[ ] the node is a voter  * the node is the leader"],
         ["n  p  e", "nodes, promises, ingress hosts"],
       ],
@@ -175,7 +175,6 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
         ["e  c", "last failed run; next container"],
       ],
     ],
-    ["Everywhere", [["esc  q", "back, quit"]]],
   ];
 
 export function keysSheet(columns: number): Sheet {
