@@ -11,7 +11,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RunContext, Values } from "../addon.ts";
 import type { Key } from "../../applying/kind.ts";
-import { managerOf } from "./status.ts";
+import { managerOf } from "../../client/queries/gitops.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");
 

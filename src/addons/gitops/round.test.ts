@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { notYet, waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
+import { findTemplate, readCommits, recordCommits } from "../../client/queries/version-commits.ts";
 import { claimsOfSpec } from "../../model/ingress/claims.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Values } from "../addon.ts";
@@ -82,6 +83,34 @@ test("a commit is applied once, drift is reverted, and only managed deployments 
   expect((await node.muster("gitops -n shop")).out).toMatch(
     /^commit .* is applied\nreverted \(\d+s ago\): db, which was deleted\n/,
   );
+});
+
+test("a version keeps the commit that created it through later commits and restarts", async () => {
+  const commitOfWeb = async () =>
+    findTemplate(await readCommits(client, self, false), "web", (await view("web")).templateHash)?.id;
+  await push({ "web.yaml": service("web") });
+  await look();
+  const first = head.commit;
+  await push({ "web.yaml": service("web", "replicas: 2") });
+  await look();
+  await byHand("restart web");
+  expect(await commitOfWeb()).toBe(first);
+  await push({ "web.yaml": service("web", "env: { A: b }") });
+  await look();
+  expect(await commitOfWeb()).toBe(head.commit);
+  await byHand("apply -f -", service("web", "env: { A: manual }"));
+  expect(await commitOfWeb()).toBeUndefined();
+
+  const many = Array.from({ length: 1_000 }, (_, at) => ({
+    name: at < 20 ? "web" : `d${at}`,
+    templateHash: `${at}`,
+    id: first,
+    subject: "é".repeat(200),
+  }));
+  await recordCommits(client, self, many);
+  const kept = await readCommits(client, self, false);
+  expect(kept.filter(({ name }) => name === "web")).toHaveLength(12);
+  expect(kept.length).toBeWithin(500, 900);
 });
 
 test("a newly loaded image is not drift, and the next change deploys it", async () => {

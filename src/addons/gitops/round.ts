@@ -11,7 +11,9 @@
 import { apply } from "../../applying/apply.ts";
 import { compare, type Comparison, type Drift } from "../../applying/compare.ts";
 import { isRunning } from "../../applying/deployments/sync-status.ts";
+import type { Write } from "../../applying/kind.ts";
 import { CommandFailure } from "../../client/failures.ts";
+import { findTemplate, recordCommits } from "../../client/queries/version-commits.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -130,6 +132,7 @@ async function applyCommit(
         { ...projects, declarations: [...pending, ...declarations], fullyDeclared, kept },
         { prune, areRunning: async () => starting.length === 0 },
       );
+      await recordVersions(running, checkout, writes, views);
       const isUntouched = isNew && !writes.some(({ response }) => response.changed);
       if (refusals.some((one) => isUntouched || !isCausedByCommit(one))) throw new AggregateError(refusals);
       faults.push(...refusals.flatMap(linesOf));
@@ -165,6 +168,23 @@ async function applyCommit(
     if (!isNew || !isCausedByCommit(error)) throw error;
     await save({ commit, outcome: "refused", notes: [], faults: linesOf(error).slice(0, linesMax) });
   }
+}
+
+/** Records the commit of each new version. The record only informs users, so a failure does not stop the round. */
+async function recordVersions(
+  { client, self, log }: RunContext,
+  { commit: id, subject }: Checkout,
+  writes: readonly Write[],
+  before: readonly DeploymentView[],
+): Promise<void> {
+  const added = writes
+    .filter((write) => write.kind === "deployment")
+    .filter(({ end, response }) => end === undefined && response.changed)
+    .map(({ key, response }) => ({ name: key.name, templateHash: response.templateHash, id, subject }))
+    .filter(({ name, templateHash }) => findTemplate(before, name, templateHash) === undefined);
+  await recordCommits(client, self, added).catch((error: unknown) =>
+    log(`cannot record the commit of the new versions: ${errorMessage(error)}`),
+  );
 }
 
 function notesOf({ notes, off }: Comparison, owned: readonly DeploymentView[]): string[] {

@@ -5,7 +5,6 @@
 import * as v from "valibot";
 import { formatAge } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { DeploymentView } from "../../model/views.ts";
 import type { Instance } from "../addon.ts";
 
 export const statusKey = "status";
@@ -47,22 +46,6 @@ export async function readStatus(client: MusterClient, self: Instance, stale: bo
   const read = v.safeParse(v.pipe(v.string(), v.parseJson(), statusSchema), text);
   const status: Status = read.success ? read.output : { faults: [], failed: [], notes: [], putBack: [] };
   return { status, version: stored?.version };
-}
-
-/**
- * Returns the GitOps add-on that manages the deployment `view`, if any. `all` holds the deployments in the
- * namespace of `view`.
- */
-export function managerOf(
-  view: { readonly name: string; readonly spec: { readonly application?: string | undefined } },
-  all: readonly DeploymentView[],
-): DeploymentView | undefined {
-  const owner = all.find(({ name }) => name === view.spec.application && name !== view.name);
-  return owner?.status === "active" &&
-    owner.spec.template.api !== undefined &&
-    owner.spec.template.labels["muster.program"] === "gitops"
-    ? owner
-    : undefined;
 }
 
 const outcomeTexts = {

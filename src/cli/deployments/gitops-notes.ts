@@ -1,10 +1,7 @@
 /** Warns the user when a command changes a deployment that GitOps manages. */
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { DeploymentView } from "../../model/views.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
-import { isStopped } from "../../model/deployment/replica-count.ts";
-import { readPause } from "../../addons/gitops/pause.ts";
-import { managerOf } from "../../addons/gitops/status.ts";
+import { managerOf, revertNote } from "../../client/queries/gitops.ts";
 import type { Key, Write } from "../../applying/kind.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
@@ -30,7 +27,7 @@ export async function prepareGitopsNotes(
     const views = ((await client.deployments(namespace).catch(ignoreRefusal)) ?? []).filter(isKnown);
     for (const [manager, managed] of Map.groupBy(views, (view) => managerOf(view, views))) {
       if (manager === undefined) continue;
-      const note = await noteFor(client, manager);
+      const note = await revertNote(client, manager);
       for (const view of managed) notes.set(deploymentName(view), { manager: deploymentName(manager), note });
     }
   }
@@ -51,13 +48,5 @@ export async function gitopsNote(client: MusterClient, key: Key): Promise<string
   const views = (await client.deployments(key.namespace)).filter(isKnown);
   const view = views.find(({ name }) => name === key.name);
   const manager = view && managerOf(view, views);
-  return manager && noteFor(client, manager);
-}
-
-async function noteFor(client: MusterClient, manager: DeploymentView): Promise<string> {
-  const { namespace, name, spec } = manager;
-  if ((await readPause({ client, self: { namespace, name } }, true).catch(ignoreRefusal)) !== undefined)
-    return `GitOps is paused, and will revert this change after muster gitops resume -n ${namespace}`;
-  const when = isStopped(spec) ? " when it runs again" : "";
-  return `GitOps manages this deployment and will revert this change${when}; change the repository, or first run muster gitops pause -n ${namespace}`;
+  return manager && revertNote(client, manager);
 }

@@ -2,7 +2,7 @@
 import type { NodeAvailability } from "../../../api/fleet.ts";
 import { noChange, type LabelsAndTaintsChange } from "../../../model/fleet/labels-and-taints.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
-import { refuseUnnamedData } from "./drain-data-check.ts";
+import { refuseUnnamedData } from "../../../client/queries/drain-data-check.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { DrainWatch } from "../../../client/waiting/drain-watch.ts";
 import { dataReason, heldOn, type HeldThere } from "../../../client/waiting/drained.ts";

@@ -1,14 +1,14 @@
 /**
- * The check with which `muster node drain` refuses to destroy files in unnamed volumes: `VOLUME` paths of an
+ * The check with which a drain refuses to destroy files in unnamed volumes: `VOLUME` paths of an
  * image that have no mount, and are lost when their replica moves.
  */
-import { isSameName } from "../../../model/fleet/member.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
-import { deploymentName } from "../../../model/deployment/spec.ts";
-import { uncheckedDataProblem, unnamedDataProblem } from "../../../model/storage/unnamed-data.ts";
-import type { MusterClient } from "../../../client/muster-client.ts";
-import { unresponsiveNodes } from "../../../client/queries/unresponsive-nodes.ts";
-import { dataReason, heldOn } from "../../../client/waiting/drained.ts";
+import { isSameName } from "../../model/fleet/member.ts";
+import { ProblemError } from "../../model/problems/problem.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { uncheckedDataProblem, unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
+import type { MusterClient } from "../muster-client.ts";
+import { unresponsiveNodes } from "./unresponsive-nodes.ts";
+import { dataReason, heldOn } from "../waiting/drained.ts";
 
 /**
  * Rejects if a replica that would leave the machine has files in an unnamed volume. Also rejects if the check
