@@ -16,12 +16,14 @@ const missing = [
 if (missing.length > 0) throw new Error(`not on this machine: ${missing.join(", ")}`);
 
 const shell = (script: string) => ({ command: ["sh", "-c", script], init: true });
+const shop = { application: "shop" };
+const blog = { application: "blog" };
 const deployments = [
-  { name: "web", replicas: 3, ports: ["8080:80"], ...shell("httpd -f -p 80") },
-  { name: "api", replicas: 2 },
-  { name: "worker", replicas: 4, ...shell("while sleep 0.2; do echo job done; done") },
-  { name: "db", mounts: ["data:/data"] },
-  { name: "cache" },
+  { ...shop, name: "web", replicas: 3, ports: ["8080:80"], ...shell("httpd -f -p 80") },
+  { ...shop, name: "api", replicas: 2 },
+  { ...shop, name: "worker", replicas: 4, ...shell("while sleep 0.2; do echo job done; done") },
+  { ...blog, name: "db", mounts: ["data:/data"] },
+  { ...blog, name: "site" },
 ];
 
 const fleet = await Fleet.up("pict", 3, { productionTimers: true });
@@ -38,7 +40,7 @@ try {
   for (const [at, one] of deployments.entries()) await apply(`n${(at % 3) + 1}`, one, "--wait");
   const dying = (await fleet.inspect("n1", "db")).replicas[0]?.nodeName ?? "n3";
   const survivor = dying === "n1" ? "n2" : "n1";
-  await apply(survivor, { name: "mailer", ...shell("echo cannot reach smtp.example.com; exit 1") });
+  await apply(survivor, { ...blog, name: "mailer", ...shell("echo cannot reach smtp.example.com; exit 1") });
 
   server = fleet.start(survivor, "ui", "--web");
   browser = await Browser.start();

@@ -32,7 +32,10 @@ export function formatOutdatedOn({ outdatedOn }: { readonly outdatedOn?: readonl
 }
 
 /** Formats a copy's role and state, such as `secondary, outdated for 3m, machine down`. */
-function formatCopyState({ isPrimary, state, isNodeUp, outdatedSinceMs }: CopyView, nowMs: number): string {
+export function formatCopyState(
+  { isPrimary, state, isNodeUp, outdatedSinceMs }: CopyView,
+  nowMs: number,
+): string {
   const age =
     state === "outdated" && outdatedSinceMs !== undefined ? ` for ${formatAge(nowMs - outdatedSinceMs)}` : "";
   return `${isPrimary ? "primary" : "secondary"}, ${state}${age}${isNodeUp ? "" : ", machine down"}`;
@@ -58,7 +61,7 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
   });
 }
 
-function formatDependence(slot: CopiesView): string {
+export function formatDependence(slot: CopiesView): string {
   const { stopsWithout } = slot;
   if (availableCopies(slot).length === 0) return "no current copy is available";
   if (stopsWithout.length === 0) return "the replica survives the loss of any one machine";

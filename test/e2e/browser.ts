@@ -94,3 +94,24 @@ export async function linkOf(command: Bun.Subprocess<"ignore" | "pipe", "pipe", 
   for await (const line of textLines(command.stdout.values({ preventCancel: true }))) return line;
   throw new Error(`muster ui --web has printed no link: ${await command.stderr.text()}`);
 }
+
+const layoutCheck = String.raw`(() => {
+  const faults = [];
+  for (const element of document.querySelectorAll("html, dialog, .scrolls, section, main td, tbody th"))
+    if (element.checkVisibility() && element.scrollWidth > element.clientWidth + 1)
+      faults.push("overflow in " + element.tagName + ": " + element.innerText.slice(0, 60));
+  const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
+  const range = new Range();
+  for (let text; (text = texts.nextNode()); )
+    for (const { 0: word, index } of text.data.matchAll(/\b[a-z\d]{2,24}\b/gi)) {
+      range.setStart(text, index);
+      range.setEnd(text, index + word.length);
+      if (new Set([...range.getClientRects()].map(({ top }) => top)).size > 1) faults.push("broken word: " + word);
+    }
+  return faults;
+})()`;
+
+/** Returns the page's horizontal overflows and broken words. A word of over 24 characters, such as a digest, may break. */
+export function layoutFaults(page: Page): Promise<readonly string[]> {
+  return page.evaluate<readonly string[]>(layoutCheck);
+}

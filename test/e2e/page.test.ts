@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools } from "./binary.ts";
-import { accessibilityFaults, Browser, linkOf, missingBrowser } from "./browser.ts";
+import { accessibilityFaults, Browser, layoutFaults, linkOf, missingBrowser } from "./browser.ts";
 import { Fleet } from "./fleet.ts";
 
 const missing = [...missingTools(), ...missingBrowser()];
@@ -13,6 +13,15 @@ if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.joi
 const markup = "<img src=x onerror=alert(1)>";
 const hostile = `${markup} \u001b[31mred\u001b[0m \u0007bell \u202egnp.exe שלום 12`;
 const chatter = `echo "$HOSTILE"; printf '%020000dneedle\\n' 0; seq 600; exec sleep 3600`;
+
+/** Presses a button, and then its namesake in the dialog, once the dialog shows `preview`. */
+async function confirm(page: Page, name: string, preview = name): Promise<void> {
+  await page.getByRole("button", { name }).click();
+  const dialog = page.locator("dialog", { hasText: preview });
+  await dialog.waitFor();
+  expect(await layoutFaults(page)).toEqual([]);
+  await dialog.getByRole("button", { name }).click();
+}
 
 describe.skipIf(missing.length > 0)("the page", () => {
   let fleet: Fleet;
@@ -73,7 +82,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await Bun.write(file, documents.map((one) => JSON.stringify(one)).join("\n---\n"));
     await fleet.text("n1", "apply", "-f", file);
     await shows(page.locator("h1"), "Two of three deployments need attention.");
-    await page.getByRole("img", { name: "n1: replica 0 running, leader" }).waitFor();
+    await page.getByRole("img", { name: "n1: replica 0 running" }).waitFor();
     await shows(page.locator("header [aria-live=polite]"), "Two of three deployments need attention.");
     await isAccessible();
   });
@@ -84,7 +93,9 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.keyboard.press("Enter");
     await shows(page.locator("h1:focus"), "mailer");
     await shows(page.locator(".troubles"), "exited with 3");
-    await shows(page.locator("main"), "leader n1");
+    expect(await page.locator("main").innerText()).not.toContain("Leader n1");
+    await page.locator(".details summary").press("Enter");
+    await shows(page.locator("main"), "Leader n1");
     await isAccessible();
     await page.keyboard.press("l");
     await shows(page.getByRole("log"), "no route to the mail server");
@@ -131,7 +142,8 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await page.keyboard.press("/");
     await page.keyboard.type("web");
     await shows(page.locator("main"), "Found 1 deployment.");
-    await page.locator(".matrix").getByRole("link").click();
+    await page.locator(".matrix tbody").getByRole("link").click();
+    await page.locator(".details summary").click();
     await shows(page.locator(".labels"), `note=${markup}`);
     await page.getByRole("link", { name: "Logs", exact: true }).click();
     const log = page.getByRole("log");
@@ -189,13 +201,18 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(phone.locator("main"), "This page needs a new link.");
     await phone.goto(await serve("--read-only"));
     await shows(phone.locator("header"), "read-only");
-    const overhang = "document.documentElement.scrollWidth - innerWidth";
     await shows(phone.locator(".needs"), "muster restart default/mailer");
-    expect(await phone.evaluate<number>(overhang)).toBeLessThanOrEqual(0);
+    expect(await layoutFaults(phone)).toEqual([]);
     await phone.locator(".matrix").getByRole("link", { name: "odd" }).click();
     await shows(phone.locator("main"), "What happened");
-    expect(await phone.locator(".tabs").locator("a, button").allInnerTexts()).toEqual(["Timeline", "Logs"]);
-    expect(await phone.evaluate<number>(overhang)).toBeLessThanOrEqual(0);
+    expect(await phone.locator(".tabs").locator("a, button").allInnerTexts()).toEqual(["Overview", "Logs"]);
+    expect(await layoutFaults(phone)).toEqual([]);
+    await phone.evaluate('location.hash = "#/default/mailer"');
+    await phone.locator(".versions tbody tr").nth(1).waitFor();
+    expect(await phone.getByRole("button", { name: "Roll back" }).count()).toBe(0);
+    await phone.getByRole("link", { name: "n1" }).first().click();
+    await shows(phone.locator("h1"), "n1 is alive");
+    expect(await phone.getByRole("button", { name: "Drain" }).count()).toBe(0);
 
     servers.at(-1)?.kill();
     await shows(phone.locator("header"), "no response since");
@@ -203,14 +220,14 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect(await accessibilityFaults(phone)).toEqual([]);
   });
 
-  test("a scheduled job shows its schedule, its next run and its results", async () => {
+  test("a scheduled job shows its schedule, and the result of a run that the page has started", async () => {
     const runs = await browser.open(await serve(), { viewport: { width: 1200, height: 800 } });
     await fleet.text("n1", "run", "--name", "yearly", "--schedule", "@yearly", "--wait", fleet.image, "true");
-    await fleet.text("n1", "runs", "begin", "yearly", "--wait");
     await runs.getByRole("link", { name: "yearly", exact: true }).click();
     await shows(runs.locator("h1"), "runs on a schedule");
     const section = runs.locator("section", { hasText: "Schedule: @yearly (UTC)" });
     await shows(section, "The next run is in");
+    await confirm(runs, "Run now");
     await shows(section.getByRole("row"), "ok");
     expect(await accessibilityFaults(runs)).toEqual([]);
   });
@@ -235,6 +252,54 @@ describe.skipIf(missing.length > 0)("the page", () => {
     expect(await named.locator(".names .site").getAttribute("href")).toBe("https://shop.example.org/api");
     expect(await accessibilityFaults(named)).toEqual([]);
     await named.locator(".names").getByRole("link", { name: "default/shop:80" }).click();
-    await shows(named.getByRole("list", { name: "Host names" }), "shop.example.org/api");
+    await shows(named.locator("section", { hasText: "Host names and ports" }), "shop.example.org/api");
+  });
+
+  test("an application with long names fits 390 px, and the page rolls it back", async () => {
+    await page.setViewportSize({ width: 390, height: 844 });
+    const [namespace, name] = ["customer-communications", "notification-preferences-database"];
+    const file = join(fleet.directory, "long.yaml");
+    await Bun.write(file, "hunter2");
+    await fleet.text("n1", "secret", "set", `${namespace}/administrator-password`, file);
+    for (const release of ["first", "second"]) {
+      const manifest = {
+        ...{ namespace, name, application: "internationalization", image: fleet.image },
+        command: ["httpd", "-f"],
+        init: true,
+        env: { RELEASE: release, POSTGRES_ADMINISTRATOR_PASSWORD: { from: "administrator-password" } },
+        mounts: ["subscriptions:/var/lib/postgresql/subscriptions/production/current"],
+        programs: { entrance: [{ host: "preferences.notifications.communications.example.org", port: 80 }] },
+      };
+      await Bun.write(file, JSON.stringify(manifest));
+      await fleet.text("n1", "apply", "-f", file, "--wait");
+    }
+    await page.getByRole("link", { name: "Muster" }).click();
+    await page.getByRole("searchbox").fill("");
+    const group = page.locator(".matrix tbody", { hasText: `${namespace} / internationalization` });
+    await shows(group, name);
+    expect(await layoutFaults(page)).toEqual([]);
+    await group.getByRole("link").click();
+    await shows(page.locator(".versions"), "by root");
+    const headings = (await page.locator("h2").allInnerTexts()).slice(0, 5);
+    expect(headings).toEqual(["Replicas", "Host names and ports", "Volumes", "Secrets", "Versions"]);
+    await shows(page.locator(".two"), "administrator-password");
+    expect([...(await layoutFaults(page)), ...(await accessibilityFaults(page))]).toEqual([]);
+    await confirm(page, "Roll back", "back to version 1?");
+    await shows(page.locator("footer"), "back to version 1.");
+    expect(await fleet.text("n1", "inspect", `${namespace}/${name}`, "--manifest")).toContain(
+      "RELEASE: first",
+    );
+  });
+
+  test("a node's page shows its load and its data, drains it and uncordons it", async () => {
+    await page.getByRole("link", { name: "n1" }).first().click();
+    await shows(page.locator("main"), "% used");
+    await shows(page.locator("section", { hasText: "subscriptions" }), "in use");
+    await confirm(page, "Drain", "has its data there");
+    await shows(page.locator("h1"), "n1 is draining");
+    await shows(page.locator("main"), "must still move");
+    expect([...(await layoutFaults(page)), ...(await accessibilityFaults(page))]).toEqual([]);
+    await confirm(page, "Uncordon");
+    await shows(page.locator("h1"), "n1 is alive");
   });
 });

@@ -2,13 +2,16 @@
  * The messages between the web dashboard's page and its server. The page and the server come from the same
  * build, so the messages are not a public API and are not versioned.
  */
+import type { HeldThere } from "../../client/waiting/drained.ts";
+import type { OldCopyView } from "../../model/storage/volume-move.ts";
+import type { NodeView, VolumeView } from "../../model/views.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PastUsageView } from "../../model/usage/past-usage.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { CommandPrefixes } from "./command-prefixes.ts";
-import type { IngressLine, NetworkLine } from "./state/dashboard-state.ts";
+import type { ApplicationsLine, IngressLine, NetworkLine } from "./state/dashboard-state.ts";
 
 export interface Named {
   readonly namespace: string;
@@ -24,6 +27,55 @@ export interface PageRequests {
   readonly scale: { readonly given: Named & { readonly replicas: number }; readonly answer: Notes };
   /** Restarts all replicas one by one, or the containers of one replica. */
   readonly restart: { readonly given: Named & { readonly replica?: number }; readonly answer: Notes };
+  readonly details: { readonly given: Named; readonly answer: DeploymentDetails };
+  /** Returns a warning if GitOps or Helm can revert a manual change. */
+  readonly management: { readonly given: Named; readonly answer: Notes };
+  readonly rollback: { readonly given: Named & { readonly to: number }; readonly answer: Notes };
+  /** Requests a run of a job. */
+  readonly run: { readonly given: Named; readonly answer: Notes };
+  readonly node: { readonly given: NamedNode; readonly answer: NodeView };
+  readonly nodeData: { readonly given: NamedNode; readonly answer: NodeData };
+  readonly drainStatus: { readonly given: NamedNode; readonly answer: DrainStatus };
+  readonly drain: { readonly given: NamedNode; readonly answer: Notes };
+  readonly uncordon: { readonly given: NamedNode; readonly answer: Notes };
+}
+
+interface NamedNode {
+  readonly node: string;
+}
+
+/** The facts about a deployment that the watch does not include. The texts are not sanitized. */
+export interface DeploymentDetails {
+  readonly aliases: readonly string[];
+  readonly volumes: readonly {
+    readonly name: string;
+    readonly targets: readonly string[];
+    readonly kind: string;
+  }[];
+  /** `uses` has the variables and file paths that receive the secret. */
+  readonly secrets: readonly {
+    readonly name: string;
+    readonly version: number | undefined;
+    readonly uses: readonly string[];
+  }[];
+  /** The current version's images, with the versions of its configs and secrets. */
+  readonly contents: string;
+  readonly versions: readonly {
+    readonly version: number;
+    readonly author: string | undefined;
+    readonly commit: { readonly id: string; readonly subject: string } | undefined;
+  }[];
+  /** The reason why the commits are missing. */
+  readonly commitsNote: string | undefined;
+}
+
+export interface NodeData {
+  readonly volumes: readonly VolumeView[];
+  readonly oldCopies: readonly OldCopyView[];
+}
+
+export interface DrainStatus extends HeldThere {
+  readonly notes: Notes;
 }
 
 /** Informational messages that the API returns with an accepted change. */
@@ -31,13 +83,16 @@ type Notes = readonly string[];
 
 /** The current user, and the node that serves the requests. */
 export interface DashboardUser extends SelfView {
-  /** Whether scaling, restarts and shells are allowed. False for a viewer and with `--read-only`. */
+  /** Whether changes to deployments and shells are allowed. False for a viewer and with `--read-only`. */
   readonly mayChange: boolean;
+  readonly mayDrain: boolean;
+  /** Whether the page shows every namespace. */
+  readonly seesAll: boolean;
   readonly aims: CommandPrefixes;
 }
 
 /** An event that updates the page's `DashboardState`. */
-export type FleetLine = WatchLine | NetworkLine | IngressLine;
+export type FleetLine = WatchLine | NetworkLine | IngressLine | ApplicationsLine;
 
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =

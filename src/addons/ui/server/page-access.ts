@@ -26,10 +26,12 @@ export function parsed<Value>(schema: v.GenericSchema<unknown, Value>, text: str
   throw new ProblemError({ code: "invalid-request", message });
 }
 
-/**
- * Throws if the access is not allowed. Returns only the deployment's key, without the request's other fields.
- */
-export function authorize(access: PageAccess, need: "look" | "change", { namespace, name }: Named): Named {
+/** Throws if the access is not allowed. An undefined `namespace` stands for the whole fleet. */
+export function requireAccess(
+  access: PageAccess,
+  need: "look" | "change",
+  namespace: string | undefined,
+): void {
   if (need === "change" && access.isReadOnly)
     throw new ProblemError({
       code: "forbidden",
@@ -42,6 +44,11 @@ export function authorize(access: PageAccess, need: "look" | "change", { namespa
       message: `this dashboard is limited to the namespace ${access.namespace}`,
       next: "start muster ui --web without -n",
     });
+}
+
+/** Like `requireAccess`. Returns only the deployment's key, without the request's other fields. */
+export function authorize(access: PageAccess, need: "look" | "change", { namespace, name }: Named): Named {
+  requireAccess(access, need, namespace);
   return { namespace, name };
 }
 

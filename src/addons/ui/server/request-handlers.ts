@@ -7,7 +7,17 @@ import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
-import { countSchema, namedEntries, parsed, authorize, type PageAccess } from "./page-access.ts";
+import { managementNotes, readDetails } from "./deployment-details.ts";
+import { drain, findNode, readDrainStatus, readNodeData } from "./node-requests.ts";
+import {
+  countSchema,
+  namedEntries,
+  nameSchema,
+  requireAccess,
+  parsed,
+  authorize,
+  type PageAccess,
+} from "./page-access.ts";
 
 type Handler<Result> = (access: PageAccess, body: string, signal: AbortSignal) => Promise<Result>;
 
@@ -19,6 +29,18 @@ function handlerOf<Input extends Named, Result>(
   return (access, body, signal) => {
     const input = parsed(schema, body);
     return handle(access.client, authorize(access, need, input), input, signal);
+  };
+}
+
+/** Every page may look at a node. A change to a node affects all namespaces. */
+function nodeHandlerOf<Result>(
+  need: "look" | "change",
+  handle: (access: PageAccess, node: string) => Promise<Result>,
+): Handler<Result> {
+  return (access, body) => {
+    const { node } = parsed(v.object({ node: nameSchema }), body);
+    if (need === "change") requireAccess(access, need, undefined);
+    return handle(access, node);
   };
 }
 
@@ -40,6 +62,23 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
       const { pins } = await tagsOfRestart(client, key, {});
       return (await client.restart(key, pins)).notes;
     },
+  ),
+  details: handlerOf("look", v.object(namedEntries), (client, key, _input, signal) =>
+    readDetails(client, key, signal),
+  ),
+  management: handlerOf("look", v.object(namedEntries), managementNotes),
+  rollback: handlerOf(
+    "change",
+    v.object({ ...namedEntries, to: countSchema }),
+    async (client, key, { to }) => (await client.steer(key, { kind: "undo", to })).notes,
+  ),
+  run: handlerOf("change", v.object(namedEntries), async (client, key) => (await client.beginRun(key)).notes),
+  node: nodeHandlerOf("look", findNode),
+  nodeData: nodeHandlerOf("look", readNodeData),
+  drainStatus: nodeHandlerOf("look", readDrainStatus),
+  drain: nodeHandlerOf("change", drain),
+  uncordon: nodeHandlerOf("change", ({ client }, node) =>
+    client.setAvailability(node, "open").then(() => []),
   ),
 };
 

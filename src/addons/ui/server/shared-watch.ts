@@ -15,6 +15,7 @@ import { commandPrefixesOf } from "../command-prefixes.ts";
 import { IngressPoller } from "../ingress-poller.ts";
 import type { FleetLine, DashboardUser } from "../page-messages.ts";
 import { eventsKept, WatchCache } from "./watch-cache.ts";
+import { ApplicationPoller } from "./application-poller.ts";
 import { NetworkPoller } from "./network-poller.ts";
 import type { PageSocket } from "./page-socket.ts";
 import { problemFor, type PageAccess } from "./page-access.ts";
@@ -110,11 +111,13 @@ class WatchSession {
     const cache = this.#cache;
     const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
     const network = new NetworkPoller(client, flush);
+    const applications = new ApplicationPoller(this.#access, flush);
     using ingress = new IngressPoller(this.#access, flush);
     let permissions: string | undefined;
     for await (const line of watchFleet(client, request, { signal: this.#stopped.signal, onBreak })) {
       this.#record(line);
       network.handle(line);
+      applications.handle(line);
       ingress.handle(line);
       if (this.#user === undefined && "synced" in line) {
         const self = await client.self();
@@ -122,6 +125,8 @@ class WatchSession {
         this.#user = {
           ...self,
           mayChange: !isReadOnly && self.role !== "viewer",
+          mayDrain: !isReadOnly && self.role === "operator" && namespace === undefined,
+          seesAll: (namespace ?? self.namespaces) === undefined,
           aims: commandPrefixesOf(withTarget),
         };
         clearInterval(this.#beat);

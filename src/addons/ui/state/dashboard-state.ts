@@ -37,6 +37,19 @@ export interface IngressLine {
   readonly entrance: IngressReading | null;
 }
 
+/** A group of deployments. `files` stands for a Compose project, or for manifests with an `application`. */
+export interface Application {
+  readonly name: string;
+  readonly kind: "files" | "helm" | "gitops";
+}
+
+export type Applications = Readonly<Record<DeploymentName, Application>>;
+
+/** An event with the application of each deployment that has one. The watch does not include applications. */
+export interface ApplicationsLine {
+  readonly applications: Applications;
+}
+
 /** Maximum number of events to keep per deployment. Also a suitable `tail` for the watch. */
 export const eventsKeptMax = 500;
 
@@ -49,6 +62,7 @@ interface History {
 export class DashboardState {
   /** Defined if `nodes` has only some of the nodes. */
   fleetSize: number | undefined;
+  applications: Applications = {};
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
   readonly #names = new Map<NodeId, string>();
@@ -67,7 +81,7 @@ export class DashboardState {
    * Applies an event, ignoring unknown kinds. The state stays valid across a reconnect if the new watch
    * resumes from the last received events, through the request's `have` field.
    */
-  apply(line: WatchLine | NetworkLine | IngressLine): void {
+  apply(line: WatchLine | NetworkLine | IngressLine | ApplicationsLine): void {
     if ("deployment" in line) this.#applyDeployment(line);
     else if ("node" in line) this.#applyNode(line);
     else if ("event" in line) this.#applyEvent(line);
@@ -75,6 +89,7 @@ export class DashboardState {
     else if ("beat" in line) this.#beatMs = line.beat;
     else if ("network" in line) this.#network = line.network;
     else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
+    else if ("applications" in line) this.applications = line.applications;
     else if ("synced" in line) [this.#isSynced, this.#unsure] = [true, new Set(line.unsure)];
   }
 

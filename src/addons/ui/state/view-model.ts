@@ -160,7 +160,8 @@ function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): s
   return busy > 0 ? `No deployment needs attention; ${changing}.` : "All deployments are healthy.";
 }
 
-function nodeRow(
+/** `at` is the node's index in the cells of `rows`, or -1 for a node that the watch does not list. */
+export function nodeRow(
   is: NodeView,
   at: number,
   rows: readonly DeploymentRow[],

@@ -1,5 +1,5 @@
 /**
- * The root component: the header with the connection status, routing between the two pages, and focus
+ * The root component: the header with the connection status, routing between the pages, and focus
  * management.
  */
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
@@ -7,21 +7,23 @@ import { sanitize } from "../../../model/sanitize.ts";
 import { Changes } from "./changes.tsx";
 import { DeploymentPage, NoDeployment } from "./deployment/deployment-page.tsx";
 import { FleetPage } from "./fleet/fleet-page.tsx";
+import { NodePage } from "./node/node-page.tsx";
 import { SignIn } from "./sign-in.tsx";
 import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
-import { fleetHref, hrefOf, routeOf, type Route } from "./route.ts";
+import { fleetHref, hrefOf, nodeHref, nodeOf, routeOf } from "./route.ts";
 import { formatProblemSentences } from "./sentences.ts";
 import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
 
 export function App() {
   const { live, loss } = useLive();
-  const route = useRoute();
+  const hash = useHash();
+  const [route, node] = [routeOf(hash), nodeOf(hash)];
   // The filter text is kept in the root component, so that it survives a visit to a deployment's page.
   const [find, setFind] = useState("");
   const row = live?.viewModel.rows.find(({ name }) => name === route?.deployment);
-  const place = route === undefined ? undefined : (row?.label ?? route.deployment);
-  useFocus(route?.deployment);
+  const place = route === undefined ? node : (row?.label ?? route.deployment);
+  useFocus(node === undefined ? route && hrefOf(route.deployment) : nodeHref(node));
   useTitle(place, loss === undefined ? (live?.viewModel.attentionCount ?? 0) : 0);
   if (loss?.problem.code === "unauthorized") return <SignIn problem={loss.problem} />;
 
@@ -30,40 +32,42 @@ export function App() {
       ? fleetAnnouncement(live)
       : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? row.sleep ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
   return (
-    <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
-      <header>
-        <a class="brand" href={fleetHref}>
-          Muster
-        </a>
-        {place !== undefined && <span>/ {place}</span>}
-        <span class="answers" role="status">
-          <ConnectionStatus live={live} loss={loss} />
-        </span>
-        <Keys />
-        {loss !== undefined && <p class="lost">{formatProblemSentences(loss.problem)} Retrying.</p>}
-        <span class="unseen" aria-live="polite" aria-atomic="true">
-          {live === undefined ? "" : announcement}
-        </span>
-      </header>
-      <main
-        class={loss === undefined ? undefined : "stale"}
-        aria-busy={live === undefined && loss === undefined}
-      >
-        <CommandPrefixContext.Provider value={live?.onlooker.aims ?? []}>
+    <CommandPrefixContext.Provider value={live?.onlooker.aims ?? []}>
+      <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
+        <header>
+          <a class="brand" href={fleetHref}>
+            Muster
+          </a>
+          {place !== undefined && <span class="place">/ {place}</span>}
+          <span class="answers" role="status">
+            <ConnectionStatus live={live} loss={loss} />
+          </span>
+          <Keys />
+          {loss !== undefined && <p class="lost">{formatProblemSentences(loss.problem)} Retrying.</p>}
+          <span class="unseen" aria-live="polite" aria-atomic="true">
+            {live === undefined ? "" : announcement}
+          </span>
+        </header>
+        <main
+          class={loss === undefined ? undefined : "stale"}
+          aria-busy={live === undefined && loss === undefined}
+        >
           {live === undefined ? (
             <h1 tabIndex={-1} class="muted">
               Connecting to the fleet…
             </h1>
+          ) : node !== undefined ? (
+            <NodePage key={node} live={live} name={node} />
           ) : route === undefined ? (
-            <FleetPage viewModel={live.viewModel} find={find} onFind={setFind} />
+            <FleetPage live={live} find={find} onFind={setFind} />
           ) : row === undefined ? (
             <NoDeployment name={route.deployment} />
           ) : (
             <DeploymentPage key={row.name} live={live} row={row} route={route} />
           )}
-        </CommandPrefixContext.Provider>
-      </main>
-    </Changes>
+        </main>
+      </Changes>
+    </CommandPrefixContext.Provider>
   );
 }
 
@@ -96,14 +100,14 @@ function ConnectionStatus({
   );
 }
 
-function useRoute(): Route | undefined {
+function useHash(): string {
   const [hash, setHash] = useState(location.hash);
   useLayoutEffect(() => {
     const follow = (): void => setHash(location.hash);
     addEventListener("hashchange", follow);
     return () => removeEventListener("hashchange", follow);
   }, []);
-  return routeOf(hash);
+  return hash;
 }
 
 /** Sets the title, so that a background tab shows how many deployments need attention. */
@@ -117,21 +121,20 @@ function useTitle(place: string | undefined, needing: number): void {
  * Manages the keyboard focus. Opening a page focuses its heading, and going back focuses the row that was
  * opened. If a redraw removes the focused element, the heading gets the focus.
  */
-function useFocus(deployment: string | undefined): void {
-  const shown = useRef(deployment);
+function useFocus(href: string | undefined): void {
+  const shown = useRef(href);
   const focused = document.activeElement;
   useLayoutEffect(() => {
     const left = shown.current;
-    shown.current = deployment;
+    shown.current = href;
     const heading = document.querySelector("h1");
-    if (left === deployment) {
+    if (left === href) {
       if (focused?.isConnected === false && document.activeElement === document.body)
         heading?.focus({ preventScroll: true });
       return;
     }
     scrollTo(0, 0);
-    const row =
-      left === undefined ? null : document.querySelector<HTMLElement>(`.matrix a[href="${hrefOf(left)}"]`);
+    const row = left === undefined ? null : document.querySelector<HTMLElement>(`.matrix a[href="${left}"]`);
     (row ?? heading)?.focus();
   });
 }

@@ -1,20 +1,22 @@
-/** Scaling and restarting. Any component can propose a change, and a shared dialog asks for confirmation. */
+/** Changes to deployments. Any component can propose a change, and a shared dialog asks for confirmation. */
 import { createContext, type ComponentChildren } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
-import type { Problem } from "../../../model/problems/problem.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { formatAutoscaled, withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
-import { callServer, problemOf } from "./connection.ts";
-import { Dialog } from "./dialog.tsx";
-import { formatProblemSentences } from "./sentences.ts";
+import { Confirm } from "./confirm.tsx";
+import { callServer } from "./connection.ts";
+import { formatProblemSentences, sentence } from "./sentences.ts";
+import { useAnswer } from "./use-answer.ts";
+import { Name, useWithTarget } from "./widgets.tsx";
 
 export type Change =
   | { readonly kind: "scale"; readonly deployment: DeploymentName; readonly replicas: number }
-  | { readonly kind: "restart"; readonly deployment: DeploymentName };
+  | { readonly kind: "rollback"; readonly deployment: DeploymentName; readonly to: number }
+  | { readonly kind: "restart" | "run"; readonly deployment: DeploymentName };
 
 export type Propose = (change: Change) => void;
 
@@ -59,94 +61,135 @@ export function Changes({ mayChange, rows, children }: Props) {
   );
 }
 
-interface ConfirmDialogProps {
-  readonly change: Change;
+interface DialogProps {
   readonly row: DeploymentRow;
   readonly onDone: (text: string) => void;
   readonly onClose: () => void;
 }
 
-function ConfirmDialog({ change, row, onDone, onClose }: ConfirmDialogProps) {
-  const [typed, setTyped] = useState(change.kind === "scale" ? `${change.replicas}` : "");
-  const [isBusy, setBusy] = useState(false);
-  const [problem, setProblem] = useState<Problem>();
-  const verb = change.kind === "scale" ? "Scale" : "Restart";
-  const desired = row.is?.desired ?? 0;
-  const scale = row.is?.scale;
+function withNotes(text: string, notes: readonly string[]): string {
+  return [text, ...notes.map(sanitize)].join(" ");
+}
 
-  async function submit(event: Event): Promise<void> {
-    event.preventDefault();
-    if (isBusy) return;
-    setBusy(true);
-    setProblem(undefined);
-    try {
-      const replicas = Number(typed);
-      const notes = await (change.kind === "scale"
-        ? callServer("scale", { ...row.key, replicas })
-        : callServer("restart", row.key));
-      const done =
-        change.kind === "scale"
-          ? `Scaling ${row.label} to ${counted(withCurrentReplicaCount(undefined, { replicas, scale }).replicas, "replica")}.`
-          : `Restarting ${row.label}.`;
-      onDone([done, ...notes.map(sanitize)].join(" "));
-      onClose();
-    } catch (error) {
-      setProblem(problemOf(error));
-      setBusy(false);
-    }
-  }
-
-  return (
-    <Dialog title={`${verb} ${row.label}?`} onClose={onClose}>
-      <form onSubmit={submit}>
-        {change.kind === "scale" ? (
-          <>
-            <p>
-              <label>
-                Replicas{" "}
-                <input
-                  type="number"
-                  required
-                  min={0}
-                  autofocus
-                  value={typed}
-                  onInput={({ currentTarget }) => setTyped(currentTarget.value)}
-                />
-              </label>
-            </p>
-            <p class="muted">
-              It has {desired} now.{typed === "0" && " With 0 it stops, but is not deleted."}
-            </p>
-            {scale !== undefined && (
-              <p class="muted">
-                {formatRefusalMessage(formatAutoscaled(row.label, scale))}.{" "}
-                {desired > 0
-                  ? "Only 0 is accepted here."
-                  : "It starts with the nearest number in that range."}
-              </p>
-            )}
-          </>
-        ) : (
-          <p>
-            {desired === 1
-              ? "A new replica will replace the current one."
-              : `A rolling update will replace all ${desired} replicas.`}
-          </p>
-        )}
-        {problem !== undefined && (
-          <p class="bad" role="alert">
-            {formatProblemSentences(problem)}
-          </p>
-        )}
-        <p class="buttons">
-          <button type="button" onClick={onClose}>
-            Cancel
-          </button>
-          <button class="do" autofocus={change.kind === "restart"} aria-disabled={isBusy}>
-            {verb}
-          </button>
+function ConfirmDialog({ change, ...props }: DialogProps & { readonly change: Change }) {
+  if (change.kind === "scale") return <ScaleDialog {...props} initial={change.replicas} />;
+  if (change.kind === "rollback") return <RollbackDialog {...props} to={change.to} />;
+  const {
+    row: { label, key, is },
+    onDone,
+    onClose,
+  } = props;
+  if (change.kind === "run")
+    return (
+      <Confirm
+        title={`Run ${label} now?`}
+        verb="Run now"
+        onClose={onClose}
+        send={async () => onDone(withNotes(`Requested a run of ${label}.`, await callServer("run", key)))}
+      >
+        <p>
+          The job will run once with its current version.
+          {is?.job?.schedule !== undefined && " Its schedule stays the same."}
         </p>
-      </form>
-    </Dialog>
+      </Confirm>
+    );
+  return (
+    <Confirm
+      title={`Restart ${label}?`}
+      verb="Restart"
+      onClose={onClose}
+      send={async () => onDone(withNotes(`Restarting ${label}.`, await callServer("restart", key)))}
+    >
+      <p>
+        {is?.desired === 1
+          ? "A new replica will replace the current one."
+          : `A rolling update will replace all ${is?.desired ?? 0} replicas.`}
+      </p>
+    </Confirm>
+  );
+}
+
+/** Returns the warning that GitOps or Helm can revert a change: empty if neither can, and undefined while unknown. */
+function useRevertWarning({ key }: DeploymentRow): string | undefined {
+  const { answer, problem } = useAnswer("management", key);
+  const withTarget = useWithTarget();
+  return problem === undefined
+    ? answer?.map((note) => sentence(withTarget(note))).join(" ")
+    : `Cannot check whether GitOps will revert this change. ${formatProblemSentences(problem)}`;
+}
+
+function ScaleDialog({ row, initial, onDone, onClose }: DialogProps & { readonly initial: number }) {
+  const [typed, setTyped] = useState(`${initial}`);
+  const warning = useRevertWarning(row);
+  const { desired = 0, scale } = row.is ?? {};
+  async function send(): Promise<void> {
+    const notes = await callServer("scale", { ...row.key, replicas: Number(typed) });
+    const { replicas } = withCurrentReplicaCount(undefined, { replicas: Number(typed), scale });
+    onDone(withNotes(`Scaling ${row.label} to ${counted(replicas, "replica")}.`, notes));
+  }
+  return (
+    <Confirm title={`Scale ${row.label}?`} verb="Scale" send={send} onClose={onClose}>
+      <p>
+        <label>
+          Replicas{" "}
+          <input
+            type="number"
+            required
+            min={0}
+            autofocus
+            value={typed}
+            onInput={({ currentTarget }) => setTyped(currentTarget.value)}
+          />
+        </label>
+      </p>
+      <p class="muted">
+        It has {desired} now.{typed === "0" && " With 0 it stops, but is not deleted."}
+      </p>
+      {scale !== undefined && (
+        <p class="muted">
+          {formatRefusalMessage(formatAutoscaled(row.label, scale))}.{" "}
+          {desired > 0 ? "Only 0 is accepted here." : "It starts with the nearest number in that range."}
+        </p>
+      )}
+      <p class="bad" role="status">
+        {warning}
+      </p>
+    </Confirm>
+  );
+}
+
+function RollbackDialog({ row, to, onDone, onClose }: DialogProps & { readonly to: number }) {
+  const warning = useRevertWarning(row);
+  const { label, key, is, job } = row;
+  const target = is?.rollout?.former.find(({ version }) => version === to);
+  async function send(): Promise<void> {
+    const notes = await callServer("rollback", { ...key, to });
+    onDone(withNotes(`Rolling ${label} back to version ${to}.`, [warning ?? "", ...notes]));
+  }
+  return (
+    <Confirm
+      title={`Roll ${label} back to version ${to}?`}
+      verb="Roll back"
+      isLoading={warning === undefined}
+      send={send}
+      onClose={onClose}
+    >
+      <p>
+        {job === undefined
+          ? "A rolling update will return to"
+          : job.schedule === undefined
+            ? "The job will run again with"
+            : "Later runs will use"}{" "}
+        <Name text={target?.images ?? "the image"} /> and the settings of that version.
+        {target?.outcome === "failed" && " That version has failed before."}
+      </p>
+      <p class="muted">
+        Volumes keep their data. Shared secrets and configs keep their current values, but values from the
+        manifest or from Kubernetes objects are rolled back.
+      </p>
+      <p class="bad" role="status">
+        {warning}
+      </p>
+    </Confirm>
   );
 }

@@ -1,6 +1,7 @@
 /** A native modal dialog, which traps the focus, closes on Esc, and restores the focus afterwards. */
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef } from "preact/hooks";
+import { Name } from "./widgets.tsx";
 
 interface Props {
   readonly title: string;
@@ -26,7 +27,9 @@ export function Dialog({ title, onClose, children }: Props) {
   }, []);
   return (
     <dialog ref={dialog} aria-labelledby={id}>
-      <h2 id={id}>{title}</h2>
+      <h2 id={id}>
+        <Name text={title} />
+      </h2>
       {children}
     </dialog>
   );

@@ -11,7 +11,7 @@ const shortcuts = [
   ["j k", "next row, previous row"],
   ["Enter", "open the row"],
   ["/", "find"],
-  ["t l s", "timeline, logs, shell"],
+  ["t l s", "overview, logs, shell"],
   ["+ -", "scale"],
   ["r", "restart"],
   ["Esc", "back to the fleet"],

@@ -11,13 +11,15 @@ import type { DeploymentRow, ProblemRow } from "../state/deployment-row.ts";
 import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
-import { Command, useWithTarget } from "./widgets.tsx";
+import { Command, Name, useWithTarget } from "./widgets.tsx";
 
 export function ProblemItem({ row, problem }: { readonly row: DeploymentRow; readonly problem: ProblemRow }) {
   const helps = problem.needs === "time" ? [] : problem.helps;
   return (
     <>
-      <p>{sentence(problem.what)}</p>
+      <p>
+        <Name text={sentence(problem.what)} />
+      </p>
       {helps.length > 0 && (
         <p class="helps">
           {helps.map((help) => (

@@ -33,7 +33,7 @@ export function hrefOf(deployment: string, tab: Tab = "story", choice: Choice = 
   return `#/${deployment}${tab === "story" ? "" : `/${tab}`}${query.size === 0 ? "" : `?${query}`}`;
 }
 
-/** Parses a URL fragment. Returns undefined for the start page. */
+/** Parses a URL fragment. Returns undefined unless it selects a deployment. */
 export function routeOf(hash: string): Route | undefined {
   const [, deployment, tab, search] =
     /^#\/([\w-][\w.-]*\/[\w-][\w.-]*)(?:\/(\w*))?(?:\?(.*))?$/.exec(hash) ?? [];
@@ -47,4 +47,14 @@ export function routeOf(hash: string): Route | undefined {
     container: query.get("container") ?? undefined,
     previous: query.get("previous") === "true",
   };
+}
+
+/** A namespace cannot contain `@`, so the route of a node never looks like that of a deployment. */
+export function nodeHref(name: string): string {
+  return `#/@${name}`;
+}
+
+/** Returns the name of the node whose page the URL fragment selects. */
+export function nodeOf(hash: string): string | undefined {
+  return /^#\/@([\w.-]+)$/.exec(hash)?.[1];
 }

@@ -1,7 +1,53 @@
-/** Small shared components: times, copyable commands and the "Show all" button. */
-import { createContext } from "preact";
+/** Small shared components: names, times, copyable commands and the "Show all" button. */
+import { createContext, Fragment } from "preact";
 import { useContext, useEffect, useState } from "preact/hooks";
 import { withCommandPrefixes, type CommandPrefixes } from "../command-prefixes.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
+import { sanitize } from "../../../model/sanitize.ts";
+import { nodeHref } from "./route.ts";
+import { formatProblemSentences } from "./sentences.ts";
+
+/** Shows a name, a path or an image reference, which may wrap after its punctuation. */
+export function Name({ text }: { readonly text: string }) {
+  return (
+    <span>
+      {sanitize(text)
+        .split(/(?<=[./_@])(?=[a-z])/i)
+        .map((part, at) => (
+          <Fragment key={at}>
+            {at > 0 && <wbr />}
+            {part}
+          </Fragment>
+        ))}
+    </span>
+  );
+}
+
+export function NodeLink({ name }: { readonly name: string }) {
+  return (
+    <a class="node" href={nodeHref(name)}>
+      <Name text={name} />
+    </a>
+  );
+}
+
+export function Labels({ labels }: { readonly labels: readonly string[] }) {
+  if (labels.length === 0) return null;
+  return (
+    <ul class="labels" aria-label="Labels">
+      {labels.map((label) => (
+        <li key={label}>
+          <Name text={label} />
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+/** Says why a part of the page is missing or stale. */
+export function ReadFailure({ problem }: { readonly problem: Problem | undefined }) {
+  return problem === undefined ? null : <p class="remark">{formatProblemSentences(problem)}</p>;
+}
 
 const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const day = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
@@ -48,7 +94,9 @@ export function Command({ text }: { readonly text: string }) {
     );
   return (
     <span class="command">
-      <code>{text}</code>
+      <code>
+        <Name text={text} />
+      </code>
       <button type="button" onClick={copy}>
         {feedback ?? "Copy"}
         <span class="unseen"> {text}</span>

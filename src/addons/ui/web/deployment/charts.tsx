@@ -1,19 +1,12 @@
 /** Charts of a deployment's CPU and memory usage over the last hour. */
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { joined } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
-import {
-  pastSeries,
-  pastStepMs,
-  pastSteps,
-  type Figures,
-  type PastUsageView,
-} from "../../../../model/usage/past-usage.ts";
-import type { Problem } from "../../../../model/problems/problem.ts";
+import { pastSeries, pastStepMs, pastSteps, type Figures } from "../../../../model/usage/past-usage.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
-import { callServer, problemOf } from "../connection.ts";
+import { useAnswer } from "../use-answer.ts";
 import { formatProblemSentences } from "../sentences.ts";
 import { formatTimeOfDay } from "../widgets.tsx";
 import { curveOf, xOf } from "./curve.ts";
@@ -30,19 +23,9 @@ const pollIntervalMs = 3 * pastStepMs;
 const stepsMin = 30;
 
 export function Charts({ row, nowMs }: { readonly row: DeploymentRow; readonly nowMs: number }) {
-  const [past, setPast] = useState<PastUsageView>();
-  const [problem, setProblem] = useState<Problem>();
   // `nowMs` advances only with the watch's heartbeats, so polling pauses while the tab is hidden or the fleet
   // is unreachable.
-  const pollCount = Math.floor(nowMs / pollIntervalMs);
-  useEffect(() => {
-    let isLate = false;
-    callServer("past", row.key).then(
-      (response) => isLate || (setPast(response), setProblem(undefined)),
-      (error: unknown) => isLate || setProblem(problemOf(error)),
-    );
-    return () => void (isLate = true);
-  }, [pollCount]);
+  const { answer: past, problem } = useAnswer("past", row.key, Math.floor(nowMs / pollIntervalMs));
 
   const series = past && pastSeries(past, row.key);
   const first = Math.min(

@@ -1,18 +1,22 @@
-/** The page of one deployment: its problems, followed by its timeline, logs or a shell. */
-import { joined } from "../../../../format/counting.ts";
+/** The page of one deployment: its problems, followed by its overview, its logs or a shell. */
 import { formatRunState } from "../../state/run-state.ts";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
 import { usePropose } from "../changes.tsx";
-import { HostLink } from "../fleet/hosts.tsx";
+import { formatApplication } from "../fleet/groups.ts";
 import type { Live } from "../live.ts";
 import { fleetHref, hrefOf, type Route, type Tab } from "../route.ts";
 import { ProblemItem } from "../problem.tsx";
+import { Replicas } from "../replicas.tsx";
+import { useAnswer } from "../use-answer.ts";
+import { Name, ReadFailure } from "../widgets.tsx";
 import { Charts } from "./charts.tsx";
-import { Cohort, Replicas } from "./cohort.tsx";
+import { Cohort } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
+import { Addresses, Secrets, Volumes } from "./resources.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
+import { Versions } from "./versions.tsx";
 
 interface Props {
   readonly live: Live;
@@ -23,7 +27,8 @@ interface Props {
 export function DeploymentPage({ live, row, route }: Props) {
   const propose = usePropose();
   const tab = route.tab === "shell" && propose === undefined ? "story" : route.tab;
-  const { name: deployment, is, images, ports, labels, names } = row;
+  const { name: deployment, is, images } = row;
+  const application = live.state.applications[deployment];
   const link = (to: Tab, text: string, key: string) => (
     <a href={hrefOf(deployment, to)} data-key={key} aria-current={tab === to ? "page" : undefined}>
       {text}
@@ -33,28 +38,13 @@ export function DeploymentPage({ live, row, route }: Props) {
   return (
     <>
       <h1 tabIndex={-1}>
-        {row.label} <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
+        <Name text={row.label} />{" "}
+        <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
       </h1>
       <p class="muted">
-        {images.join(", ")}
-        {ports.length > 0 && `, on ${ports.length === 1 ? "port" : "ports"} ${joined(ports)}`}
+        <Name text={images.join(", ")} />
+        {application !== undefined && `, part of the ${formatApplication(application)}`}
       </p>
-      {names.length > 0 && (
-        <ul class="hosts" aria-label="Host names">
-          {names.map((one) => (
-            <li key={one.name}>
-              <HostLink row={one} />
-            </li>
-          ))}
-        </ul>
-      )}
-      {labels.length > 0 && (
-        <ul class="labels" aria-label="Labels">
-          {labels.map((label) => (
-            <li key={label}>{label}</li>
-          ))}
-        </ul>
-      )}
       {row.problems.length > 0 && (
         <ul class="troubles" aria-label="Problems">
           {row.problems.map((problem) => (
@@ -69,12 +59,17 @@ export function DeploymentPage({ live, row, route }: Props) {
       )}
       <div class="tabs">
         <nav aria-label="Views">
-          {link("story", "Timeline", "t")}
+          {link("story", "Overview", "t")}
           {link("logs", "Logs", "l")}
           {propose !== undefined && link("shell", "Shell", "s")}
         </nav>
         {propose !== undefined && is?.status === "active" && (
           <>
+            {is.job !== undefined && is.job.isStopped !== true && (
+              <button type="button" onClick={() => propose({ kind: "run", deployment })}>
+                Run now
+              </button>
+            )}
             <button
               type="button"
               data-key="+ -"
@@ -92,17 +87,41 @@ export function DeploymentPage({ live, row, route }: Props) {
       </div>
       {tab === "logs" && <Logs row={row} choice={route} />}
       {tab === "shell" && <Shell key={choice} row={row} choice={route} />}
-      {tab === "story" && (
-        <>
-          {row.job !== undefined && <Runs job={row.job} />}
-          <div class="two">
-            <Cohort row={row} machines={live.viewModel.machines} />
-            <Replicas row={row} />
-          </div>
-          <Charts row={row} nowMs={live.viewModel.nowMs} />
-          <Timeline row={row} state={live.state} nowMs={live.viewModel.nowMs} />
-        </>
-      )}
+      {tab === "story" && <Overview live={live} row={row} />}
+    </>
+  );
+}
+
+const pollIntervalMs = 30_000;
+
+function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
+  const { nowMs, machines } = viewModel;
+  const { specTag, rollout, running } = row.is ?? {};
+  // GitOps records a commit just after it has applied the version, so the rollout's progress causes a read too.
+  const revision = [
+    specTag,
+    rollout?.version,
+    rollout?.status,
+    running === 0,
+    Math.floor(nowMs / pollIntervalMs),
+  ].join();
+  const { answer: details, problem } = useAnswer("details", row.key, revision);
+  return (
+    <>
+      <div class="two">
+        {row.job !== undefined && <Runs job={row.job} />}
+        {(row.job === undefined || row.replicas.length > 0) && (
+          <Replicas replicas={row.replicas} column="Node" />
+        )}
+        <Addresses row={row} details={details} />
+        <Volumes row={row} details={details} nowMs={nowMs} />
+        <Secrets secrets={details?.secrets ?? []} />
+      </div>
+      <ReadFailure problem={problem} />
+      <Versions row={row} details={details} nowMs={nowMs} />
+      <Charts row={row} nowMs={nowMs} />
+      <Timeline row={row} state={state} nowMs={nowMs} />
+      <Cohort row={row} machines={machines} />
     </>
   );
 }

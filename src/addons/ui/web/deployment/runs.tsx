@@ -1,5 +1,6 @@
 /** A job's schedule, next run and latest results. */
 import type { JobRow } from "../../state/job-row.ts";
+import { Table } from "../table.tsx";
 
 const heads = ["Run", "Due", "Result"];
 
@@ -13,30 +14,18 @@ export function Runs({ job: { schedule, next, runs } }: { readonly job: JobRow }
         </p>
       )}
       {next !== undefined && <p>The next run is {next}.</p>}
-      {runs.length === 0 ? (
-        <p class="muted">There has been no run yet.</p>
-      ) : (
-        <table class="plain">
-          <thead>
-            <tr>
-              {heads.map((head) => (
-                <th key={head} scope="col">
-                  <span class="unseen">{head}</span>
-                </th>
-              ))}
-            </tr>
-          </thead>
-          <tbody>
-            {runs.map(({ number, due, result, isBad }, at) => (
-              <tr key={at}>
-                <th scope="row">{number}</th>
-                <td class="whole">{due}</td>
-                <td class={isBad ? "bad" : undefined}>{result}</td>
-              </tr>
-            ))}
-          </tbody>
-        </table>
-      )}
+      {runs.length === 0 && <p class="muted">There has been no run yet.</p>}
+      <Table heads={heads} items={runs}>
+        {({ number, due, result, isBad }, at) => (
+          <tr key={at}>
+            <th scope="row" class="number">
+              {number}
+            </th>
+            <td class="whole">{due}</td>
+            <td class={isBad ? "bad" : undefined}>{result}</td>
+          </tr>
+        )}
+      </Table>
     </section>
   );
 }

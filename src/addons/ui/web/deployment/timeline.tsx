@@ -8,7 +8,7 @@ import type { DeploymentRow } from "../../state/deployment-row.ts";
 import type { DashboardState } from "../../state/dashboard-state.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";
-import { Moment } from "../widgets.tsx";
+import { Moment, Name } from "../widgets.tsx";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -79,13 +79,15 @@ interface IncidentItemProps {
 function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps) {
   // Each item has its own open state, so that the arrival of a newer incident does not close the incident
   // being read.
-  const [isOpen, setOpen] = useState(isNewest);
+  const [isOpen, setOpen] = useState(isNewest && incident.isBad);
   return (
     <li>
       <details open={isOpen} onToggle={({ currentTarget }) => setOpen(currentTarget.open)}>
         <summary data-row>
           <Moment atMs={incident.atMs} nowMs={nowMs} />
-          <span class={isWrong ? "bad" : undefined}>{incident.headline}</span>
+          <span class={isWrong ? "bad" : undefined}>
+            <Name text={incident.headline} />
+          </span>
           <small>{incident.tookMs !== undefined && formatElapsed(incident.tookMs)}</small>
         </summary>
         {isOpen && <LaneChart incident={incident} />}
@@ -94,7 +96,7 @@ function IncidentItem({ incident, isNewest, isWrong, nowMs }: IncidentItemProps)
             {incident.steps.map(({ afterMs, words }, at) => (
               <li key={at}>
                 <small>{formatOffset(afterMs)} s</small>
-                <span>{words}</span>
+                <Name text={words} />
               </li>
             ))}
           </ol>

@@ -1,24 +1,24 @@
 /** The start page: a summary, the deployments that need attention, and the matrix of all deployments. */
 import { useLayoutEffect, useState } from "preact/hooks";
 import type { DeploymentRow } from "../../state/deployment-row.ts";
-import type { FleetViewModel } from "../../state/view-model.ts";
+import type { Live } from "../live.ts";
 import { hrefOf } from "../route.ts";
 import { ProblemItem } from "../problem.tsx";
-import { Command, More, useWithTarget } from "../widgets.tsx";
+import { Command, More, Name, useWithTarget } from "../widgets.tsx";
 import { layoutOf } from "./layout.ts";
 import { Machines } from "./nodes.tsx";
 import { Matrix } from "./matrix.tsx";
 import { IngressTable } from "./hosts.tsx";
 
 interface Props {
-  readonly viewModel: FleetViewModel;
+  readonly live: Live;
   readonly find: string;
   readonly onFind: (find: string) => void;
 }
 
-export function FleetPage({ viewModel, find, onFind }: Props) {
-  const { headline, runningText, unresponsiveText, rows, machines } = viewModel;
-  const layout = layoutOf(machines, useIsNarrow());
+export function FleetPage({ live: { viewModel, state }, find, onFind }: Props) {
+  const { headline, runningText, unresponsiveText, rows, machines, nodeCount } = viewModel;
+  const layout = layoutOf(machines, useIsNarrow(), nodeCount);
   const aimed = useWithTarget();
   return (
     <>
@@ -39,10 +39,10 @@ export function FleetPage({ viewModel, find, onFind }: Props) {
           <Command text={aimed("muster run nginx --name web -p 8080:80")} />
         </p>
       ) : (
-        <Matrix rows={rows} layout={layout} find={find} onFind={onFind} />
+        <Matrix rows={rows} applications={state.applications} layout={layout} find={find} onFind={onFind} />
       )}
       <IngressTable viewModel={viewModel} />
-      {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} />}
+      {(rows.length === 0 || !layout.hasMeters) && <Machines machines={machines} nodeCount={nodeCount} />}
     </>
   );
 }
@@ -58,7 +58,7 @@ function AttentionList({ rows }: { readonly rows: readonly DeploymentRow[] }) {
           <li key={row.name}>
             <i class="dot fails" />
             <a data-row href={hrefOf(row.name)}>
-              {row.label}
+              <Name text={row.label} />
             </a>
             <div>
               {row.problems

@@ -6,14 +6,14 @@ import type { FleetViewModel } from "../../state/view-model.ts";
 import { hrefOf } from "../route.ts";
 import { sentence } from "../sentences.ts";
 import { Hint } from "../problem.tsx";
-import { More } from "../widgets.tsx";
+import { More, Name } from "../widgets.tsx";
 
 /** A host name, shown as a link unless the host is closed or routes to another deployment. */
 export function HostLink({ row: { url, name, kind, takenBy } }: { readonly row: NameRow }) {
-  if (url === undefined || kind === "closed" || takenBy !== undefined) return <>{name}</>;
+  if (url === undefined || kind === "closed" || takenBy !== undefined) return <Name text={name} />;
   return (
     <a class="site" href={url} target="_blank" rel="noopener noreferrer">
-      {name}
+      <Name text={name} />
     </a>
   );
 }
@@ -62,16 +62,18 @@ export function IngressTable({
                     )}
                     <HostLink row={row} />
                   </th>
-                  <td class="whole">
-                    <a href={hrefOf(row.deployment)}>{formatTarget(row)}</a>
+                  <td data-title={titles[1]}>
+                    <a href={hrefOf(row.deployment)}>
+                      <Name text={formatTarget(row)} />
+                    </a>
                   </td>
                   {words.slice(2).map((cell, at) => (
-                    <td key={titles[at + 2]} class="whole">
+                    <td key={titles[at + 2]} data-title={titles[at + 2]} class="whole">
                       {cell}
                     </td>
                   ))}
                   {figures.map((cell, at) => (
-                    <td key={figureTitles[at]} class="figure">
+                    <td key={figureTitles[at]} data-title={figureTitles[at]} class="figure">
                       {cell}
                     </td>
                   ))}

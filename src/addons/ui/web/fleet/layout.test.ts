@@ -19,3 +19,9 @@ test.each([
     ...machines.keys(),
   ]);
 });
+
+test("a partial view, or long names on a phone, get a single column", () => {
+  const machines = ["frankfurt-1", "frankfurt-2"].map((name) => ({ name, zone: "" }));
+  expect(layoutOf(machines, false, 5_000).columns).toMatchObject([{ name: "5000 nodes" }]);
+  expect([layoutOf(machines, false).by, layoutOf(machines, true).by]).toEqual(["machine", "fleet"]);
+});

@@ -23,13 +23,21 @@ export interface Layout<Machine = NodeRow> {
   readonly hasMeters: boolean;
 }
 
+/** `nodeCount` exceeds the number of `machines` if the connected node has a partial view. */
 export function layoutOf<Machine extends Columned>(
   machines: readonly Machine[],
   isNarrow: boolean,
+  nodeCount = machines.length,
 ): Layout<Machine> {
   const columnsMax = isNarrow ? 5 : 40;
   const members = machines.map((machine, at) => ({ at, machine }));
-  if (machines.length <= columnsMax)
+  const single = laidOut("fleet", [{ name: counted(nodeCount, "node"), members }]);
+  if (nodeCount > machines.length) return single;
+  // A phone's columns share about 20 characters, and truncated names often look alike.
+  const fit = (columns: readonly { readonly name: string }[]): boolean =>
+    columns.length <= columnsMax &&
+    (!isNarrow || columns.every(({ name }) => name.length * columns.length <= 20));
+  if (fit(machines))
     return laidOut(
       "machine",
       members.map((one) => ({ name: one.machine.name, members: [one] })),
@@ -37,8 +45,8 @@ export function layoutOf<Machine extends Columned>(
   const zones = [...Map.groupBy(members, ({ machine }) => machine.zone)]
     .toSorted(([a], [b]) => byName(a, b))
     .map(([zone, members]) => ({ name: zone === "" ? "no zone" : zone, members }));
-  if (zones.length > 1 && zones.length <= columnsMax) return laidOut("zone", zones);
-  return laidOut("fleet", [{ name: counted(machines.length, "node"), members }]);
+  if (zones.length > 1 && fit(zones)) return laidOut("zone", zones);
+  return single;
 }
 
 function laidOut<Machine>(by: Layout["by"], columns: readonly Column<Machine>[]): Layout<Machine> {

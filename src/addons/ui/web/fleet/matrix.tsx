@@ -1,38 +1,35 @@
-/**
- * The matrix of deployments by nodes. A dot is a replica, a shaded cell is a voter, and an underline marks
- * the leader.
- */
+/** The matrix of deployments by nodes, grouped by namespace and application. A dot is a replica. */
 import { useMemo, useState } from "preact/hooks";
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
-import { byName, type DeploymentRow, type ReplicaRow } from "../../state/deployment-row.ts";
-import { hrefOf } from "../route.ts";
-import { More } from "../widgets.tsx";
+import type { Applications } from "../../state/dashboard-state.ts";
+import type { DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
+import { hrefOf, nodeHref } from "../route.ts";
+import { More, Name } from "../widgets.tsx";
+import { applicationKinds, formatGroupHealth, groupsOf, type Group } from "./groups.ts";
 import type { Column, Layout } from "./layout.ts";
 import { Meters, nodeTitle } from "./nodes.tsx";
 
 interface Props {
   readonly rows: readonly DeploymentRow[];
+  readonly applications: Applications;
   readonly layout: Layout;
   readonly find: string;
   readonly onFind: (find: string) => void;
 }
 
+/** With more deployments than this, the groups start collapsed. An open group shows this many at first. */
 const rowsFew = 100;
 
-export function Matrix({ rows, layout, find, onFind }: Props) {
-  const [isAll, setAll] = useState(false);
+export function Matrix({ rows, applications, layout, find, onFind }: Props) {
   const wanted = find.trim().toLowerCase();
-  // Sort by name only, so that a row does not move from under the pointer or the focus when its health
-  // changes.
-  const found = rows
-    .filter(({ label, images, labels, on, names }) =>
-      [label, ...images, ...labels, ...on, ...names.map(({ name }) => name)].some((one) =>
-        one.toLowerCase().includes(wanted),
-      ),
-    )
-    .toSorted((a, b) => byName(a.label, b.label));
+  const found = rows.filter(({ name, images, labels, on, names }) =>
+    [name, applications[name]?.name ?? "", ...images, ...labels, ...on, ...names.map((one) => one.name)].some(
+      (one) => one.toLowerCase().includes(wanted),
+    ),
+  );
+  const groups = groupsOf(found, applications);
   return (
     <>
       <div class="scrolls">
@@ -47,7 +44,7 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
                 <input
                   type="search"
                   placeholder="Find"
-                  aria-label="Find by name, image, label or node"
+                  aria-label="Find by name, application, image, label or node"
                   value={find}
                   onInput={({ currentTarget }) => onFind(currentTarget.value)}
                 />
@@ -63,17 +60,20 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
               </th>
             </tr>
           </thead>
-          <tbody>
-            {found.slice(0, isAll ? undefined : rowsFew).map((row) => (
-              <Row key={row.name} row={row} layout={layout} />
-            ))}
-          </tbody>
+          {groups.map((group) => (
+            <GroupRows
+              key={`${group.key} ${wanted}`}
+              group={group}
+              layout={layout}
+              isSearch={wanted !== ""}
+              startsOpen={found.length <= rowsFew || groups.length === 1}
+            />
+          ))}
         </table>
       </div>
       <p role="status" class={found.length === 0 ? "muted" : "unseen"}>
         {wanted === "" ? "" : `Found ${counted(found.length, "deployment")}.`}
       </p>
-      <More count={found.length} few={rowsFew} isAll={isAll} onChange={setAll} />
       <p class="legend" aria-hidden="true">
         <span>
           <i class="dot" /> running
@@ -101,18 +101,63 @@ export function Matrix({ rows, layout, find, onFind }: Props) {
               <i class={`dot ${state}`} /> {state} copy
             </span>
           ))}
-        {layout.by !== "fleet" && (
-          <>
-            <span>
-              <i class="seat votes" /> voter
-            </span>
-            <span>
-              <i class="seat votes leads" /> leader
-            </span>
-          </>
-        )}
       </p>
     </>
+  );
+}
+
+interface GroupProps {
+  readonly group: Group;
+  readonly layout: Layout;
+  readonly startsOpen: boolean;
+  readonly isSearch: boolean;
+}
+
+/** The prefix of the sessionStorage keys that keep a group open or closed during a visit to another page. */
+const groupStoragePrefix = "muster.group ";
+
+function GroupRows({ group, layout, startsOpen, isSearch }: GroupProps) {
+  const { key, namespace, application, rows } = group;
+  const [choice, setChoice] = useState(() =>
+    isSearch ? null : sessionStorage.getItem(groupStoragePrefix + key),
+  );
+  const [isAll, setAll] = useState(false);
+  const isOpen = choice === null ? startsOpen : choice === "open";
+  // A phone hides the two usage columns, so the header must not span them.
+  const span = layout.columns.length + 1;
+  function toggle(): void {
+    const next = isOpen ? "closed" : "open";
+    if (!isSearch) sessionStorage.setItem(groupStoragePrefix + key, next);
+    setChoice(next);
+  }
+  return (
+    <tbody>
+      <tr class="group">
+        <th scope="rowgroup" colSpan={span}>
+          <button type="button" data-row={isOpen ? undefined : true} aria-expanded={isOpen} onClick={toggle}>
+            <Name text={application === undefined ? namespace : `${namespace} / ${application.name}`} />{" "}
+            <small>
+              {application !== undefined && `${applicationKinds[application.kind]}, `}
+              <span class={rows.some(({ needsAttention }) => needsAttention) ? "bad" : undefined}>
+                {formatGroupHealth(group)}
+              </span>
+            </small>
+          </button>
+        </th>
+        <td class="figure" colSpan={2} />
+      </tr>
+      {isOpen &&
+        rows
+          .slice(0, isAll ? undefined : rowsFew)
+          .map((row) => <Row key={row.name} row={row} layout={layout} />)}
+      {isOpen && rows.length > rowsFew && (
+        <tr>
+          <td colSpan={span}>
+            <More count={rows.length} few={rowsFew} isAll={isAll} onChange={setAll} />
+          </td>
+        </tr>
+      )}
+    </tbody>
   );
 }
 
@@ -121,7 +166,15 @@ function Head({ column: { name, members }, layout }: { readonly column: Column; 
   const machine = members[0]?.machine;
   return (
     <th scope="col" class={away === members.length ? "bad" : undefined}>
-      <b title={layout.by === "machine" && machine !== undefined ? nodeTitle(machine) : name}>{name}</b>
+      <b title={layout.by === "machine" && machine !== undefined ? nodeTitle(machine) : name}>
+        {layout.by === "machine" ? (
+          <a class="node" href={nodeHref(name)}>
+            {name}
+          </a>
+        ) : (
+          name
+        )}
+      </b>
       {layout.hasMeters && machine !== undefined ? (
         <Meters machine={machine} />
       ) : (
@@ -152,10 +205,11 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
       <th scope="row">
         <div>
           <a data-row href={hrefOf(row.name)} title={row.label}>
-            {row.label}
+            <Name text={row.key.name} />
           </a>
           <small class={row.needsAttention ? "bad" : undefined}>
             {row.sleep ?? row.runs}
+            {row.replicas.some(({ vm }) => vm !== "") && " VM"}
             {row.needsAttention && <span class="unseen">, needs attention</span>}
           </small>
         </div>
@@ -172,34 +226,25 @@ type Mark = ReplicaRow["mark"] | "data" | "current" | "outdated" | "unknown";
 const hasOnlyData = ({ hasAwaitedData, replicas }: DeploymentRow["cells"][number]): boolean =>
   hasAwaitedData && replicas.length === 0;
 
-/** A deployment's replicas and roles on the nodes of one column. */
+/** A deployment's replicas and data on the nodes of one column. */
 interface CellModel {
-  readonly style: string;
   readonly marks: readonly Mark[];
   readonly words: string;
-  /**
-   * The name of the deployment's leader. If a single column holds all nodes, the name replaces the underline
-   * that otherwise marks the leader.
-   */
-  readonly leader: string | undefined;
 }
 
 function cellModelOf(row: DeploymentRow, { members }: Column, { by }: Layout): CellModel {
   const cells = members.flatMap(({ at }) => row.cells[at] ?? []).filter(({ words }) => words !== "");
-  const voting = members.filter(({ at }) => row.cells[at]?.votes === true);
-  const style = [
-    voting.length > 0 && "votes",
-    voting.every(({ machine }) => machine.isUnresponsive) && "away",
-    cells.some(({ leads }) => leads) && "leads",
-  ];
-  const marks = cells.flatMap((cell): readonly Mark[] =>
-    hasOnlyData(cell) ? ["data"] : cell.replicas.map(({ mark }) => mark),
-  );
+  // With a partial view, a replica's node may have no cell.
+  const replicas = by === "fleet" ? row.replicas : cells.flatMap((cell) => cell.replicas);
+  const awaited = cells.filter(hasOnlyData);
+  const marks = [...replicas.map(({ mark }) => mark), ...awaited.map((): Mark => "data")];
   return {
-    style: by === "fleet" ? "" : style.filter((one) => one !== false).join(" "),
     marks: marks.length > 0 ? marks : cells.flatMap(({ copy }) => copy ?? []),
-    words: cells.map(({ nodeName, words }) => `${nodeName}: ${words}`).join("; "),
-    leader: by === "fleet" ? row.leader : undefined,
+    words: [
+      ...replicas.map(({ nodeName, replica, phase }) => `${nodeName}: replica ${replica} ${phase}`),
+      ...awaited.map(({ nodeName }) => `${nodeName}: has the data`),
+      ...cells.flatMap(({ nodeName, copy }) => (copy === undefined ? [] : `${nodeName}: ${copy} copy`)),
+    ].join("; "),
   };
 }
 
@@ -217,13 +262,7 @@ const mostSevereFirst: readonly Mark[] = [
   "current",
 ];
 
-function Cell({
-  seat: { style, marks, words, leader },
-  dotsMax,
-}: {
-  readonly seat: CellModel;
-  readonly dotsMax: number;
-}) {
+function Cell({ seat: { marks, words }, dotsMax }: { readonly seat: CellModel; readonly dotsMax: number }) {
   if (words === "") return <td />;
   const isCounted = marks.length > dotsMax;
   const drawn = isCounted
@@ -231,14 +270,13 @@ function Cell({
     : marks;
   return (
     <td title={words}>
-      <span class={`seat ${style}`} role="img" aria-label={words}>
+      <span class="seat" role="img" aria-label={words}>
         {drawn.map((mark, at) => (
           <span key={at}>
             <i class={`dot ${mark}`} />
             {isCounted && marks.filter((one) => one === mark).length}
           </span>
         ))}
-        {leader !== undefined && <small>{leader} leads</small>}
       </span>
     </td>
   );

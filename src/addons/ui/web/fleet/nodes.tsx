@@ -1,22 +1,35 @@
 /** Meters for each node's CPU and memory: how much is used, and how much is reserved for replicas. */
+import { useState } from "preact/hooks";
 import { formatByteSize } from "../../../../format/bytes.ts";
-import type { NodeRow, Share } from "../../state/view-model.ts";
+import type { FleetViewModel, NodeRow, Share } from "../../state/view-model.ts";
+import { More, NodeLink } from "../widgets.tsx";
+
+const nodesFew = 48;
 
 /** The node list, shown below the matrix if the matrix's column headers are too narrow for meters. */
-export function Machines({ machines }: { readonly machines: readonly NodeRow[] }) {
+export function Machines({ machines, nodeCount }: Pick<FleetViewModel, "machines" | "nodeCount">) {
+  const [isAll, setAll] = useState(false);
   return (
     <section class="machines">
       <h2>Nodes</h2>
       <ul>
-        {machines.map((machine) => (
-          <li key={machine.id} class={machine.isUnresponsive ? "bad" : undefined}>
-            <b title={nodeTitle(machine)}>
-              {machine.name} <small>{machine.zone}</small>
-            </b>
-            <Meters machine={machine} />
-          </li>
-        ))}
+        {machines
+          .filter(({ isUnresponsive }, at) => isAll || isUnresponsive || at < nodesFew)
+          .map((machine) => (
+            <li key={machine.id} class={machine.isUnresponsive ? "bad" : undefined}>
+              <b title={nodeTitle(machine)}>
+                <NodeLink name={machine.name} /> <small>{machine.zone}</small>
+              </b>
+              <Meters machine={machine} />
+            </li>
+          ))}
       </ul>
+      <More count={machines.length} few={nodesFew} isAll={isAll} onChange={setAll} />
+      {nodeCount > machines.length && (
+        <p class="remark">
+          The connected node has a partial view: it lists {machines.length} of about {nodeCount} nodes.
+        </p>
+      )}
     </section>
   );
 }
@@ -55,21 +68,31 @@ const percent = (share: number): number => Math.round(share * 100);
 
 function Meter({
   name,
-  share: { used, promised },
+  share,
   total,
 }: {
   readonly name: string;
   readonly share: Share;
   readonly total: string;
 }) {
-  const text = `${name}: ${used === undefined ? "" : `${percent(used)} % used, `}${percent(promised)} % of ${total} promised`;
+  const text = `${name}: ${formatShare(share, total)}`;
   return (
     <span class="meter" role="img" aria-label={text} title={text}>
       <span>{name}</span>
-      <i class="bar">
-        <i style={{ width: `${percent(promised)}%` }} />
-        {used !== undefined && <i style={{ width: `${percent(used)}%` }} />}
-      </i>
+      <Bar share={share} />
     </span>
+  );
+}
+
+export function formatShare({ used, promised }: Share, total: string): string {
+  return `${used === undefined ? "" : `${percent(used)} % used, `}${percent(promised)} % of ${total} reserved`;
+}
+
+export function Bar({ share: { used, promised } }: { readonly share: Share }) {
+  return (
+    <i class="bar">
+      <i style={{ width: `${percent(promised)}%` }} />
+      {used !== undefined && <i style={{ width: `${percent(used)}%` }} />}
+    </i>
   );
 }

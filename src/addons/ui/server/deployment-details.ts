@@ -1,0 +1,137 @@
+/**
+ * Reads the facts for a deployment's page that the watch does not include. The spec may contain passwords, so
+ * the page gets only names and paths from it.
+ */
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { managerOf, revertNote } from "../../../client/queries/gitops.ts";
+import { findTemplate, readCommits } from "../../../client/queries/version-commits.ts";
+import type { HistoryEvent } from "../../../model/cohort/event.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { allVolumeMountsOf, versionContents, type VolumeMount } from "../../../model/deployment/template.ts";
+import { ignoreNotFound, ProblemError } from "../../../model/problems/problem.ts";
+import { copyOf } from "../../../model/storage/config.ts";
+import type { DeploymentView } from "../../../model/views.ts";
+import type { DeploymentDetails, Named } from "../page-messages.ts";
+import { applicationOf } from "./application-poller.ts";
+
+export async function readDetails(
+  client: MusterClient,
+  key: Named,
+  signal: AbortSignal,
+): Promise<DeploymentDetails> {
+  const view = await client.inspect(key);
+  const { spec, rollout, templateHash } = view;
+  const [events, { commits, commitsNote }] = await Promise.all([
+    Array.fromAsync(client.events(key, { follow: false, sinceIndex: 0, signal })).catch(() => []),
+    commitsOf(client, view),
+  ]);
+  const versions = rollout === undefined ? [] : [...rollout.former, { ...rollout, templateHash }];
+  return {
+    aliases: [...(spec.aliases ?? []), ...(spec.aliasMaps ?? []).map(({ name }) => name)],
+    volumes: [...Map.groupBy(allVolumeMountsOf(spec.template), ({ volume }) => volume)].map(
+      ([name, mounts]) => ({
+        name,
+        targets: [...new Set(mounts.map(({ target }) => target))],
+        kind: [...new Set(mounts.map((mount) => volumeKind(mount, spec.template)))].join(", "),
+      }),
+    ),
+    secrets: secretsOf(spec.template),
+    contents: versionContents(spec.template),
+    versions: versions.map((one) => ({
+      version: one.version,
+      author: authorOf(events, one.declaredMs),
+      commit: findTemplate(commits, key.name, one.templateHash),
+    })),
+    commitsNote,
+  };
+}
+
+/** Returns a warning about a manual change to a deployment that GitOps or Helm manages. */
+export async function managementNotes(client: MusterClient, key: Named): Promise<readonly string[]> {
+  const view = await client.inspect(key);
+  const manager = await findManager(client, view);
+  if (manager !== undefined) return [await revertNote(client, manager)];
+  const application = applicationOf(view, []);
+  return application?.kind === "helm"
+    ? [`the Helm release ${application.name} does not record this change, and its next upgrade may revert it`]
+    : [];
+}
+
+async function findManager(client: MusterClient, view: DeploymentView): Promise<DeploymentView | undefined> {
+  const { namespace, application: name } = view.spec;
+  if (name === undefined) return undefined;
+  const owner = await client.inspect({ namespace, name }).catch(ignoreNotFound);
+  return owner && managerOf(view, [owner]);
+}
+
+async function commitsOf(client: MusterClient, view: DeploymentView) {
+  try {
+    const manager = await findManager(client, view);
+    return { commits: manager === undefined ? [] : await readCommits(client, manager, true) };
+  } catch (error) {
+    if (!(error instanceof ProblemError)) throw error;
+    const { code, message } = error.problem;
+    const commitsNote =
+      code === "forbidden"
+        ? "only editors and operators see the Git commits"
+        : `cannot read the Git commits: ${message}`;
+    return { commits: [], commitsNote };
+  }
+}
+
+/** Returns undefined if the history no longer has the event that created the version. */
+function authorOf(events: readonly HistoryEvent[], declaredMs: number): string | undefined {
+  const own = events.filter(
+    ({ atMs, kind }) => atMs === declaredMs && ["declared", "held", "failed"].includes(kind),
+  );
+  // The leader starts a held update, which a user has requested earlier.
+  const candidates = own.some(({ kind }) => kind === "held")
+    ? [...events.filter(({ atMs, kind }) => atMs < declaredMs && kind === "held"), ...own]
+    : own;
+  const request = candidates.findLast(({ actor }) => actor === "user");
+  if (request === undefined) return own.length > 0 ? "Muster" : undefined;
+  // A program's name ends with the number of its replica.
+  return request.by?.replace(/\/\d+$/, "") ?? "root";
+}
+
+function volumeKind(
+  { remote, csi, from, cache, shared, perReplica }: VolumeMount,
+  { copies }: ReplicaTemplate,
+): string {
+  if (remote !== undefined) return `on a file server (${remote.type})`;
+  if (csi !== undefined) return `CSI driver ${csi.driver}`;
+  if (from !== undefined) return `belongs to ${from}`;
+  if (cache === true) return "cache";
+  if (copies !== undefined) return "replicated";
+  if (shared === true) return "shared in the namespace";
+  return perReplica === true ? "local, one per replica" : "local";
+}
+
+function secretsOf({
+  initContainers,
+  containers,
+  document,
+  configs = [],
+  ownConfigs = [],
+}: ReplicaTemplate): DeploymentDetails["secrets"] {
+  const all = [...initContainers, ...containers];
+  const files = all.flatMap((container) => container.files);
+  const variables = all.flatMap(({ env }) => Object.entries(env));
+  const usesOf = (name: string): readonly string[] => [
+    ...variables.flatMap(([variable, value]) =>
+      typeof value !== "string" && value.from === name ? `$${variable}` : [],
+    ),
+    ...files.flatMap(({ from, path }) => (from === name ? path : [])),
+  ];
+  const named = [...configs, ...ownConfigs].filter(({ secret }) => secret === true);
+  const paths = new Set(files.flatMap(({ secret, path }) => (secret === true ? path : [])));
+  return [
+    ...named.map((one) => ({
+      // A key of a Kubernetes Secret is stored as `SECRET.KEY-DIGEST`.
+      name: document === undefined ? one.name : one.name.replace(/-[\da-f]{12}$/, ""),
+      version: copyOf(configs, one.name)?.version,
+      uses: [...new Set(usesOf(one.name))],
+    })),
+    ...[...paths].map((path) => ({ name: path.replace(/.*\//, ""), version: undefined, uses: [path] })),
+  ];
+}

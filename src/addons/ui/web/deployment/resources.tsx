@@ -1,0 +1,149 @@
+/** A deployment's host names and ports, its volumes with their copies, and the names of its secrets. */
+import { displayedCopies, formatCopyState, formatDependence } from "../../../../format/copies-status.ts";
+import { formatPublishedPorts } from "../../../../format/published-ports.ts";
+import { anyPort } from "../../../../model/deployment/spec.ts";
+import { activeCopies } from "../../../../model/problems/copies-diagnosis.ts";
+import { sanitize } from "../../../../model/sanitize.ts";
+import type { WatchedDeployment } from "../../../../model/watch/stream.ts";
+import type { DeploymentDetails } from "../../page-messages.ts";
+import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { HostLink } from "../fleet/hosts.tsx";
+import { sentence } from "../sentences.ts";
+import { Table } from "../table.tsx";
+import { Name, NodeLink } from "../widgets.tsx";
+
+interface Props {
+  readonly row: DeploymentRow;
+  readonly details: DeploymentDetails | undefined;
+}
+
+export function Addresses({ row: { is, key, names }, details }: Props) {
+  if (is === undefined || is.outline.networkMode === "none") return null;
+  if (is.job !== undefined && names.length + is.ports.length === 0) return null;
+  return (
+    <section>
+      <h2>Host names and ports</h2>
+      <ul class="facts">
+        {names.map((one) => (
+          <li key={one.name}>
+            <span>
+              <HostLink row={one} />
+            </span>{" "}
+            <small>
+              {one.takenBy === undefined && one.kind !== "closed" ? "through the ingress" : "not served"}
+            </small>
+          </li>
+        ))}
+        <li>
+          <Name text={`${key.name}.${key.namespace}`} /> <small>in the fleet</small>
+        </li>
+        {details?.aliases.map((alias) => (
+          <li key={alias}>
+            <Name text={alias} /> <small>in the namespace</small>
+          </li>
+        ))}
+        {is.ports.map((port, at) => {
+          const chosen = is.replicas
+            .flatMap(({ chosenPorts = [] }) => chosenPorts)
+            .filter(({ container, protocol }) => container === port.container && protocol === port.protocol);
+          const published = formatPublishedPorts(
+            chosen.length > 0 && port.published === anyPort ? chosen : [port],
+            [],
+          );
+          return (
+            <li key={at}>
+              <span>
+                Port {port.container}/{port.protocol}
+              </span>{" "}
+              <small>
+                {published.length === 0 ? "not published" : sanitize(`published as ${published.join(", ")}`)}
+              </small>
+            </li>
+          );
+        })}
+      </ul>
+    </section>
+  );
+}
+
+export function Volumes({ row: { is, dataText }, details, nowMs }: Props & { readonly nowMs: number }) {
+  const volumes =
+    details?.volumes ?? is?.outline.dataVolumes.map((name) => ({ name, targets: [], kind: "" })) ?? [];
+  if (volumes.length === 0) return null;
+  return (
+    <section>
+      <h2>Volumes</h2>
+      <ul class="facts">
+        {volumes.map(({ name, targets, kind }) => (
+          <li key={name}>
+            <Name text={name} />{" "}
+            <small>
+              <Name text={[...targets, kind].join(", ")} />
+            </small>
+          </li>
+        ))}
+      </ul>
+      {is?.copies === undefined ? (
+        dataText !== undefined && <p class="remark">{sentence(dataText)}</p>
+      ) : (
+        <Copies is={is} nowMs={nowMs} />
+      )}
+    </section>
+  );
+}
+
+function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly nowMs: number }) {
+  const { copies: slots = [] } = is;
+  const copies = slots.flatMap((slot) =>
+    displayedCopies(slot).map((copy) => ({ ...copy, replica: slot.replica })),
+  );
+  const remarks = slots.some(({ isStale }) => isStale)
+    ? ["only a leader knows which copies are current"]
+    : activeCopies(is).flatMap((slot) =>
+        [formatDependence(slot), slot.problem ?? []]
+          .flat()
+          .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : text)),
+      );
+  return (
+    <>
+      <Table heads={["Copy", "State"]} items={copies}>
+        {(copy) => (
+          <tr key={`${copy.replica} ${copy.node}`}>
+            <th scope="row">
+              Copy {slots.length > 1 && `of replica ${copy.replica} `}on <NodeLink name={copy.nodeName} />
+            </th>
+            <td class="end">
+              <small class={copy.state === "outdated" || !copy.isNodeUp ? "bad" : undefined}>
+                {sanitize(formatCopyState(copy, nowMs))}
+              </small>
+            </td>
+          </tr>
+        )}
+      </Table>
+      <p class="remark">{remarks.map(sentence).join(" ")}</p>
+    </>
+  );
+}
+
+export function Secrets({ secrets }: Pick<DeploymentDetails, "secrets">) {
+  if (secrets.length === 0) return null;
+  return (
+    <section>
+      <h2>Secrets</h2>
+      <Table heads={["Secret", "Used as"]} items={secrets}>
+        {({ name, version, uses }, at) => (
+          <tr key={at}>
+            <th scope="row">
+              <Name text={name} /> {version !== undefined && <small class="whole">version {version}</small>}
+            </th>
+            <td class="end">
+              <small>
+                <Name text={uses.join(", ")} />
+              </small>
+            </td>
+          </tr>
+        )}
+      </Table>
+    </section>
+  );
+}
