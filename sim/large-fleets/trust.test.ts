@@ -74,6 +74,30 @@ test.each(seeds(1, 6))(
   },
 );
 
+test("a member that missed a key change keeps the new keys from a node that it met afterwards", async () => {
+  await bootFleet({ nodes: 5 });
+  const [away, lost, rest] = [world.node(5), world.node(4), world.nodes.slice(0, 3)];
+  for (const node of [away, lost]) world.powerOff(node);
+  await world.run(10_000);
+  expect(codeOf(await forget(world.node(3), lost.name))).toBe("ok");
+  // The members accept the old datagram key for 10 s.
+  await world.run(10_000);
+
+  const newId = world.addNode();
+  for (const node of [away, newId]) {
+    for (const other of rest) world.net.cut(node.id, other.id);
+    await world.startAgent(node);
+  }
+  expect(await world.until(() => knows(away, newId), 30_000)).toBe(true);
+  await world.run(10_000);
+  const request = { by: newId.id, proposal: "0".repeat(64) };
+  expect((await settled(agentOf(newId).discovery.query(methods.agreeOnKeys, request))).responded).toBe(2);
+  world.net.healAll();
+  expect(await world.until(() => away.keys.changes.length === 1, 60_000)).toBe(true);
+  await world.run(40_000);
+  expect(newId.keys.changes).toEqual([]);
+});
+
 test.if(isLong)("machines that were cut off during a key change return when the network heals", async () => {
   await bootFleet();
   const [minority, majority] = [world.nodes.slice(0, 5), world.nodes.slice(6)];

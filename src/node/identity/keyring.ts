@@ -60,12 +60,16 @@ export class Keyring {
     this.#listeners.push(listener);
   }
 
+  createAuthority(): Promise<Authority> {
+    return this.#ports.createAuthority();
+  }
+
   /**
    * Returns the chain extended by a rotation that excludes the machine `forgotten`. Does not adopt the new
-   * chain.
+   * chain. Generates new keys unless `keys` has them.
    */
-  async without(forgotten: ForgottenNode, members: readonly NodeId[]): Promise<KeyChain> {
-    const authority = await this.#ports.createAuthority();
+  async without(forgotten: ForgottenNode, members: readonly NodeId[], keys?: Authority): Promise<KeyChain> {
+    const authority = keys ?? (await this.createAuthority());
     const { founding, changes } = this.#chain;
     return { founding, changes: [...changes, { ...authority, forgotten, members }] };
   }

@@ -47,6 +47,11 @@ export function keyProofOf({ issuingKeyPem }: Authority, id: string): string {
   return `${createHmac("sha256", issuingKeyPem).update(`key proof ${id}`).digest("hex").slice(0, 32)}.muster`;
 }
 
+/** Returns a digest that identifies proposed keys without revealing them. */
+export function proposalOf({ issuingKeyPem }: Authority): string {
+  return sha256Hex(`key proposal ${issuingKeyPem}`);
+}
+
 /** Returns the number of key rotations in a chain, given its identifier from `keyChainIdOf`. */
 export function rotationCountOf(mark: string | undefined): number {
   return mark === undefined ? 0 : Number.parseInt(mark, 10);

@@ -289,6 +289,8 @@ const agreeOnKeysRequestSchema = v.object({
   isOver: v.exactOptional(v.boolean()),
   /** The coordinating node, if the request travels in a query. */
   by: v.exactOptional(idSchema),
+  /** With `by`: the digest of the new keys. */
+  proposal: v.exactOptional(v.pipe(v.string(), v.length(64))),
 });
 const agreeOnKeysResponseSchema = v.object({ isAgreed: v.boolean() });
 

@@ -7,7 +7,7 @@
 import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
-import { isKnownTo, sharedChain, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import { isKnownTo, sharedChain, type Authority, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
@@ -57,9 +57,11 @@ export class ForgottenNodes {
     this.#ports = ports;
     const { peers, keyring, membership } = ports;
     this.#partial = ports.discovery.isPartial ? new PartialRotation(ports) : undefined;
-    peers.handle(methods.agreeOnKeys, (from, { mark, isOver, by = from }) => ({
-      isAgreed: isOver === true ? this.#release(by) : this.#agree(by, mark),
-    }));
+    peers.handle(methods.agreeOnKeys, (from, { mark, isOver, by = from, proposal }) => {
+      if (isOver === true) return { isAgreed: this.#release(by) };
+      if (mark === keyring.mark && proposal !== undefined) this.#partial?.prepare(proposal);
+      return { isAgreed: this.#agree(by, mark) };
+    });
     peers.handle(methods.keys, async (from, { chain }) => {
       if (chain !== undefined) await this.#adoptKeys(chain, from);
       // Send the keys only to nodes that the last rotation lists as members. The caller may have been
@@ -122,7 +124,8 @@ export class ForgottenNodes {
     if (!force && count.up * 2 <= count.staying) return refused(minorityProblem(count));
     const wanted = Math.floor((force ? count.up : count.staying) / 2) + 1;
     const queried = alive.map(({ id }) => id);
-    if (!(await this.#untilAgreed(queried, wanted))) return refused(concurrentRotationProblem);
+    const keys = partial && (await keyring.createAuthority());
+    if (!(await this.#untilAgreed(queried, wanted, keys))) return refused(concurrentRotationProblem);
     if (keyring.isForgotten(forgotten.id)) {
       // Another node has forgotten the machine in the meantime.
       await this.#requestAgreement(queried, true);
@@ -130,7 +133,7 @@ export class ForgottenNodes {
     }
     const members = membership.knownNodes().filter(({ id }) => id !== forgotten.id);
     const ids = new Set([peers.self, ...members.map(({ id }) => id)]);
-    const chain = sharedChain(await keyring.without(forgotten, partial ? [] : [...ids].toSorted()));
+    const chain = sharedChain(await keyring.without(forgotten, partial ? [] : [...ids].toSorted(), keys));
     const untold = await this.#distributeKeys(chain, alive);
     if (untold === undefined) return refused(keysNotAcceptedProblem);
     return ok(partial ? await partial.unconfirmed(count.up) : [...untold, ...away].toSorted());
@@ -140,13 +143,13 @@ export class ForgottenNodes {
    * Retries until `wanted` fleet members agree that this node rotates the keys. The agreement serializes
    * concurrent rotations, because a fleet must have a single newest key.
    */
-  async #untilAgreed(queried: readonly NodeId[], wanted: number): Promise<boolean> {
+  async #untilAgreed(queried: readonly NodeId[], wanted: number, keys?: Authority): Promise<boolean> {
     const { clock, peers } = this.#ports;
     const end = clock.now() + agreementTimeoutMs;
     // The pause depends on the node ID, so that two nodes do not collide repeatedly.
     const pauseMs = 100 + Number.parseInt(peers.self.slice(0, 2), 16) * 2;
     for (;;) {
-      if ((await this.#requestAgreement(queried, false)) >= wanted) return true;
+      if ((await this.#requestAgreement(queried, false, keys)) >= wanted) return true;
       await this.#requestAgreement(queried, true);
       if (clock.now() >= end || this.#isClosed) return false;
       await pause(clock, pauseMs);
@@ -157,8 +160,8 @@ export class ForgottenNodes {
    * Returns how many members agree that this node rotates the keys. With `isOver`, releases their agreement
    * instead.
    */
-  async #requestAgreement(queried: readonly NodeId[], isOver: boolean): Promise<number> {
-    if (this.#partial !== undefined) return this.#partial.requestAgreement(isOver);
+  async #requestAgreement(queried: readonly NodeId[], isOver: boolean, keys?: Authority): Promise<number> {
+    if (this.#partial !== undefined) return this.#partial.requestAgreement(isOver, keys);
     const { keyring, peers } = this.#ports;
     const { mark } = keyring;
     const request = { ...omitUndefined({ mark }), ...(isOver ? { isOver } : {}) };
@@ -226,7 +229,6 @@ export class ForgottenNodes {
 
   #agree(from: NodeId, mark: string | undefined): boolean {
     const { clock, keyring } = this.#ports;
-    if (mark === keyring.mark) this.#partial?.prepare();
     const isOther = this.#agreed !== undefined && this.#agreed.by !== from;
     if (mark !== keyring.mark || (isOther && clock.now() < (this.#agreed?.untilMs ?? 0))) return false;
     this.#agreed = {

@@ -3,11 +3,12 @@
  * keeps its own allowlist. The keys never travel in a query, because a query reaches unknown members.
  */
 import * as v from "valibot";
-import { type KeyChain } from "../../../model/fleet/key-chain.ts";
+import type { Authority, KeyChain } from "../../../model/fleet/key-chain.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { pause } from "../../../ports/clock.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
+import { proposalOf } from "../../../wire/membership/key-chain.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { countSchema } from "../../../wire/schemas/scalars.ts";
 import type { Keyring } from "../../identity/keyring.ts";
@@ -33,6 +34,13 @@ const peakHours = 24;
 const peakSchema = v.object({ size: countSchema, hour: countSchema });
 const confirmAttempts = 5;
 const confirmPauseMs = 1_000;
+const proposalsMax = 64;
+
+/** The nodes that this node knew when it was asked to agree to a key change. */
+interface Allowlist {
+  readonly near: readonly NodeId[];
+  readonly distant: readonly NodeId[];
+}
 
 export class PartialRotation {
   readonly #ports: PartialRotationPorts;
@@ -40,8 +48,11 @@ export class PartialRotation {
   readonly #closing = new AbortController();
   /** `size` includes the forgotten machines. */
   #peak = { size: 0, hour: 0 };
-  /** The nodes that this node knew when it was asked to agree to the key change at `index`. */
-  #known = { index: -1, near: new Array<NodeId>(), distant: new Array<NodeId>() };
+  /**
+   * Keyed by the digest of the proposed keys. A forgotten machine can still request an agreement from a node
+   * that missed the change, but cannot name the keys of that change.
+   */
+  readonly #allowlists = new Map<string, Allowlist>();
 
   constructor(ports: PartialRotationPorts) {
     this.#ports = ports;
@@ -66,7 +77,8 @@ export class PartialRotation {
 
   /** The members outside the view to which this node passes new keys. */
   get distant(): readonly NodeId[] {
-    return this.#known.distant;
+    const newest = this.#ports.keyring.chain.changes.at(-1);
+    return newest === undefined ? [] : this.#allowlistOf(newest).distant;
   }
 
   /** Counts the machines that are up, and all that remain after one is forgotten. */
@@ -82,20 +94,21 @@ export class PartialRotation {
   }
 
   /** Returns the number of members that agree. */
-  async requestAgreement(isOver: boolean): Promise<number> {
+  async requestAgreement(isOver: boolean, keys?: Authority): Promise<number> {
     const { discovery, keyring, peers, clock } = this.#ports;
     const lateAt = clock.now() + partialAgreementTtlMs / 2;
-    const request = { ...omitUndefined({ mark: keyring.mark }), isOver, by: peers.self };
+    const proposal = keys && proposalOf(keys);
+    const request = { ...omitUndefined({ mark: keyring.mark, proposal }), isOver, by: peers.self };
     const { responded, rows, isTruncated } = await discovery.query(methods.agreeOnKeys, request);
     return isTruncated || clock.now() > lateAt ? 0 : responded - rows.length;
   }
 
-  /** Records the allowlist for the next key change. */
-  prepare(): void {
-    const { membership, discovery, keyring, peers } = this.#ports;
-    const index = keyring.chain.changes.length;
+  /** Records the allowlist for a proposed key change. */
+  prepare(proposal: string): void {
+    const { membership, discovery, peers } = this.#ports;
     const distant: NodeId[] = [];
-    this.#known = { index, near: membership.knownNodes().map(({ id }) => id), distant };
+    this.#allowlists.set(proposal, { near: membership.knownNodes().map(({ id }) => id), distant });
+    for (const old of [...this.#allowlists.keys()].slice(0, -proposalsMax)) this.#allowlists.delete(old);
     for (let at = 0; at < fanout; at += 1)
       void discovery.nearest(sha256Hex(`${peers.self} ${at}`).slice(0, 32), fanout).then((members) => {
         const found = members?.find(({ status }) => status === "alive");
@@ -105,10 +118,16 @@ export class PartialRotation {
 
   /** Returns the chain with this node's allowlists. A node that missed the agreement allows no old certificate. */
   withOwnAllowlists({ founding, changes }: KeyChain): KeyChain {
-    const { index, near, distant } = this.#known;
     const held = this.#ports.keyring.chain.changes;
-    const known = (at: number) => held[at]?.known ?? (at === index ? [...near, ...distant] : []);
-    return { founding, changes: changes.map((change, at) => ({ ...change, known: known(at) })) };
+    const listed = changes.map((change, at) => {
+      const { near, distant } = this.#allowlistOf(change);
+      return { ...change, known: held[at]?.known ?? [...near, ...distant] };
+    });
+    return { founding, changes: listed };
+  }
+
+  #allowlistOf(keys: Authority): Allowlist {
+    return this.#allowlists.get(proposalOf(keys)) ?? { near: [], distant: [] };
   }
 
   /** Waits for the keys to spread, and returns descriptions of the machines that have not confirmed them. */
