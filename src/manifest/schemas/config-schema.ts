@@ -62,7 +62,7 @@ export const ownConfigsForm: Form<readonly OwnConfig[] | undefined> = {
     configs.length === 0 ? undefined : configs.map(canonicalConfig).toSorted((a, b) => order(a.name, b.name)),
 };
 
-/** The wire codec can drop a text's leading byte order mark. A secret keeps its mark, because it is sealed. */
+/** Release 0.2.0 can drop a text's leading byte order mark. A secret keeps its mark, because it is sealed. */
 function needsBase64ForMark(config: OwnConfig): boolean {
   return config.secret !== true && Buffer.from("\ufeff").equals(bytesOfContent(config).subarray(0, 3));
 }

@@ -92,6 +92,9 @@ export const loadedImagesSince = 4;
 /** The protocol version that added the gossip field `runtimeBits`. */
 export const runtimeBitsSince = 4;
 
+/** The protocol version since which a long string keeps its leading byte order mark. */
+export const byteOrderMarksSince = 4;
+
 /** The protocol version that added outbound-only nodes, their relays, and WebSocket addresses. */
 export const relaysSince = 4;
 

@@ -39,6 +39,20 @@ describe("codec", () => {
     );
   });
 
+  test.each([0, 58, 59, 61, 62, 70_000])("keeps byte order marks before %d characters", (length) => {
+    for (const marks of ["\ufeff", "\ufeff\ufeff"]) {
+      const text = marks + "x".repeat(length);
+      const plain = { [text]: [text, null], bytes: new TextEncoder().encode(text) };
+      const encoded = encode([plain, new Set([text]), new Map([["a", text]])]);
+      expect(decode(encoded)).toEqual([plain, [text], { a: text }]);
+    }
+  });
+
+  test("decodes a stored long string without its first byte order mark, as release 0.2.0 does", () => {
+    const text = "x".repeat(62);
+    expect(decode(Buffer.concat([Buffer.of(0xd9, 65), Buffer.from(`\ufeff${text}`)]))).toBe(text);
+  });
+
   test("decodes bytes as a Uint8Array that does not alias the message", () => {
     const message = encode({ bytes: new Uint8Array([1, 2, 3]) });
     const { bytes } = v.parse(v.object({ bytes: v.instance(Uint8Array) }), decode(Buffer.from(message)));

@@ -15,6 +15,11 @@ import { WireError } from "./wire-error.ts";
 /** Maximum message size, equal to the transport's maximum frame size. */
 export const messageBytesMax = 16 * 1024 * 1024;
 
+const mark = "\ufeff";
+const markBytes = Buffer.from(mark);
+/** msgpackr reads longer strings with a TextDecoder, which drops one leading byte order mark. */
+const shortStringBytesMax = 64;
+
 const packr = new Packr({
   useRecords: false,
   mapsAsObjects: true,
@@ -28,6 +33,25 @@ const packr = new Packr({
  * non-string keys), and `too-large` above the size limit.
  */
 export function encode(value: unknown): Uint8Array {
+  const bytes = pack(value);
+  const mayHaveMark = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).includes(markBytes);
+  return mayHaveMark ? pack(withDoubledMarks(value)) : bytes;
+}
+
+/**
+ * Doubles each byte order mark that the decoder will drop. The decoder must not change, because every release
+ * has to read the same value from a log entry.
+ */
+function withDoubledMarks(value: unknown): unknown {
+  if (typeof value === "string")
+    return value.startsWith(mark) && Buffer.byteLength(value) > shortStringBytesMax ? mark + value : value;
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+  if (Array.isArray(value) || value instanceof Set) return Array.from(value, withDoubledMarks);
+  const entries: readonly [unknown, unknown][] = value instanceof Map ? [...value] : Object.entries(value);
+  return new Map(entries.map(([key, member]) => [withDoubledMarks(key), withDoubledMarks(member)]));
+}
+
+function pack(value: unknown): Uint8Array {
   let packed: Uint8Array;
   try {
     packed = packr.pack(value);

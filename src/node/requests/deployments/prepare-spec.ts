@@ -13,6 +13,9 @@ import { shareData, type SharedDataPorts } from "../volumes/shared-data.ts";
 import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
+import { byteOrderMarksSince } from "../../../model/fleet/protocol.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -23,7 +26,7 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
-  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
+  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal; readonly discovery: Pick<Discovery, "behind"> },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
   options: DeclareOptions,
@@ -49,5 +52,20 @@ export async function prepareSpec(
     current === "absent"
       ? firstPins(spec, await withLoadedPins(ports, spec.template, options))
       : await nextPins(ports, spec, held, options);
-  return ok({ spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) });
+  const prepared = { spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) };
+  const restoresMark =
+    held !== undefined && hasLostMark(held, prepared) && ports.discovery.behind(byteOrderMarksSince).length === 0;
+  return ok(restoresMark ? { ...prepared, runsAgain: true } : prepared);
+}
+
+/**
+ * Returns whether release 0.2.0 stored the declared template under its hash, but without the byte order mark of a
+ * file or variable. The cohort compares only hashes, so it would ignore the declaration.
+ */
+function hasLostMark(held: CurrentDeployment, { spec, templateHash }: PreparedSpec): boolean {
+  return (
+    templateHash === baseHash(held.templateHash) &&
+    JSON.stringify(spec.template).includes('"\ufeff') &&
+    templateHash !== templateHashOf(held.spec.template)
+  );
 }
