@@ -1,24 +1,27 @@
-import { afterAll, expect, test } from "bun:test";
-import { createMemoryNode } from "../../test/memory-node.ts";
-import { waitFor } from "../../test/wait-for.ts";
-import { runAgainst } from "../cli/testing/cli-harness.ts";
-import { MusterClient } from "../client/muster-client.ts";
-import { showsKilledVm, sleepsWithoutProcess } from "./deployment-observer.ts";
+import { expect, test } from "bun:test";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { DeploymentObserver } from "./deployment-observer.ts";
+import type { Lab } from "./lab.ts";
 
-const node = await createMemoryNode();
-afterAll(() => node.close());
-
-test.each([
-  { name: "vm", waitsForReport: true, hasNoProcess: true },
-  { name: "docker", waitsForReport: false, hasNoProcess: true },
-  { name: "containerd", waitsForReport: false, hasNoProcess: false },
-])("what a process proves on $name", async ({ name, waitsForReport, hasNoProcess }) => {
-  const flags = ["--name", name, "--runtime", name, "--scale-min", "0", "-p", "80"];
-  expect(await runAgainst(node.socketPath, ["run", ...flags, "web"], "")).toMatchObject({ code: 0 });
-  const inspect = () => new MusterClient(node.socketPath).inspect({ namespace: "default", name });
-  const killed = await waitFor("a replica exists", async () => (await inspect()).replicas[0]);
-  const view = await inspect();
-  expect(sleepsWithoutProcess(view)).toBe(hasNoProcess);
-  expect(showsKilledVm(view, killed)).toBe(waitsForReport);
-  expect(showsKilledVm({ ...view, replicas: [{ ...killed, restarts: 1 }] }, killed)).toBe(false);
-});
+test.each(["containers", "processes", "runtimes/vm"])(
+  "a container in %s does not count for a deployment of the same name in another namespace",
+  async (root) => {
+    const disk = mkdtempSync(join(tmpdir(), "muster-observer-"));
+    using _disk = { [Symbol.dispose]: () => rmSync(disk, { recursive: true }) };
+    const ids = { shop: `web-0-${"a".repeat(16)}-0-1`, blog: `web-0-${"b".repeat(16)}-0-1` };
+    for (const [namespace, id] of Object.entries(ids)) {
+      const meta = { labels: { "muster.deployment": `${namespace}/web` } };
+      await Bun.write(join(disk, root, "containers", id, "meta.json"), JSON.stringify(meta));
+    }
+    const lab = {
+      machines: [{ name: "n1" }],
+      isOn: () => true,
+      socketOf: () => join(disk, "muster.sock"),
+      containersOf: () => new Map(Object.values(ids).map((id) => [id, [process.pid]])),
+    } as unknown as Lab;
+    const live = new DeploymentObserver(lab, { namespace: "shop", name: "web" }).live();
+    expect(live.map(({ container }) => container)).toEqual([ids.shop]);
+  },
+);

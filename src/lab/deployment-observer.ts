@@ -1,14 +1,19 @@
 /** Observes one deployment in a lab, through both the responses of live nodes and the running processes. */
+import { readFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import type { DeploymentKey } from "../api/deployments.ts";
 import { MusterClient } from "../client/muster-client.ts";
 import { LabError } from "./errors.ts";
 import type { Lab } from "./lab.ts";
 import { isAlive } from "./processes.ts";
 import { ProblemError } from "../model/problems/problem.ts";
+import { nodeRuntimes } from "../model/runtimes/runtime-table.ts";
 import type { CohortView, DeploymentView, NodeView, ReplicaView } from "../model/views.ts";
 
 /** A node that does not respond within this time is skipped. */
 const requestTimeoutMs = 1_000;
+/** The runtimes' directories in an agent's data directory. */
+const runtimeRoots = ["containers", "processes", ...nodeRuntimes.map((name) => `runtimes/${name}`)];
 
 export interface LiveContainer {
   readonly machine: string;
@@ -41,10 +46,7 @@ export class DeploymentObserver {
     this.#key = key;
   }
 
-  /**
-   * Returns the running containers, on powered machines, of all deployments with the observed name, in any
-   * namespace.
-   */
+  /** Returns the deployment's running containers on powered machines. */
   live(): readonly LiveContainer[] {
     // A container name consists of the deployment name, replica, promise hash, container index and attempt.
     const pattern = new RegExp(`^${this.#key.name}-(\\d+)-[0-9a-f]{16}-\\d+-\\d+$`);
@@ -54,11 +56,25 @@ export class DeploymentObserver {
       [...this.#lab.containersOf(machine)].flatMap(([container, all]) => {
         const replica = pattern.exec(container)?.[1];
         const pids = all.filter(isAlive);
-        return replica === undefined || pids.length === 0
+        return replica === undefined || pids.length === 0 || !this.#owns(machine, container)
           ? []
           : [{ machine, container, replica: Number(replica), pids }];
       }),
     );
+  }
+
+  /** Checks the container's label on the machine's disk, because a container's name lacks the namespace. */
+  #owns(machine: string, container: string): boolean {
+    const dataDirectory = dirname(this.#lab.socketOf(machine));
+    const label = `"muster.deployment":"${this.#key.namespace}/${this.#key.name}"`;
+    for (const root of runtimeRoots)
+      try {
+        return readFileSync(join(dataDirectory, root, "containers", container, "meta.json"), "utf8").includes(label);
+      } catch {
+        // Another runtime has the container.
+      }
+    // A process without a bundle has leaked, and must count as surplus.
+    return true;
   }
 
   processesOf({ replica, nodeName }: ReplicaView): readonly number[] {
@@ -88,7 +104,7 @@ export class DeploymentObserver {
   surplus(view: DeploymentView): string | undefined {
     const live = this.live().length;
     return live > view.desired
-      ? `${live} containers named ${view.name} are running, counting all namespaces, but ${view.desired} are desired`
+      ? `${live} containers of ${view.name} are running, but ${view.desired} are desired`
       : undefined;
   }
 
