@@ -277,6 +277,7 @@ const container: fc.Arbitrary<ContainerTemplate> = fc
         preStop: action.filter((one) => one.kind === "exec" || one.kind === "http"),
         stopSignal: fc.constantFrom(...signalNames, "SIGRTMIN+3"),
         sidecar: fc.constant(true as const),
+        stdinOnce: fc.constant(true as const),
         stdin: fc.constant(true as const),
         terminal: fc.constant(true as const),
       },

@@ -238,9 +238,9 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
         expect(Buffer.compare(await Bun.file(sent + copy).bytes(), bytes), errors).toBe(0);
     });
 
-    test.skipIf(!isLong)("run -i passes its input, and returns the exit code", async () => {
+    test.skipIf(!isLong)("run -i passes its input to the end, and returns the exit code", async () => {
       const words = `kubectl run once -i --rm --restart=Never --image ${lab.fleet.image} --command -- sh -c`;
-      const { code, out, errors } = await editor.run([...words.split(" "), "head -n 1; exit 4"], "typed\n");
+      const { code, out, errors } = await editor.run([...words.split(" "), "cat; exit 4"], "typed\n");
       expect([code, out], errors).toEqual([4, expect.stringContaining("typed\n")]);
     });
 

@@ -55,13 +55,6 @@ describe.skipIf(missing.length > 0)("kubectl", () => {
     expect((await api.run("kubectl exec web-0 -- absent")).errors).toContain("absent");
   });
 
-  test.skipIf(!isLong)("run -i explains why a program keeps running after the end of its input", async () => {
-    const run = api.start(["sh", "-c", "exec kubectl run -i reader --image web 2>&1"], "x\n");
-    await run.printed(/muster: the input has ended/);
-    await run.stop();
-    await api.kubectl("delete pod reader");
-  });
-
   test("auth names the caller, and answers a review in protobuf", async () => {
     expect(await api.kubectl("auth whoami")).toMatch(/root\n.*muster:operator/);
     expect(await api.kubectl("auth can-i delete pods")).toBe("yes\n");

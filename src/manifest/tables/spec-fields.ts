@@ -81,7 +81,7 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
  */
 const writtenOrder =
   `image pull entrypoint command env workingDir user resources ulimits privileged allSystemCalls groups
-  devices ports probes preStop sidecar stopSignal capabilities readOnlyRoot allowNewPrivileges userNamespace init stdin tty`.split(
+  devices ports probes preStop sidecar stopSignal capabilities readOnlyRoot allowNewPrivileges userNamespace init stdin stdinOnce tty`.split(
     /\s+/,
   );
 

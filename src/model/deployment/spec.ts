@@ -200,6 +200,8 @@ export interface RuntimeSettings {
   readonly init?: true;
   /** Keeps standard input open for attached clients. By default, the container has no standard input. */
   readonly stdin?: true;
+  /** Closes standard input when the first attached client's input ends. Has no effect with `terminal`. */
+  readonly stdinOnce?: true;
   /** Allocates a terminal. All output is then `stdout`. */
   readonly terminal?: true;
   /** `SOFT:HARD` values, keyed by the names in `ulimitNumbers`. Each part is a number or `unlimited`. */
@@ -447,6 +449,7 @@ export const containerSince: Since<ContainerTemplate> = {
   expand: 4,
   stopSignal: 2,
   stdin: 2,
+  stdinOnce: 4,
   terminal: 2,
   init: 2,
   ulimits: 2,

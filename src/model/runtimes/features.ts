@@ -14,6 +14,7 @@ type Universal =
       | "preStop"
       | "sidecar"
       | "expand"
+      | "stdinOnce"
       | "logs"
     )
   | ("resources" | "cpuMillis" | "memoryBytes" | "reservedCpuMillis" | "reservedMemoryBytes")

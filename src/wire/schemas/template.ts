@@ -279,6 +279,7 @@ function containerOf(is: TemplateRules): Checked<ContainerTemplate> {
     userNamespace: is.flag,
     init: optional(is.mark),
     stdin: optional(is.mark),
+    stdinOnce: optional(is.mark),
     terminal: optional(is.mark),
     ulimits: optional(is.ulimits),
     privileged: optional(is.mark),

@@ -12,10 +12,6 @@ export const execProtocols = ["v5.channel.k8s.io", "v4.channel.k8s.io"];
 
 const channels = { stdin: 0, stdout: 1, stderr: 2, status: 3, resize: 4, close: 255 } as const;
 const firstSizeMs = 500;
-const openInputNoteMs = 3_000;
-const openInputNote = `muster: the input has ended, but the container's standard input stays open, so a program that reads to the end never exits
-next: if the program waits for more input, press Ctrl-C, delete the Pod, and use kubectl exec -i or muster run --rm -i
-`;
 const dimension = v.pipe(v.number(), v.integer(), v.minValue(1), v.maxValue(65_535));
 const sizeSchema = v.pipe(v.string(), v.parseJson(), v.object({ Width: dimension, Height: dimension }));
 
@@ -24,8 +20,6 @@ export interface ExecOptions {
   readonly stdout: boolean;
   readonly stderr: boolean;
   readonly tty: boolean;
-  /** Whether the program's standard input stays open after the client's input has ended. */
-  readonly keepsInputOpen: boolean;
   open(terminal: TerminalSize | undefined): Promise<ExecSession>;
 }
 
@@ -48,16 +42,8 @@ export async function runExec(socket: MessageSocket, options: ExecOptions): Prom
       if (size !== undefined) session.resize(size.columns, size.rows);
       if (!options.stdin) continue;
       if (channel === channels.stdin) await session.write(data);
-      if (channel === channels.close && data[0] === channels.stdin) await endInput(session);
+      if (channel === channels.close && data[0] === channels.stdin) await session.closeInput();
     }
-  }
-
-  async function endInput(session: ExecSession): Promise<void> {
-    await session.closeInput();
-    if (!options.keepsInputOpen || !options.stderr) return;
-    // The session continues, because the program may still be at work.
-    const exitCode = await Promise.race([session.exitCode, sleep(openInputNoteMs)]);
-    if (exitCode === undefined) await send(channels.stderr, Buffer.from(openInputNote));
   }
 
   async function copyOutput(): Promise<number> {

@@ -41,7 +41,6 @@ export async function servePodStream(
     stdout: flagIn(query, "stdout"),
     stderr: flagIn(query, "stderr"),
     tty: flagIn(query, "tty"),
-    keepsInputOpen: subresource === "attach" && !flagIn(query, "tty"),
     async open(terminal) {
       if (subresource === "attach") return client.attach(deployment, choice, terminal);
       const args = query.getAll("command");

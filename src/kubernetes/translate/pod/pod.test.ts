@@ -9,6 +9,7 @@ const pods = (affinity: string, app: string): string =>
 const sidecar = "{name: proxy, image: proxy, restartPolicy: Always}";
 
 test.each<[Parts, object]>([
+  [{ container: "stdin: true, stdinOnce: true" }, { stdin: true, stdinOnce: true }],
   [
     { container: "image: app, command: [a], args: [b, '']" },
     { pull: "always", entrypoint: ["a"], command: ["b", ""], allowNewPrivileges: true },

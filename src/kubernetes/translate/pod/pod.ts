@@ -64,6 +64,7 @@ export function podFields(
       ...containerFields(container),
       ports: container.get("ports").with(ports[at]),
       stdin: container.get("stdin"),
+      stdinOnce: container.get("stdinOnce"),
       tty: container.get("tty"),
       sidecar: container.get("restartPolicy").with(at >= main.items().length),
     }),

@@ -34,7 +34,7 @@ const security: Rules = {
 const deviceClaims = refused("remove the field, or use devices in a Muster manifest");
 
 const container: Rules = {
-  ...supported("name image imagePullPolicy command args workingDir stdin tty restartPolicy"),
+  ...supported("name image imagePullPolicy command args workingDir stdin stdinOnce tty restartPolicy"),
   ...each("startupProbe readinessProbe livenessProbe", probe),
   env: {
     ...supported("name value"),
@@ -73,10 +73,6 @@ const container: Rules = {
   volumeDevices: refused("mount the volume as a file system"),
   resizePolicy: ignored("a change of resources replaces the replicas"),
   restartPolicyRules: refused("use the pod's restartPolicy"),
-  stdinOnce: ignored(
-    "standard input never ends, so a program such as cat keeps waiting; pipe data with kubectl exec -i or muster run --rm -i",
-    false,
-  ),
   terminationMessagePath: ignored(
     "muster logs --previous shows a failed container's output",
     "/dev/termination-log",

@@ -48,6 +48,16 @@ export const lifecycleFields = {
     flags: [{ usage: "-i, --interactive", help: "keep standard input open for muster attach" }],
     compose: { key: "stdin_open", as: "flag" },
   },
+  stdinOnce: {
+    form: optionalTrueForm,
+    notOfInit: true,
+    type: "true or false",
+    meaning:
+      "With `stdin`, closes standard input when an attached client ends its input or disconnects. Has no effect with `tty`.",
+    example: "true",
+    flags: [],
+    compose: undefined,
+  },
   terminal: {
     name: "tty",
     form: optionalTrueForm,

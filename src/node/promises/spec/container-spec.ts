@@ -43,6 +43,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
   const hostname = hostnameOf(terms, isInMachine("network") ? start.machineName : undefined);
   const isWarm = terms.template.warm === true && containers.some(({ name }) => name === template.name);
   const isAlone = containers.length + initContainers.length === 1;
+  const closesInput = template.stdin === true && template.stdinOnce === true && template.terminal !== true;
   return {
     id,
     labels: containerLabels(terms, template.name, attempt),
@@ -77,7 +78,7 @@ export function containerSpecOf(terms: PromiseTerms, image: Image, start: Contai
     }),
     ...omitUndefined({ imageVolumes: image.config.volumes, runtime, vm }),
     ...(isWarm ? { snapshotScope: `${terms.deployment} ${terms.group} ${terms.templateHash}` } : {}),
-    ...(terms.template.oneOff === undefined ? {} : { hasOneCaller: true }),
+    ...(terms.template.oneOff !== undefined || closesInput ? { hasOneCaller: true } : {}),
     ...omitUndefined({ replaces: start.run.replaces }),
   };
 }

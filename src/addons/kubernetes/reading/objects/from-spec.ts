@@ -91,6 +91,7 @@ function containerOf({
   ports,
   resources,
   stdin,
+  stdinOnce,
   terminal,
 }: ContainerTemplate): object {
   const {
@@ -118,6 +119,7 @@ function containerOf({
       requests: quantitiesOf(reservedCpuMillis, reservedMemoryBytes, reservedDiskBytes),
     },
     stdin,
+    stdinOnce,
     tty: terminal,
   };
 }
