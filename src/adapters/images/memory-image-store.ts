@@ -23,6 +23,8 @@ export class MemoryRegistry {
   readonly healthChecks = new Map<string, HealthCheck>();
   /** Exposed ports by image reference. */
   readonly exposedPorts = new Map<string, readonly string[]>();
+  /** The only architecture of an image, by reference. Other images fit every node. */
+  readonly architectures = new Map<string, string>();
   isReachable = true;
 
   publish(reference: string, config: ImageConfig): void {
@@ -144,6 +146,8 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
         detail: "aborted",
       });
     const image = unpacked(reference, this.#registry.pull(wanted));
+    const only = this.#registry.architectures.get(reference) ?? this.#architecture;
+    if (only !== this.#architecture) await this.#serveForeign(image, `linux/${only}`, {});
     if (known?.digest === image.digest && known.origin === "registry") return imageOf(known, reference);
     const { sizeBytes } = image;
     options.onProgress?.({ bytes: sizeBytes, bytesTotal: sizeBytes, layersDone: 1, layersTotal: 1 });

@@ -208,6 +208,9 @@ function nextOf(
   // The other current copy is asked only after the primary has refused.
   const copies = refusedBy.has(own) ? (state.copies.get(replica)?.current ?? []) : [];
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
+  // A node refuses with `policy` if the image lacks its architecture. After two such refusals, the rest of that
+  // architecture is asked last.
+  const refusing = [...refusedBy].flatMap(([node, { reason }]) => (reason === "policy" ? (fleet.alive.get(node) ?? []) : []));
   return withinHolderLimit(step, [...fleet.alive.values()], (one) => one.id)
     .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
     .filter((one) => (isBound ? one.id === own || copies.includes(one.id) : one.isClosed !== true))
@@ -216,6 +219,7 @@ function nextOf(
       ...one,
       // A node without the runtime is still asked last, so that its refusal explains the wait.
       isLacking: Number(lacksRuntime(one, neededRuntime(state.spec.template))),
+      isUnlikely: Number(refusing.filter(({ architecture }) => architecture === one.architecture).length >= 2),
       preferred: specPreference(state.spec, one),
       inZone: heldIn.get(one.zone) ?? 0,
       beside: beside(one.id),
@@ -224,6 +228,7 @@ function nextOf(
     .toSorted(
       (a, b) =>
         a.isLacking - b.isLacking ||
+        a.isUnlikely - b.isUnlikely ||
         b.preferred - a.preferred ||
         (isPacked(place)
           ? compareReliability(a, b) || a.isOther - b.isOther || a.free.memoryBytes - b.free.memoryBytes
