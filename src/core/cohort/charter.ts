@@ -26,11 +26,13 @@ export function charterWithDeclaration(state: CohortState): Charter {
   const { relations } = state;
   const { first, line = [] } = relations ?? {};
   const declaration = state.status === "active" ? declarationOf(state) : undefined;
+  const programNames = charter.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
   return {
     ...charter,
     version: versionWithDeclaration(state),
     ...(relations === undefined ? {} : { ancestry: first === undefined ? { line } : { first, line } }),
     ...omitUndefined({ declaration }),
+    ...(programNames.length === 0 ? {} : { programNames }),
   };
 }
 

@@ -34,6 +34,8 @@ export interface Charter {
    * spec is too large.
    */
   readonly declaration?: CharterDeclaration;
+  /** Without `declaration`: the programs in the spec, so that a lost deployment can leave their indexes. */
+  readonly programNames?: readonly string[];
 }
 
 /** The origin of a recovered cohort. */

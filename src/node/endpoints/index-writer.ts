@@ -1,6 +1,6 @@
 /** The directory indexes through which nodes with a partial view find aliases and a program's routes. */
 import type { RecordRef } from "../../core/directory/record.ts";
-import { lineageOf } from "../../model/cohort/charter.ts";
+import { lineageOf, type Charter } from "../../model/cohort/charter.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Group } from "../cohorts/group.ts";
@@ -24,6 +24,15 @@ export async function fullIndexProblem(
     return { code: "conflict", message, next: "remove the routes of unused deployments" };
   }
   return undefined;
+}
+
+/** Removes a deployment whose cohort is lost from the indexes. */
+export async function removeFromIndexes(directory: Pick<Directory, "put">, charter: Charter): Promise<void> {
+  const { deployment: id, epoch, namespace, programNames = [] } = charter;
+  // The last log index is lost too, so the tombstone supersedes every version of the lineage.
+  const order = { epoch, lineage: lineageOf(charter), version: Number.MAX_SAFE_INTEGER };
+  const refs = [aliasIndexOf(namespace), ...programNames.map(programIndexOf)];
+  await Promise.all(refs.map((ref) => directory.put(ref, { name: id, id, ...order, isPresent: false })));
 }
 
 export class IndexWriter {

@@ -2,7 +2,7 @@
  * Schemas of the shared domain types, for data from peers and from disk. Like all input schemas, these limit
  * the size of values.
  */
-import { programsSchema } from "./programs.ts";
+import { programNamesSchema, programsSchema } from "./programs.ts";
 import * as v from "valibot";
 import { addressFamilies } from "../../model/network/endpoints.ts";
 import { pinOrigins } from "../../model/images/pin.ts";
@@ -260,6 +260,7 @@ export const charterSchema = v.object({
   namespace: nameSchema,
   name: nameSchema,
   documentName: v.exactOptional(textSchema),
+  programNames: v.exactOptional(programNamesSchema),
   group: groupIdSchema,
   epoch: countSchema,
   version: countSchema,

@@ -1,6 +1,6 @@
 /** Schemas of a deployment's `programs` field, which holds JSON settings for programs such as the ingress. */
 import * as v from "valibot";
-import type { Json, Programs } from "../../model/deployment/programs.ts";
+import { programsMax, type Json, type Programs } from "../../model/deployment/programs.ts";
 import { deploymentNameSchema } from "./scalars.ts";
 
 /** Returns whether `value` is JSON data with finite numbers and at most `depthMax` levels of nesting. */
@@ -19,3 +19,5 @@ export const jsonSchema = v.pipe(
 ) as v.GenericSchema<unknown, Json>;
 
 export const programsSchema: v.GenericSchema<unknown, Programs> = v.record(deploymentNameSchema, jsonSchema);
+
+export const programNamesSchema = v.pipe(v.array(deploymentNameSchema), v.maxLength(programsMax));

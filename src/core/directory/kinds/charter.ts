@@ -29,6 +29,7 @@ function text({
   declaration: _declaration,
   ancestry: _ancestry,
   documentName: _documentName,
+  programNames: _programNames,
   ...rest
 }: Charter): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));

@@ -5,13 +5,14 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { unknownReachProblem } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
+import { removeFromIndexes } from "../../endpoints/index-writer.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 
 interface LostDeploymentPorts extends LocatingPorts {
-  readonly directory: Pick<Directory, "publish">;
+  readonly directory: Pick<Directory, "publish" | "put">;
   readonly groups: Pick<Groups, "get">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly isSearching: () => boolean;
@@ -33,14 +34,15 @@ export async function isLost(ports: LostDeploymentPorts, charter: Charter): Prom
   );
 }
 
-/** Publishes the tombstone that the cohort's leader would have published. */
+/** Publishes the tombstones that the cohort's leader would have published. */
 export async function deleteLost(
-  { directory }: LostDeploymentPorts,
+  { directory, discovery }: LostDeploymentPorts,
   charter: Charter,
   { isConfined }: WriteOptions,
 ): Promise<Outcome<WriteResponse, Problem>> {
   if (isConfined === true) return refused(unknownReachProblem(deploymentName(charter)));
   const { deployment, epoch, version } = charter;
+  if (discovery.isPartial) await removeFromIndexes(directory, charter);
   await directory.publish({ ...charter, version: version + 1, deleted: true });
   return ok({ deployment, templateHash: "", desired: 0, changed: true, epoch, index: 0, notes: [] });
 }
