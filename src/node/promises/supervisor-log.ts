@@ -14,6 +14,9 @@ const stepFailures: Readonly<Record<StepName, string>> = {
   detach: "failed to remove a replica's network",
 };
 
+/** The errors of these steps may quote a hook's output, or a command with expanded variables. */
+const mayQuoteSecrets: ReadonlySet<StepName> = new Set(["pre-stop", "create", "start"]);
+
 const lifecycleMessages = {
   admitted: "replica admitted",
   adopted: "replica adopted after agent restart",
@@ -24,8 +27,8 @@ const lifecycleMessages = {
 export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
   switch (event.name) {
     case "step-failed": {
-      const { name: _, ...fields } = event;
-      logger.warn(stepFailures[event.step], fields);
+      const { name: _, message, ...fields } = event;
+      logger.warn(stepFailures[event.step], mayQuoteSecrets.has(event.step) ? fields : { ...fields, error: message });
       return;
     }
     case "container-ended": {
@@ -46,7 +49,7 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
     case "mount-failed":
       logger.warn(`failed to ${event.step} a replica's volumes`, {
         promise: event.promise,
-        message: event.message,
+        error: event.message,
       });
       return;
     case "run-failed":
@@ -64,7 +67,7 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
       logger.warn("failed to remove an orphaned container or endpoint", {
         what: event.target.what,
         id: event.target.id,
-        message: event.message,
+        error: event.message,
       });
       return;
     case "phase":

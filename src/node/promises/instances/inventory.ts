@@ -43,7 +43,7 @@ export class Inventory {
         logger.warn("failed to remove an orphaned container or endpoint", {
           what: "container",
           id,
-          message: String(error),
+          error: String(error),
         });
       });
     }

@@ -1,0 +1,23 @@
+import { expect, test } from "bun:test";
+import { LineLogger } from "../../adapters/system/line-logger.ts";
+import type { SupervisorEvent } from "../../core/supervisor/protocol.ts";
+import { logSupervisor } from "./supervisor-log.ts";
+
+function logged(event: SupervisorEvent): string {
+  let text = "";
+  const ports = { clock: { wallMs: () => 0 }, write: (line: string) => void (text += line) };
+  logSupervisor(new LineLogger(ports, { level: "info", format: "text", fields: {} }), event);
+  return text;
+}
+
+const failure = { promise: "p", code: "failed", message: "the cause" };
+
+test("the log has the cause of a failed pull or mount", () => {
+  expect(logged({ name: "step-failed", step: "ensure-image", ...failure })).toContain("the cause");
+  expect(logged({ name: "mount-failed", step: "mount", ...failure })).toContain("the cause");
+});
+
+test("the log omits a cause that may quote a hook's output or an expanded command", () => {
+  for (const step of ["pre-stop", "create", "start"] as const)
+    expect(logged({ name: "step-failed", step, ...failure })).not.toContain("the cause");
+});
