@@ -37,8 +37,9 @@ test("an update moves the replicas to the node that can run the new image", asyn
   await runsOnAmd64("updated");
 });
 
-test("the status gives the reason if no permitted node can run the image", async () => {
+test("the status gives the reason if no permitted node can run the image, and another image runs at once", async () => {
   await apply(world.node(2), { ...spec("stuck", "amd64-only"), place: { on: ["arch=arm64"] } }, 0);
   await world.run(2_000);
   expect((await inspect(world.node(2), "stuck")).unplaced.join()).toContain(reason);
+  await apply(world.node(2), { ...spec("stuck", "both"), place: { on: ["arch=arm64"] } });
 });

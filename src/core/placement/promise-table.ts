@@ -65,7 +65,7 @@ export interface PromiseTableSummary {
   /** The node has had repeated outages. */
   readonly isUnreliable?: boolean;
   /** Deployments whose replicas this node recently failed to run and handed back, with the reasons. */
-  readonly unable: ReadonlyMap<DeploymentId, string>;
+  readonly unable: ReadonlyMap<DeploymentId, RunFailure>;
   /** Maps each deployment that was preempted here to the deployment that preempted it. */
   readonly preemptedFor?: ReadonlyMap<DeploymentId, DeploymentName>;
   /** The node is cordoned. It makes no offers, but accepts awards that are already in flight. */
@@ -118,4 +118,10 @@ export function portsInUse(
       for (const port of line.ports)
         if (isFixed(port.published)) inUse.push({ ...placeOf(port), holder: line.holder });
   return inUse;
+}
+
+/** The reason why a node could not run a replica with these images. */
+export interface RunFailure {
+  readonly reason: string;
+  readonly images: readonly string[];
 }

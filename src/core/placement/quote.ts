@@ -78,7 +78,7 @@ export function quote(
 ): OfferResponse {
   const free = freeOf(table);
   const refusal =
-    closedRefusal(table) ?? unableRefusal(table, request.deployment) ?? refusalOf(table, free, request);
+    closedRefusal(table) ?? unableRefusal(table, request.deployment, request.images) ?? refusalOf(table, free, request);
   if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
   const held = heldOf(table, request);
   const preferred = preference(request.place, siteOf(table), request.runtime);
@@ -119,10 +119,11 @@ export function admit(table: PromiseTableSummary, terms: PromiseTerms, place?: P
         "stale-epoch",
         `the cohort of ${line.holder} is at epoch ${line.epoch}, not ${terms.epoch}`,
       );
+  const needs = needsOf(terms.template);
   return (
-    unableRefusal(table, terms.deployment) ??
+    unableRefusal(table, terms.deployment, needs.images) ??
     refusalOf(table, freeOf(table, terms.id), {
-      ...needsOf(terms.template),
+      ...needs,
       deployment: terms.deployment,
       name: deploymentName(terms),
       ...omitUndefined({ place }),
@@ -165,9 +166,10 @@ function closedRefusal({ node, isClosed }: PromiseTableSummary): Refusal | undef
   return isClosed === true ? closedRefusalOf(node) : undefined;
 }
 
-function unableRefusal({ node, unable }: PromiseTableSummary, deployment: DeploymentId): Refusal | undefined {
-  const detail = unable.get(deployment);
-  return detail === undefined ? undefined : { node, reason: "policy", detail };
+/** A failure does not count against other images, with which the user may have fixed it. */
+function unableRefusal({ node, unable }: PromiseTableSummary, deployment: DeploymentId, images: readonly string[]): Refusal | undefined {
+  const failure = unable.get(deployment);
+  return failure?.images.join() === images.join() ? { node, reason: "policy", detail: failure.reason } : undefined;
 }
 
 function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): number {

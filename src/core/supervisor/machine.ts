@@ -6,6 +6,7 @@
  * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
  * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
+import { needsOf } from "../../model/deployment/template.ts";
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/problems/limit-hits.ts";
@@ -311,10 +312,10 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
 
   #giveUp(instance: Instance, message: string, now: Instant): void {
     if (instance.entry.desired === "released") return;
-    const { id, deployment } = instance.entry.terms;
+    const { id, deployment, template } = instance.entry.terms;
     const reason = `this machine cannot run it: ${message}`;
     this.#returnPromise(id, reason, now);
-    this.#effects.event({ name: "gave-up", promise: id, deployment, reason });
+    this.#effects.event({ name: "gave-up", promise: id, deployment, reason, images: needsOf(template).images });
   }
 
   /**

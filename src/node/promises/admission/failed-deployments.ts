@@ -2,20 +2,21 @@
  * The deployments that this node recently failed to run. The node refuses their replicas for a while, so that
  * the leader tries other nodes.
  */
+import type { RunFailure } from "../../../core/placement/promise-table.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 
 const backoffMs = 60_000;
 
 export class FailedDeployments {
-  readonly #failures = new Map<DeploymentId, { readonly until: number; readonly reason: string }>();
+  readonly #failures = new Map<DeploymentId, RunFailure & { readonly until: number }>();
 
-  add(deployment: DeploymentId, reason: string, now: number): void {
-    this.#failures.set(deployment, { until: now + backoffMs, reason });
+  add(deployment: DeploymentId, { reason, images }: RunFailure, now: number): void {
+    this.#failures.set(deployment, { until: now + backoffMs, reason, images });
   }
 
   /** Returns the reason for each deployment whose backoff has not expired. */
-  reasons(now: number): ReadonlyMap<DeploymentId, string> {
+  reasons(now: number): ReadonlyMap<DeploymentId, RunFailure> {
     for (const [deployment, { until }] of this.#failures) if (until <= now) this.#failures.delete(deployment);
-    return new Map([...this.#failures].map(([deployment, { reason }]) => [deployment, reason]));
+    return new Map(this.#failures);
   }
 }
