@@ -4,7 +4,19 @@ import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { aliasIndexOf, programIndexOf } from "../../src/node/endpoints/index-writer.ts";
 import { Directory } from "../../src/node/fleet/directory/directory.ts";
-import { agentOf, apply, bootFleet, closeWorld, codeOf, keyOf, membersOf, nextRequest, settled, specOf, world } from "./harness.ts";
+import {
+  agentOf,
+  apply,
+  bootFleet,
+  closeWorld,
+  codeOf,
+  keyOf,
+  membersOf,
+  nextRequest,
+  settled,
+  specOf,
+  world,
+} from "./harness.ts";
 
 afterEach(closeWorld);
 
@@ -18,13 +30,18 @@ test("deleting a lost deployment removes it from the indexes of aliases and rout
   await apply(world.node(1), spec);
   expect(await world.until(() => membersOf("web").length === 3, 5_000)).toBe(true);
   const voters = membersOf("web");
-  const asked = defined(world.nodes.find((node) => !voters.includes(node)), "a node outside the cohort");
+  const asked = defined(
+    world.nodes.find((node) => !voters.includes(node)),
+    "a node outside the cohort",
+  );
   const directory = starts.mock.contexts[asked.index - 1] as Directory;
   const { fleet, deployments } = agentOf(asked);
   async function listed(): Promise<readonly string[]> {
     await world.run(1_000);
     const reads = [aliasIndexOf("default"), programIndexOf("muster/proxy")].map((ref) => directory.get(ref));
-    return (await settled(Promise.all(reads))).flatMap(({ entries }) => entries.flatMap(({ names = [] }) => names));
+    return (await settled(Promise.all(reads))).flatMap(({ entries }) =>
+      entries.flatMap(({ names = [] }) => names),
+    );
   }
   expect(await listed()).toEqual(["www", "default/web"]);
 

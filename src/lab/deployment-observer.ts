@@ -69,7 +69,9 @@ export class DeploymentObserver {
     const label = `"muster.deployment":"${this.#key.namespace}/${this.#key.name}"`;
     for (const root of runtimeRoots)
       try {
-        return readFileSync(join(dataDirectory, root, "containers", container, "meta.json"), "utf8").includes(label);
+        return readFileSync(join(dataDirectory, root, "containers", container, "meta.json"), "utf8").includes(
+          label,
+        );
       } catch {
         // Another runtime has the container.
       }

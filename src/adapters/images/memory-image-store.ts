@@ -147,7 +147,8 @@ export class MemoryImageStore implements ImageStore, ImageExchange {
       });
     const image = unpacked(reference, this.#registry.pull(wanted));
     const only = this.#registry.architectures.get(reference) ?? this.#architecture;
-    if (only !== this.#architecture) await this.#serveForeign(image, `linux/${only}`, {});
+    if (only !== this.#architecture)
+      await this.#serveForeign(image, `linux/${only}`, { signal: options.signal });
     if (known?.digest === image.digest && known.origin === "registry") return imageOf(known, reference);
     const { sizeBytes } = image;
     options.onProgress?.({ bytes: sizeBytes, bytesTotal: sizeBytes, layersDone: 1, layersTotal: 1 });

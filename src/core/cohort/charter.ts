@@ -26,7 +26,8 @@ export function charterWithDeclaration(state: CohortState): Charter {
   const { relations } = state;
   const { first, line = [] } = relations ?? {};
   const declaration = state.status === "active" ? declarationOf(state) : undefined;
-  const programNames = charter.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
+  const programNames =
+    charter.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
   return {
     ...charter,
     version: versionWithDeclaration(state),

@@ -233,7 +233,7 @@ describe("admit", () => {
     const lines = [lineOf({ deployment: "d", epoch: 2 })];
     expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 1 }))?.reason).toBe("stale-epoch");
     expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 2 }))).toBeUndefined();
-    const unable = new Map([[termsOf({}).deployment, "this machine cannot run it: no disk"]]);
+    const unable = new Map([[termsOf({}).deployment, { reason: "no disk", images: ["i"] }]]);
     expect(admit(promiseTableOf({ unable }), termsOf({}))?.detail).toContain("no disk");
     expect(admit(promiseTableOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
   });

@@ -78,7 +78,9 @@ export function quote(
 ): OfferResponse {
   const free = freeOf(table);
   const refusal =
-    closedRefusal(table) ?? unableRefusal(table, request.deployment, request.images) ?? refusalOf(table, free, request);
+    closedRefusal(table) ??
+    unableRefusal(table, request.deployment, request.images) ??
+    refusalOf(table, free, request);
   if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
   const held = heldOf(table, request);
   const preferred = preference(request.place, siteOf(table), request.runtime);
@@ -167,9 +169,15 @@ function closedRefusal({ node, isClosed }: PromiseTableSummary): Refusal | undef
 }
 
 /** A failure does not count against other images, with which the user may have fixed it. */
-function unableRefusal({ node, unable }: PromiseTableSummary, deployment: DeploymentId, images: readonly string[]): Refusal | undefined {
+function unableRefusal(
+  { node, unable }: PromiseTableSummary,
+  deployment: DeploymentId,
+  images: readonly string[],
+): Refusal | undefined {
   const failure = unable.get(deployment);
-  return failure?.images.join() === images.join() ? { node, reason: "policy", detail: failure.reason } : undefined;
+  return failure?.images.join() === images.join()
+    ? { node, reason: "policy", detail: failure.reason }
+    : undefined;
 }
 
 function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): number {

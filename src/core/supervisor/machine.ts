@@ -6,7 +6,6 @@
  * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
  * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
-import { needsOf } from "../../model/deployment/template.ts";
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/problems/limit-hits.ts";
@@ -315,7 +314,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const { id, deployment, template } = instance.entry.terms;
     const reason = `this machine cannot run it: ${message}`;
     this.#returnPromise(id, reason, now);
-    this.#effects.event({ name: "gave-up", promise: id, deployment, reason, images: needsOf(template).images });
+    this.#effects.event({ name: "gave-up", promise: id, deployment, template, reason });
   }
 
   /**

@@ -515,7 +515,7 @@ export type SupervisorEvent =
   | {
       readonly name: "gave-up";
       readonly promise: PromiseId;
-      readonly images: readonly string[];
+      readonly template: PromiseTerms["template"];
       readonly deployment: DeploymentId;
       readonly reason: string;
     }

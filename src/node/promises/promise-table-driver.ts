@@ -431,7 +431,8 @@ export class PromiseTableDriver {
     const { clock, logger } = this.#ports;
     if (event.name === "admitted" || event.name === "adopted") this.#limits.wake();
     if (event.name === "adopted") this.problems.adopt(event.promise);
-    if (event.name === "gave-up") this.#failed.add(event.deployment, event, clock.now());
+    if (event.name === "gave-up")
+      this.#failed.add(event.deployment, event.template, event.reason, clock.now());
     if (event.name === "forgotten") {
       this.#leases.forget(event.promise, event.endpointId);
       this.#sleepSteps.forget(event.endpointId);

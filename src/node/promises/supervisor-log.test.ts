@@ -1,12 +1,13 @@
 import { expect, test } from "bun:test";
-import { LineLogger } from "../../adapters/system/line-logger.ts";
 import type { SupervisorEvent } from "../../core/supervisor/protocol.ts";
+import type { LogFields, Logger } from "../../ports/logger.ts";
 import { logSupervisor } from "./supervisor-log.ts";
 
 function logged(event: SupervisorEvent): string {
   let text = "";
-  const ports = { clock: { wallMs: () => 0 }, write: (line: string) => void (text += line) };
-  logSupervisor(new LineLogger(ports, { level: "info", format: "text", fields: {} }), event);
+  // As in the real logger, the line's own message replaces a field of that name.
+  const warn = (message: string, fields: LogFields) => void (text += JSON.stringify({ ...fields, message }));
+  logSupervisor({ warn } as unknown as Logger, event);
   return text;
 }
 

@@ -28,7 +28,10 @@ export function logSupervisor(logger: Logger, event: SupervisorEvent): void {
   switch (event.name) {
     case "step-failed": {
       const { name: _, message, ...fields } = event;
-      logger.warn(stepFailures[event.step], mayQuoteSecrets.has(event.step) ? fields : { ...fields, error: message });
+      logger.warn(
+        stepFailures[event.step],
+        mayQuoteSecrets.has(event.step) ? fields : { ...fields, error: message },
+      );
       return;
     }
     case "container-ended": {

@@ -210,7 +210,9 @@ function nextOf(
   const beside = (node: NodeId): number => others.filter((promise) => promise.node === node).length;
   // A node refuses with `policy` if the image lacks its architecture. After two such refusals, the rest of that
   // architecture is asked last.
-  const refusing = [...refusedBy].flatMap(([node, { reason }]) => (reason === "policy" ? (fleet.alive.get(node) ?? []) : []));
+  const refusing = [...refusedBy].flatMap(([node, { reason }]) =>
+    reason === "policy" ? (fleet.alive.get(node) ?? []) : [],
+  );
   return withinHolderLimit(step, [...fleet.alive.values()], (one) => one.id)
     .filter((one) => !refusedBy.has(one.id) && one.isLeaving !== true)
     .filter((one) => (isBound ? one.id === own || copies.includes(one.id) : one.isClosed !== true))
@@ -219,7 +221,9 @@ function nextOf(
       ...one,
       // A node without the runtime is still asked last, so that its refusal explains the wait.
       isLacking: Number(lacksRuntime(one, neededRuntime(state.spec.template))),
-      isUnlikely: Number(refusing.filter(({ architecture }) => architecture === one.architecture).length >= 2),
+      isUnlikely: Number(
+        refusing.filter(({ architecture }) => architecture === one.architecture).length >= 2,
+      ),
       preferred: specPreference(state.spec, one),
       inZone: heldIn.get(one.zone) ?? 0,
       beside: beside(one.id),

@@ -7,7 +7,13 @@
 import type { ForgetOptions, ForgottenView } from "../../../api/fleet.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import { idPattern, type NodeId } from "../../../model/ids.ts";
-import { isKnownTo, sharedChain, type Authority, type ForgottenNode, type KeyChain } from "../../../model/fleet/key-chain.ts";
+import {
+  isKnownTo,
+  sharedChain,
+  type Authority,
+  type ForgottenNode,
+  type KeyChain,
+} from "../../../model/fleet/key-chain.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";

@@ -3,6 +3,8 @@
  * the leader tries other nodes.
  */
 import type { RunFailure } from "../../../core/placement/promise-table.ts";
+import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { needsOf } from "../../../model/deployment/template.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 
 const backoffMs = 60_000;
@@ -10,8 +12,8 @@ const backoffMs = 60_000;
 export class FailedDeployments {
   readonly #failures = new Map<DeploymentId, RunFailure & { readonly until: number }>();
 
-  add(deployment: DeploymentId, { reason, images }: RunFailure, now: number): void {
-    this.#failures.set(deployment, { until: now + backoffMs, reason, images });
+  add(deployment: DeploymentId, template: ReplicaTemplate, reason: string, now: number): void {
+    this.#failures.set(deployment, { until: now + backoffMs, reason, images: needsOf(template).images });
   }
 
   /** Returns the reason for each deployment whose backoff has not expired. */

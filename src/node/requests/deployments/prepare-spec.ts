@@ -26,7 +26,8 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
-  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal; readonly discovery: Pick<Discovery, "behind"> },
+  ports: SharedDataPorts &
+    TagsPorts & { readonly seal: FileSeal; readonly discovery: Pick<Discovery, "behind"> },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
   options: DeclareOptions,
@@ -54,7 +55,9 @@ export async function prepareSpec(
       : await nextPins(ports, spec, held, options);
   const prepared = { spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) };
   const restoresMark =
-    held !== undefined && hasLostMark(held, prepared) && ports.discovery.behind(byteOrderMarksSince).length === 0;
+    held !== undefined &&
+    hasLostMark(held, prepared) &&
+    ports.discovery.behind(byteOrderMarksSince).length === 0;
   return ok(restoresMark ? { ...prepared, runsAgain: true } : prepared);
 }
 
