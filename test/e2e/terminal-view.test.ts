@@ -102,7 +102,13 @@ describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
   test("switches the namespace, shows a manifest, and rolls back unless the prompt is outdated", async () => {
     const apply = async (release: string): Promise<void> => {
       const job = { schedule: "0 0 1 1 *" };
-      const manifest = { name: "report", image: fleet.image, job, env: { RELEASE: release } };
+      const manifest = {
+        name: "report",
+        application: "billing",
+        image: fleet.image,
+        job,
+        env: { RELEASE: release },
+      };
       const { code } = await fleet.withInput(
         "n1",
         JSON.stringify(manifest),
@@ -118,7 +124,7 @@ describe.skipIf(missing.length > 0)("the terminal dashboard", () => {
     const view = start([binaryPath, "ui", "-n", "default"]);
     await view.after("", /DEPLOYMENT/);
     await view.after(":sh", /›shop/);
-    await view.after("\r", /-n shop[^]*shop\/report +job/);
+    await view.after("\r", /-n shop[^]*shop\/report +job[^]*part of +billing/);
     await view.after("u", /nothing to undo/);
     await apply("two");
     await view.after("u", /Roll shop\/report back to version 1\?/);

@@ -29,7 +29,7 @@ export function applicationOf(
 }
 
 export class ApplicationPoller {
-  readonly #access: PageAccess;
+  readonly #access: Pick<PageAccess, "client">;
   readonly #emit: (line: ApplicationsLine) => void;
   readonly #specTags = new Map<string, string>();
   readonly #applications = new Map<string, Application>();
@@ -37,7 +37,7 @@ export class ApplicationPoller {
   readonly #changed = new Set<string>();
   #dueMs = 0;
 
-  constructor(access: PageAccess, emit: (line: ApplicationsLine) => void) {
+  constructor(access: Pick<PageAccess, "client">, emit: (line: ApplicationsLine) => void) {
     this.#access = access;
     this.#emit = emit;
   }

@@ -6,6 +6,7 @@ import type { WatchKind } from "../../../model/watch/stream.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { DashboardOptions } from "../dashboard-options.ts";
 import { IngressPoller } from "../ingress-poller.ts";
+import { ApplicationPoller } from "../server/application-poller.ts";
 import { eventsKeptMax, networkEveryMs, DashboardState } from "../state/dashboard-state.ts";
 import { viewModelOf } from "../state/view-model.ts";
 import type { Fleet } from "./state.ts";
@@ -43,6 +44,7 @@ export class FleetWatcher {
     return {
       viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
+      applications: this.#state.applications,
       self: this.#self,
       namespace,
       silence: disconnect,
@@ -96,10 +98,12 @@ export class FleetWatcher {
     );
     void this.#readNetwork(signal);
     using ingress = new IngressPoller(this.#options, (line) => this.#state.apply(line));
+    const applications = new ApplicationPoller(this.#options, (line) => this.#state.apply(line));
     try {
       for await (const line of lines) {
         this.#state.apply(line);
         ingress.handle(line);
+        applications.handle(line);
         this.#lastEventMs = Date.now();
         changed();
       }

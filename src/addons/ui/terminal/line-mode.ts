@@ -11,7 +11,7 @@ import type { JobView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import { formatTimeOfDay } from "./format-time.ts";
-import type { Fleet } from "./state.ts";
+import { formatApplication, type Fleet } from "./state.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
 
 export interface LinesOptions extends WatchOptions {
@@ -83,7 +83,8 @@ export class ChangeReporter {
   }
 }
 
-function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<string, Fact> {
+function factsOf(fleet: Fleet): ReadonlyMap<string, Fact> {
+  const { viewModel, stories, aimed: withTarget } = fleet;
   const plain = (text: string): Fact => ({ key: text, text });
   const facts = new Map([
     ["headline", plain(viewModel.headline)],
@@ -96,6 +97,9 @@ function factsOf({ viewModel, stories, aimed: withTarget }: Fleet): ReadonlyMap<
     });
   for (const row of viewModel.rows) {
     facts.set(`deployment ${row.name}`, deploymentFact(row, withTarget));
+    const application = formatApplication(fleet, row);
+    if (application !== undefined)
+      facts.set(`application ${row.name}`, plain(`${row.label} is part of ${sanitize(application)}.`));
     const [incident] = stories.timeline(row.name);
     if (incident === undefined) continue;
     const elapsed = incident.tookMs === undefined ? "" : ` (took ${formatElapsed(incident.tookMs)})`;

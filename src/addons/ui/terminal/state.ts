@@ -3,6 +3,7 @@ import type { DeploymentName } from "../../../model/ids.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
 import type { Incident } from "../../../format/timeline/incident.ts";
 import { canOpenShell, type DeploymentRow, type ReplicaRow } from "../state/deployment-row.ts";
+import type { Applications } from "../state/dashboard-state.ts";
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
@@ -22,6 +23,7 @@ export interface Fleet {
     timeline(deployment: DeploymentName): readonly Incident[];
     hasGap(deployment: DeploymentName): boolean;
   };
+  readonly applications: Applications;
   readonly self: SelfView;
   /** The watched namespace, or undefined for all namespaces. */
   readonly namespace: string | undefined;
@@ -162,7 +164,15 @@ export function withFleet(state: State, fleet: Fleet): State {
   return { ...next, selected, replica: undefined, page: state.page === "deployment" ? "fleet" : state.page };
 }
 
-/** Returns the deployments that match `find` by name, image, label, node or host. */
+const applicationKinds = { files: "", helm: " (Helm)", gitops: " (GitOps)" } as const;
+
+/** Returns the deployment's application, such as `shop (Helm)`. The text is not sanitized. */
+export function formatApplication({ applications }: Fleet, { name }: DeploymentRow): string | undefined {
+  const application = applications[name];
+  return application && `${application.name}${applicationKinds[application.kind]}`;
+}
+
+/** Returns the deployments that match `find` by name, application, image, label, node or host. */
 export function listedRows({ fleet, find, sort }: State): readonly DeploymentRow[] {
   const pattern = patternOf(find);
   if (pattern === undefined) return sorted(fleet.viewModel.rows, sort);
@@ -170,9 +180,13 @@ export function listedRows({ fleet, find, sort }: State): readonly DeploymentRow
   const others = fleet.viewModel.rows.filter(
     (row) =>
       !pattern.test(row.label) &&
-      [...row.images, ...row.labels, ...row.on, ...row.names.map(({ name }) => name)].some((text) =>
-        pattern.test(text),
-      ),
+      [
+        formatApplication(fleet, row) ?? "",
+        ...row.images,
+        ...row.labels,
+        ...row.on,
+        ...row.names.map(({ name }) => name),
+      ].some((text) => pattern.test(text)),
   );
   return sorted([...named, ...others], sort);
 }

@@ -83,6 +83,7 @@ class Harness {
     return {
       viewModel: viewModelOf(this.#state, nowMs),
       stories: this.#state,
+      applications: {},
       self,
       namespace: undefined,
       silence: undefined,
@@ -426,6 +427,13 @@ test("at 80x24 the list has twelve rows, and ports and volumes come before the v
   expect(new ChangeReporter().changes(harness.state.fleet).at(-1)).toContain(
     "port 8080; volume data; leader",
   );
+});
+
+test("the filter finds the deployments of an application, and both modes name it", () => {
+  const harness = new Harness(usual, { applications: { "default/web": { name: "shop", kind: "helm" } } });
+  expect(harness.press(..."/shop").atCursor).toBe("/shop");
+  expect(harness.text).toContain("part of  shop (Helm)");
+  expect(new ChangeReporter().changes(harness.state.fleet)).toContain("web is part of shop (Helm).");
 });
 
 test("a sort key sorts, reverses and restores the order, with unknown values last", () => {

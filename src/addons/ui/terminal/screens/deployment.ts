@@ -10,7 +10,7 @@ import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";
 import { bad, sideBySide, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
-import { selectedReplica, enterable, type State } from "../state.ts";
+import { formatApplication, selectedReplica, enterable, type State } from "../state.ts";
 
 /** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
@@ -21,7 +21,7 @@ export function deploymentBrief(state: State, row: DeploymentRow, { columns, row
   const half = Math.floor(columns * 0.45);
   const width = isWide ? half - 3 : columns;
   const head = [titleOf(row), ...problemLines(state, row, width)];
-  const facts = factLines(row, width);
+  const facts = factLines(state, row, width);
   const left = rows - head.length - facts.length;
   const top = [
     ...head,
@@ -49,7 +49,7 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
     ...messages.flatMap(({ replica, message }) =>
       paragraph([dim(`  replica ${replica}: `)], [span(message)], columns),
     ),
-    ...factLines(row, columns),
+    ...factLines(state, row, columns),
     ...fact("images", row.images, columns),
     ...fact("version", row.is?.rollout === undefined ? [] : [`${row.is.rollout.version}`], columns),
     ...fact("labels", row.labels, columns),
@@ -68,7 +68,9 @@ function fact(name: string, values: readonly string[], columns: number): readonl
   return values.length === 0 ? [] : paragraph([dim(name.padEnd(9))], [span(values.join(", "))], columns);
 }
 
-function factLines({ job, ports, names, is, dataText }: DeploymentRow, columns: number): readonly Line[] {
+function factLines({ fleet }: State, row: DeploymentRow, columns: number): readonly Line[] {
+  const { job, ports, names, is, dataText } = row;
+  const application = formatApplication(fleet, row);
   return [
     ...(job === undefined ? [] : jobLines(job, columns)),
     ...fact("ports", ports, columns),
@@ -79,6 +81,7 @@ function factLines({ job, ports, names, is, dataText }: DeploymentRow, columns: 
     ),
     ...fact("volumes", is?.outline.dataVolumes ?? [], columns),
     ...(dataText === undefined ? [] : paragraph([], [span(dataText)], columns)),
+    ...fact("part of", application === undefined ? [] : [application], columns),
   ];
 }
 

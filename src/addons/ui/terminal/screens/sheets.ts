@@ -155,7 +155,7 @@ const keys: readonly (readonly [title: string, keys: readonly (readonly [key: st
         ["+ -  r  u", "scale up, scale down, restart, undo an update; y confirms"],
         ["N R C M", "sort by name, ready replicas, CPU, memory; repeat to reverse"],
         [":  0", "switch to a namespace; show all namespaces"],
-        ["/", "filter by name, image, label, node or host"],
+        ["/", "filter by name, application, image, label, node or host"],
       ],
     ],
     [
