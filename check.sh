@@ -42,6 +42,9 @@ for name in "${@:-all}"; do
 done
 source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
+# Compressing the Debian package, and decompressing it for each installation, costs about a minute of CPU time.
+[ "${LONG:-0}" != 0 ] || export DEB_COMPRESSION=none
+
 passed=0
 failed=0
 summary=()

@@ -40,6 +40,7 @@ try {
     PATH: process.env["PATH"],
     HOME: tempDirectory,
     LC_ALL: "C.UTF-8",
+    DEB_COMPRESSION: process.env["DEB_COMPRESSION"],
     SOURCE_DATE_EPOCH: await lastCommit("%ct"),
   };
   const inTree: RunOptions = { cwd: tree, env };
