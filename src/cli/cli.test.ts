@@ -141,10 +141,18 @@ describe("exit codes and failures", () => {
     });
   });
 
-  const tooLarge = "run nginx -r 3 --memory 600Mi --wait --timeout 500ms".split(" ");
+  /** Runs a deployment of which only one replica fits. Returns a wait for it, once its state no longer changes. */
+  async function runTooLarge(): Promise<readonly string[]> {
+    await muster("run nginx -r 3 --memory 600Mi".split(" "));
+    const wait = "scale nginx 3 --wait --timeout 50ms".split(" ");
+    await waitFor("one replica runs", async () =>
+      /1 of 3 .* not scheduled/.test((await muster(wait)).errors),
+    );
+    return wait;
+  }
 
   test("a timeout exits with 4 and reports what is missing", async () => {
-    const { code, errors } = await muster(tooLarge);
+    const { code, errors } = await muster(await runTooLarge());
     expect(code).toBe(4);
     expect(errors).toContain(
       "1 of 3 replicas running; not scheduled: not enough memory on 1 node (needs 600Mi, 424Mi free)",
@@ -152,7 +160,7 @@ describe("exit codes and failures", () => {
   });
 
   test("on a terminal, a wait shows a progress line and clears it at the end", async () => {
-    const { errors } = await muster(tooLarge, { isTerminal: true });
+    const { errors } = await muster(await runTooLarge(), { isTerminal: true });
     expect(errors).toContain("\rdefault/nginx: 1 of 3 replicas running;\u001b[K\r\u001b[Kmuster: ");
     expect((await muster(["scale", "nginx", "3", "--wait", "--timeout", "50ms"])).errors).not.toContain("\r");
   });
