@@ -1,15 +1,15 @@
 /**
  * The `fleets` check: it compiles the simulator to machine code, as the product is compiled, and runs storms in it.
  *
- * Every run has the seeds 1 to 40, the regression seeds, and the checks of determinism and coverage.
- * `LONG=1` adds 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
+ * Every run has the seeds 1 to 20, and the checks of determinism and coverage. `LONG=1` adds the seeds up to 40, the regression
+ * seeds, and 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
  * Replicated volumes get 18 fleets of their own, and half as many additional ones.
- * Three small fleets have partial views, and `LONG=1` adds 30 with 40 nodes.
+ * A small fleet has partial views, and `LONG=1` adds two more, and 30 with 40 nodes.
  */
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
 import { storm } from "../sim/workloads/storm.ts";
-import { rounds, runSeed } from "../test/rounds.ts";
+import { isLong, rounds, runSeed } from "../test/rounds.ts";
 
 const root = join(import.meta.dir, "..");
 const compiled = join(root, "dist", "fleets");
@@ -53,11 +53,11 @@ const build = [process.execPath, "build", "--compile", "--aot", "sim/main.ts", "
 if (!(await succeeds(...build)) || !(await agreesWithSources(1))) process.exit(1);
 const replicationRuns = [["--seeds=18", "--regressions"], ...shards(Math.floor(moreSeeds / 2))];
 const runs = [
-  [`--seeds=${fixedSeeds}`, "--regressions"],
+  isLong ? [`--seeds=${fixedSeeds}`, "--regressions"] : ["--seeds=20", "--self-check"],
   // These seeds have machines behind NAT.
-  ["--from=22003", "--step=11", "--seeds=6"],
+  ["--from=22003", "--step=11", `--seeds=${isLong ? 6 : 2}`],
   // Partial views: quorum loss with watch clients, distant links, and an exclusive deployment.
-  ["--view-size=10", "--nodes=16", "--from=23009", "--step=10", "--seeds=3"],
+  ["--view-size=10", "--nodes=16", "--from=23009", "--step=10", `--seeds=${isLong ? 3 : 1}`],
   ...shards(moreSeeds),
   ...shards(rounds(0, 30), firstLargeSeed).map((flags) => ["--view-size=10", ...flags]),
   ...replicationRuns.map((flags) => ["--replication", ...flags]),

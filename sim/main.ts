@@ -4,7 +4,8 @@
  *
  *   bun sim/main.ts --seeds 100 [--from 1]          many seeds; prints a line for each that fails
  *   bun sim/main.ts --seeds 100 --from 3 --step 7   every seventh seed from 3: only high-latency fleets
- *   bun sim/main.ts --seeds 40 --regressions        adds regression seeds, determinism and coverage checks
+ *   bun sim/main.ts --seeds 20 --self-check         adds the checks of determinism and coverage
+ *   bun sim/main.ts --seeds 40 --regressions        adds those checks and the regression seeds
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
  *   bun sim/main.ts --replication --seeds 2000      storms on replicated volumes; also with --seed
  *   bun sim/main.ts --view-size 10 [--nodes 40]     fleets with partial views; also with --seed or --replication
@@ -21,6 +22,7 @@ const { values } = parseArgs({
     seeds: { type: "string", default: "100" },
     from: { type: "string", default: "1" },
     step: { type: "string", default: "1" },
+    "self-check": { type: "boolean", default: false },
     regressions: { type: "boolean", default: false },
     replication: { type: "boolean", default: false },
     "view-size": { type: "string" },
@@ -45,7 +47,9 @@ async function storm(options: Pick<StormOptions, "seed" | "trace">): Promise<Sto
 
 const regressions = values.replication ? [] : generalRegressions;
 
-/** `--regressions` runs these seeds twice. The last one has a machine behind NAT. */
+const checksItself = values["self-check"] || values.regressions;
+
+/** `--self-check` runs these seeds twice. The last one has a machine behind NAT. */
 const repeatedSeeds: readonly number[] = [2, 3, 5, 8, 22_013];
 
 let failures = 0;
@@ -106,16 +110,19 @@ async function checkDeterminism(results: readonly StormSummary[]): Promise<void>
 
 async function runMany(range: readonly number[]): Promise<void> {
   const startedAt = performance.now();
-  const added = values.regressions ? [...repeatedSeeds, ...regressions.map(({ seed }) => seed)] : [];
-  const seeds = new Set([...range, ...added]);
+  const seeds = new Set([
+    ...range,
+    ...(checksItself ? repeatedSeeds : []),
+    ...(values.regressions ? regressions.map(({ seed }) => seed) : []),
+  ]);
   const coverage = new Coverage();
   const results: StormSummary[] = [];
   for (const seed of seeds) {
     const result = await run(seed, coverage);
     if (result !== undefined) results.push(result);
   }
-  if (values.regressions) await checkDeterminism(results);
-  if (values.regressions && !values.replication) {
+  if (checksItself) await checkDeterminism(results);
+  if (checksItself && !values.replication) {
     for (const kind of coverage.missing) console.log(`no storm had ${kind}: add a seed that has it`);
     failures += coverage.missing.length;
   }

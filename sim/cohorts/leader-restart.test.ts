@@ -8,6 +8,7 @@ import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { isLong } from "../../test/rounds.ts";
 
 const key = { namespace: "default", name: "web" };
 
@@ -50,7 +51,7 @@ async function written(seed: number, more: number, write = scale) {
   }
 }
 
-test("a write waits for the election, even if that takes over two seconds", async () => {
+test.if(isLong)("a write waits for the election, even if that takes over two seconds", async () => {
   const responses = [];
   for (let seed = 1; seed <= 30; seed++) responses.push(await written(seed, 0));
   expect(responses.filter(({ outcome }) => !outcome.ok)).toEqual([]);

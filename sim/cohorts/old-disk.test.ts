@@ -14,7 +14,7 @@ const key = { namespace: "default", name: "web" };
 const isSteward = ({ agent }: SimulatedNode): boolean =>
   agent?.cohorts().some((group) => group.isSteward) ?? false;
 
-test.each(seeds(2, 6))(
+test.each(seeds(1, 6))(
   "seed %d: a voter that lost entries catches up, and the cohort then survives the loss of another node",
   async (seed) => {
     const output: string[] = [];
@@ -67,7 +67,7 @@ test.each(seeds(2, 6))(
   },
 );
 
-test.each(seeds(2, 4))(
+test.each(seeds(1, 4))(
   "seed %d: after the only voter loses entries, the other node follows it again",
   async (seed) => {
     const output: string[] = [];

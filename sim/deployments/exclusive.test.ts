@@ -164,7 +164,7 @@ test("W9 detects two instances when the lease guard is killed with its agent", a
 });
 
 test("no slot has two instances under any fault, and all replicas run in the end", async () => {
-  for (const seed of seeds(4, 20))
+  for (const seed of seeds(2, 20))
     expect({ seed, problems: (await exclusiveStorm(seed)).problems }).toEqual({ seed, problems: [] });
 });
 

@@ -190,7 +190,7 @@ afterAll(() => {
   if (isLong) console.log(`${fates.length} due times: ${counts.join(", ")}`);
 });
 
-test.each(seeds(2, 10))(
+test.each(seeds(1, 10))(
   "seed %d: in a storm across a daylight saving change, each due time is run or listed as skipped or missed",
   async (seed) => {
     const jobs = new Jobs(seed, 5);

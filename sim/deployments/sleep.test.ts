@@ -24,6 +24,7 @@ import {
   valueOf,
   world,
 } from "./sleep-harness.ts";
+import { isLong } from "../../test/rounds.ts";
 
 afterEach(closeWorld);
 
@@ -47,7 +48,7 @@ describe.each([...sleepModes])("with sleep: %s", (mode) => {
   test("no client fails when the agent is killed at any moment of a sleep or a wake", async () => {
     await bootAsleep(mode, templateOf("duo", 0));
     const node = holder();
-    for (let offsetMs = 0; offsetMs < 200; offsetMs += 7) {
+    for (let offsetMs = 0; offsetMs < 200; offsetMs += isLong ? 7 : 35) {
       const waking = connect();
       await world.run(offsetMs);
       world.killAgent(node);

@@ -5,7 +5,7 @@ import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
-import { seeds } from "../../test/rounds.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const ports: readonly PortSpec[] = [{ container: 80, published: 8_080, protocol: "tcp" }];
@@ -129,22 +129,25 @@ test.each([...seeds(1, 3), 21])(
   },
 );
 
-test("a node that was partitioned long enough to be dropped from all member lists catches up right after it returns", async () => {
-  const { world, declare } = await fleetOf(1, 4);
-  try {
-    await declare("web", 2);
-    const away = world.node(4);
-    for (const { id } of world.nodes) if (id !== away.id) world.net.cut(away.id, id);
-    await world.run(membershipDefaults.forgetAfterMs + 60_000);
-    expect(world.node(1).agent?.following.current(web)?.isFresh).toBe(true);
-    expect(away.agent?.following.current(web)?.isFresh).toBe(false);
-    await declare("web", 3);
-    world.net.healAll();
-    expect(await world.until(isSeen(world, web), 5_000)).toBe(true);
-    const reachesAll = ({ routes }: SimulatedNode): boolean =>
-      routes.peers.length === 3 && routes.services.get(web)?.replicas.length === 3;
-    expect(await world.until(() => world.live.every(reachesAll), 5_000)).toBe(true);
-  } finally {
-    await world.close();
-  }
-});
+test.if(isLong)(
+  "a node that was partitioned long enough to be dropped from all member lists catches up right after it returns",
+  async () => {
+    const { world, declare } = await fleetOf(1, 4);
+    try {
+      await declare("web", 2);
+      const away = world.node(4);
+      for (const { id } of world.nodes) if (id !== away.id) world.net.cut(away.id, id);
+      await world.run(membershipDefaults.forgetAfterMs + 60_000);
+      expect(world.node(1).agent?.following.current(web)?.isFresh).toBe(true);
+      expect(away.agent?.following.current(web)?.isFresh).toBe(false);
+      await declare("web", 3);
+      world.net.healAll();
+      expect(await world.until(isSeen(world, web), 5_000)).toBe(true);
+      const reachesAll = ({ routes }: SimulatedNode): boolean =>
+        routes.peers.length === 3 && routes.services.get(web)?.replicas.length === 3;
+      expect(await world.until(() => world.live.every(reachesAll), 5_000)).toBe(true);
+    } finally {
+      await world.close();
+    }
+  },
+);

@@ -14,7 +14,7 @@ import { lanLink, World } from "../world/world.ts";
 
 test("a store's lock and counter stay consistent in storms", async () => {
   const totals = { fleets: 0, holdings: 0, writes: 0, fenced: 0 };
-  for (const seed of seeds(2, 64)) {
+  for (const seed of seeds(1, 64)) {
     const { problems, holdings, writes, fenced } = await storeStorm(seed);
     expect(problems, `SEED=${seed}`).toEqual([]);
     totals.fleets += 1;

@@ -8,7 +8,7 @@ import { seeds } from "../../test/rounds.ts";
 import { stormStore, valueStorm } from "../workloads/values.ts";
 
 test("short storms lose no acknowledged value", async () => {
-  const all = seeds(16, 2_000);
+  const all = seeds(4, 2_000);
   let total = 0;
   for (const seed of all) {
     const { problems, writes } = await valueStorm(seed);

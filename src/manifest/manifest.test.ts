@@ -229,7 +229,7 @@ describe("parsing returns a spec or an error with a position", () => {
 
   test("for any text", () => {
     fc.assert(fc.property(fc.string({ maxLength: 200, unit: "binary" }), check), {
-      numRuns: rounds(250, 800),
+      numRuns: rounds(80, 800),
     });
   });
 
@@ -261,14 +261,14 @@ describe("parsing returns a spec or an error with a position", () => {
     );
     fc.assert(
       fc.property(fc.array(piece, { maxLength: 40 }), (pieces) => check(pieces.join(""))),
-      { numRuns: rounds(250, 800) },
+      { numRuns: rounds(80, 800) },
     );
   });
 
   test("for any JSON document", () => {
     fc.assert(
       fc.property(fc.dictionary(key, value, { maxKeys: 8 }), (document) => check(JSON.stringify(document))),
-      { numRuns: rounds(250, 800) },
+      { numRuns: rounds(80, 800) },
     );
   });
 
@@ -287,7 +287,7 @@ describe("parsing returns a spec or an error with a position", () => {
     };
     fc.assert(
       fc.property(key, value, (field, changed) => check(JSON.stringify({ ...good, [field]: changed }))),
-      { numRuns: rounds(250, 800) },
+      { numRuns: rounds(80, 800) },
     );
   });
 
@@ -303,7 +303,7 @@ describe("parsing returns a spec or an error with a position", () => {
           }),
         ),
       ),
-      { numRuns: rounds(250, 800) },
+      { numRuns: rounds(80, 800) },
     );
   });
 

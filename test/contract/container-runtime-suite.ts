@@ -2,7 +2,7 @@
  * Contract tests for every container runtime, fake or real. An adapter's test file only passes a setup
  * function to `runContainerRuntimeSuite`.
  */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";
 import {
@@ -15,6 +15,7 @@ import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
+import { runtimeTest } from "./runtime-test.ts";
 import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 /** The behaviour of a test container or exec process. Each harness translates it into arguments. */
@@ -96,6 +97,7 @@ export function runContainerRuntimeSuite(
   /** The row of the table of runtimes that decides which tests apply. */
   kind: RuntimeKind = "runc",
 ): void {
+  const test = runtimeTest(name);
   describe(`container runtime contract: ${name}`, () => {
     let harness: RuntimeHarness;
     let runtime: ContainerRuntime;

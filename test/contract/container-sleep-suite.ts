@@ -1,10 +1,11 @@
 /** Contract tests for the runtime operations behind scale to zero: freezing, and starting long after `create`. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect } from "bun:test";
 import { constants } from "node:os";
 import type { ContainerRuntime, ContainerSpec, ContainerStatus } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import type { RuntimeHarness } from "./container-runtime-suite.ts";
 import { rejection } from "./runtime-rejection.ts";
+import { runtimeTest } from "./runtime-test.ts";
 import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
 const { SIGKILL, SIGTERM } = constants.signals;
@@ -15,6 +16,7 @@ export function runContainerSleepSuite(
   /** The row of the table of runtimes that decides which tests apply. */
   kind: RuntimeKind = "runc",
 ): void {
+  const test = runtimeTest(name);
   describe(`container sleep contract: ${name}`, () => {
     let harness: RuntimeHarness;
     let runtime: ContainerRuntime;

@@ -1,11 +1,12 @@
 /** Contract tests for attach, copy and resource usage, for every container runtime. */
-import { afterEach, beforeEach, describe, expect, test } from "bun:test";
+import { afterEach, beforeEach, describe, expect } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import type { ExecSession } from "../../src/model/container/exec.ts";
 import type { ContainerRuntime, ContainerSpec } from "../../src/ports/container-runtime.ts";
 import { waitFor } from "../wait-for.ts";
 import { backgroundCleanup } from "./background-cleanup.ts";
 import { rejection } from "./runtime-rejection.ts";
+import { runtimeTest } from "./runtime-test.ts";
 import type { RuntimeHarness, SuiteProgram } from "./container-runtime-suite.ts";
 import { hasOperation, supports, type RuntimeKind } from "../../src/model/runtimes/runtime-table.ts";
 
@@ -17,6 +18,7 @@ export function runContainerStreamsSuite(
   /** The row of the table of runtimes that decides which tests apply. */
   kind: RuntimeKind = "runc",
 ): void {
+  const test = runtimeTest(name);
   const attachTest = test.if(hasOperation(kind, "attach"));
   const inputTest = test.if(hasOperation(kind, "attach") && supports(kind, "stdin"));
   describe(`container streams contract: ${name}`, () => {

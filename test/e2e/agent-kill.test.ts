@@ -15,7 +15,7 @@ import { stateOf, type MachineState } from "./machine-state.ts";
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
 
-const kills = rounds(15, 100);
+const kills = rounds(6, 100);
 const rng = createRng(runSeed);
 
 const machine = "n1";
@@ -143,7 +143,7 @@ describe.skipIf(missing.length > 0)("one machine", () => {
   test("after a power loss under load, exactly the promised replicas return", async () => {
     await fleet.text(machine, "run", fleet.image, "--name", "rock", "-p", "18090:80", "--wait");
     await fleet.text(machine, "run", fleet.image, "--name", "tide", "-r", "2", "--wait");
-    for (let round = 0; round < rounds(3, 8); round++) {
+    for (let round = 0; round < rounds(1, 8); round++) {
       const load = new Load();
       await Bun.sleep(100 + rng.int(600));
       await fleet.lab("kill", machine);

@@ -166,53 +166,59 @@ describe.skipIf(missing.length > 0)("a backup", () => {
     );
   });
 
-  test("restored while part of the old fleet is unreachable takes precedence when that part returns", async () => {
-    const second = `${file}.2`;
-    expect((await backup("n2", second)).errors).toBe("");
-    await fleet.lab("cut", "n3");
-    await Promise.all(["n1", "n2"].map(reinstall));
-    expect((await up("n1", "--restore", second)).errors).toBe("");
-    const group = await groupOn("n1");
-    await fleet.lab("heal");
-    const { token } = await fleet.json<{ token: string }>("n1", "invite");
-    expect((await up("n2", "--join", addressOf("n1"), "--invite", token)).errors).toBe("");
-    await fleet.untilAllAlive();
-    await untilAllRuns("n1");
-    await untilAllRuns("n3");
-    await waitFor("n3 reports the restored cohort", () =>
-      groupOn("n3").then((named) => named === group || notYet(named), retried),
-    );
-    // All replicas started on the first machine. New replicas go to the least loaded machines.
-    expect(new Set(fleet.containers("web").map(({ machine }) => machine))).toEqual(new Set(["n1"]));
-    await fleet.text("n1", "restart", "web", "--wait");
-    expect(new Set(fleet.containers("web").map(({ machine }) => machine)).size).toBeGreaterThan(1);
-  });
+  test.if(isLong)(
+    "restored while part of the old fleet is unreachable takes precedence when that part returns",
+    async () => {
+      const second = `${file}.2`;
+      expect((await backup("n2", second)).errors).toBe("");
+      await fleet.lab("cut", "n3");
+      await Promise.all(["n1", "n2"].map(reinstall));
+      expect((await up("n1", "--restore", second)).errors).toBe("");
+      const group = await groupOn("n1");
+      await fleet.lab("heal");
+      const { token } = await fleet.json<{ token: string }>("n1", "invite");
+      expect((await up("n2", "--join", addressOf("n1"), "--invite", token)).errors).toBe("");
+      await fleet.untilAllAlive();
+      await untilAllRuns("n1");
+      await untilAllRuns("n3");
+      await waitFor("n3 reports the restored cohort", () =>
+        groupOn("n3").then((named) => named === group || notYet(named), retried),
+      );
+      // All replicas started on the first machine. New replicas go to the least loaded machines.
+      expect(new Set(fleet.containers("web").map(({ machine }) => machine))).toEqual(new Set(["n1"]));
+      await fleet.text("n1", "restart", "web", "--wait");
+      expect(new Set(fleet.containers("web").map(({ machine }) => machine)).size).toBeGreaterThan(1);
+    },
+  );
 
-  test("from the last surviving machine rebuilds the fleet there and keeps its volumes", async () => {
-    const last = `${file}.3`;
-    await fleet.text("n1", "run", fleet.image, "--name", "db", "-v", "data:/data", "--wait");
-    const [db] = fleet.containers("db");
-    const left = db?.machine ?? "";
-    await fleet.text(left, "exec", "db", "--", "sh", "-c", "echo kept > /data/file");
-    await Promise.all(fleet.machines.filter((one) => one !== left).map((one) => fleet.lab("kill", one)));
-    await waitFor("the other machines are no longer alive", async () => {
-      const { alive } = (await fleet.json<StatusView>(left, "status")).members;
-      return alive === 1 || notYet(`${alive} alive`);
-    });
-    // The machine cannot create a backup until it leads all deployments.
-    await waitFor("the surviving machine creates a backup", async () => {
-      const { code, errors } = await backup(left, last);
-      return code === 0 || notYet(errors);
-    });
-    await fleet.text(left, "down");
-    const directory = fleet.dataDirectory(left);
-    for (const name of readdirSync(directory).filter((one) => /^(identity|muster\.db)/.test(one)))
-      rmSync(join(directory, name), { recursive: true });
-    expect((await up(left, "--restore", last)).errors).toBe("");
-    await untilAllRuns(left);
-    await fleet.untilExactly(left, "db", 1);
-    expect(await fleet.text(left, "exec", "db", "--", "cat", "/data/file")).toBe("kept\n");
-  });
+  test.if(isLong)(
+    "from the last surviving machine rebuilds the fleet there and keeps its volumes",
+    async () => {
+      const last = `${file}.3`;
+      await fleet.text("n1", "run", fleet.image, "--name", "db", "-v", "data:/data", "--wait");
+      const [db] = fleet.containers("db");
+      const left = db?.machine ?? "";
+      await fleet.text(left, "exec", "db", "--", "sh", "-c", "echo kept > /data/file");
+      await Promise.all(fleet.machines.filter((one) => one !== left).map((one) => fleet.lab("kill", one)));
+      await waitFor("the other machines are no longer alive", async () => {
+        const { alive } = (await fleet.json<StatusView>(left, "status")).members;
+        return alive === 1 || notYet(`${alive} alive`);
+      });
+      // The machine cannot create a backup until it leads all deployments.
+      await waitFor("the surviving machine creates a backup", async () => {
+        const { code, errors } = await backup(left, last);
+        return code === 0 || notYet(errors);
+      });
+      await fleet.text(left, "down");
+      const directory = fleet.dataDirectory(left);
+      for (const name of readdirSync(directory).filter((one) => /^(identity|muster\.db)/.test(one)))
+        rmSync(join(directory, name), { recursive: true });
+      expect((await up(left, "--restore", last)).errors).toBe("");
+      await untilAllRuns(left);
+      await fleet.untilExactly(left, "db", 1);
+      expect(await fleet.text(left, "exec", "db", "--", "cat", "/data/file")).toBe("kept\n");
+    },
+  );
 });
 
 describe.skipIf(missing.length > 0)("a restore that is killed", () => {

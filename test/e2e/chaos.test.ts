@@ -7,6 +7,7 @@ import { isAlive, killProcess } from "../../src/lab/processes.ts";
 import { waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, run } from "./binary.ts";
 import { Fleet } from "./fleet.ts";
+import { isLong } from "../rounds.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -44,13 +45,14 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
   });
 
   test("after losing most voters or all machines but one, the deployment recovers after the configured delay", async () => {
-    const result = await chaos(fleet, "--kill", "majority", "all-but-one", "--json");
+    // In a fleet of three, both faults power off two machines.
+    const faults = isLong ? ["majority", "all-but-one"] : ["majority"];
+    const result = await chaos(fleet, "--kill", ...faults, "--json");
     expect([result.code, result.errors]).toEqual([0, ""]);
     const { rounds }: ChaosReport = JSON.parse(result.out);
-    expect(rounds.map(({ killed, machines }) => [killed, machines.length])).toEqual([
-      ["majority", 2],
-      ["all-but-one", 2],
-    ]);
+    expect(rounds.map(({ killed, machines }) => [killed, machines.length])).toEqual(
+      faults.map((fault) => [fault, 2]),
+    );
     for (const { killed, wholeAfterMs, recoverAfterMs } of rounds) {
       console.log(`    ${killed}: whole after ${wholeAfterMs} ms`);
       expect(recoverAfterMs).toBe(5_000);
@@ -58,7 +60,7 @@ describe.skipIf(missing.length > 0)("chaos in a fleet of three", () => {
     }
     await fleet.untilExactly("n1", "web", 3);
     const events = await fleet.text("n1", "events", "web");
-    expect(events.match(/ recovered .* after quorum loss/g)?.length).toBe(2);
+    expect(events.match(/ recovered .* after quorum loss/g)?.length).toBe(faults.length);
   });
 });
 

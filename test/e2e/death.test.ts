@@ -4,7 +4,7 @@ import { join } from "node:path";
 import type { WriteResponse } from "../../src/api/writes.ts";
 import { createRng } from "../../src/core/rng.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
-import { rounds, runSeed } from "../rounds.ts";
+import { isLong, rounds, runSeed } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
 import { Fleet, retried, type Container } from "./fleet.ts";
@@ -90,7 +90,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
       }
     })();
     try {
-      for (let round = 0; round < rounds(8, 25); round++) {
+      for (let round = 0; round < rounds(3, 25); round++) {
         const machine = anyOf(fleet.machines);
         await Bun.sleep(rng.int(300));
         await fleet.lab("kill-agent", machine);
@@ -122,7 +122,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
     await run("ledger", 1);
     let wanted = 1;
     let changes = 0;
-    for (let round = 0; round < rounds(8, 100); round++) {
+    for (let round = 0; round < rounds(2, 100); round++) {
       wanted = 1 + ((wanted + rng.int(3)) % 4);
       const steward = await stewardOf("ledger");
       const asked = anyOf(fleet.machines);
@@ -153,7 +153,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
 
   test("an acknowledged write survives when the leader's machine loses power right after it", async () => {
     await run("ledger", 1);
-    for (let round = 0; round < rounds(2, 8); round++) {
+    for (let round = 0; round < rounds(1, 8); round++) {
       const wanted = 1 + ((round + 1) % 3);
       const steward = await stewardOf("ledger");
       const witness = anyOf(other(steward));
@@ -237,7 +237,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
   test("a deployment stays deleted when a dead machine returns", async () => {
     await run("gone", 3);
     const steward = await stewardOf("gone");
-    for (const victim of [anyOf(other(steward)), steward]) {
+    for (const victim of isLong ? [anyOf(other(steward)), steward] : [steward]) {
       if (fleet.containers("gone").length === 0) await run("gone", 3);
       const witness = anyOf(other(victim));
       await fleet.lab("kill", victim);

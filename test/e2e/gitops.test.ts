@@ -8,6 +8,7 @@ import { notYet, waitFor } from "../wait-for.ts";
 import { mustRun } from "./binary.ts";
 import { pushExampleImages } from "./example-images.ts";
 import { Fleet, registryHost } from "./fleet.ts";
+import { isLong } from "../rounds.ts";
 
 const isPossible = canRun("gitops", ["docker-registry", "skopeo", "umoci", "git", "ssh", "sshd"]);
 const [serverAddress = ""] = registryHost.split(":");
@@ -121,7 +122,7 @@ test.skipIf(!isPossible)(
   },
 );
 
-test.skipIf(!isPossible)(
+test.skipIf(!isPossible || !isLong)(
   "when the voter of two machines dies, nothing is applied until the store is recovered, and nothing is applied twice",
   async () => {
     await using lab = await labOf(2);

@@ -71,53 +71,64 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
     expect((await lab.curl("--location", `http://${host}`)).out).toBe(wikiPage);
   });
 
-  test("when the voter dies, clients are unaffected and the suggested command restores certificate issuance", async () => {
-    const { fleet } = lab;
-    const stores = await fleet.json<readonly StoreView[]>("n1", "store", "ls");
-    const voter = defined(stores.find(({ name }) => name === "entrance")?.voters[0], "the store's voter");
-    const other = voter === "n1" ? "n2" : "n1";
-    // As the page says, a volume is on one machine, so the wiki survives only the loss of the other.
-    if (fleet.containers("db")[0]?.machine === voter)
-      await fleet.text(other, "volume", "move", "wiki/db", "--to", other);
-    const serial = await lab.untilServed(host);
+  test.if(isLong)(
+    "when the voter dies, clients are unaffected and the suggested command restores certificate issuance",
+    async () => {
+      const { fleet } = lab;
+      const stores = await fleet.json<readonly StoreView[]>("n1", "store", "ls");
+      const voter = defined(stores.find(({ name }) => name === "entrance")?.voters[0], "the store's voter");
+      const other = voter === "n1" ? "n2" : "n1";
+      // As the page says, a volume is on one machine, so the wiki survives only the loss of the other.
+      if (fleet.containers("db")[0]?.machine === voter)
+        await fleet.text(other, "volume", "move", "wiki/db", "--to", other);
+      const serial = await lab.untilServed(host);
 
-    await fleet.lab("kill", voter);
-    const diedMs = performance.now();
-    const over = new AbortController();
-    const answers: string[] = [];
-    const visiting = (async () => {
-      for (; !over.signal.aborted; await Bun.sleep(isLong ? 100 : 250)) {
-        const { out, errors } = await lab.curlAt(other, `https://${host}`);
-        answers.push(out + errors);
+      await fleet.lab("kill", voter);
+      const diedMs = performance.now();
+      const over = new AbortController();
+      const answers: string[] = [];
+      const visiting = (async () => {
+        for (; !over.signal.aborted; await Bun.sleep(100)) {
+          const { out, errors } = await lab.curlAt(other, `https://${host}`);
+          answers.push(out + errors);
+        }
+      })();
+      try {
+        // DNS still lists the dead machine first, and curl spends half of its timeout on that address.
+        await lab.point(host, [voter, other]);
+        expect(await mustType(other, `${visit} --connect-timeout 6`)).toBe(wikiPage);
+        await untilSeen(other, "suggests the command", (text) => text.includes(recover));
+        console.log(`the command is named after ${Math.round(performance.now() - diedMs)} ms`);
+
+        // A new name waits for its certificate just as a renewal does. Only the long run waits for a real
+        // renewal.
+        await Promise.all([lab.point(host, [other]), lab.point(second, [other])]);
+        await Bun.write(
+          join(fleet.directory, "compose.yaml"),
+          file.replace(`[${host}]`, `[${host}, ${second}]`),
+        );
+        await mustType(other, apply);
+        await untilSeen(
+          other,
+          "lists the new name",
+          (text) => text.includes(second) && text.includes(recover),
+        );
+        expect((await lab.authorityCounts()).orders).toBe(1);
+
+        await mustType(other, recover);
+        await lab.untilServed(second, [other]);
+        await untilSeen(
+          other,
+          "reports no problem",
+          (text) => text.includes(host) && !text.includes(recover),
+        );
+        await lab.untilServed(host, [other], serial);
+      } finally {
+        over.abort();
+        await visiting;
       }
-    })();
-    try {
-      // DNS still lists the dead machine first, and curl spends half of its timeout on that address.
-      await lab.point(host, [voter, other]);
-      expect(await mustType(other, `${visit} --connect-timeout 6`)).toBe(wikiPage);
-      await untilSeen(other, "suggests the command", (text) => text.includes(recover));
-      console.log(`the command is named after ${Math.round(performance.now() - diedMs)} ms`);
-
-      // A new name waits for its certificate just as a renewal does. Only the long run waits for a real
-      // renewal.
-      await Promise.all([lab.point(host, [other]), lab.point(second, [other])]);
-      await Bun.write(
-        join(fleet.directory, "compose.yaml"),
-        file.replace(`[${host}]`, `[${host}, ${second}]`),
-      );
-      await mustType(other, apply);
-      await untilSeen(other, "lists the new name", (text) => text.includes(second) && text.includes(recover));
-      expect((await lab.authorityCounts()).orders).toBe(1);
-
-      await mustType(other, recover);
-      await lab.untilServed(second, [other]);
-      await untilSeen(other, "reports no problem", (text) => text.includes(host) && !text.includes(recover));
-      if (isLong) await lab.untilServed(host, [other], serial);
-    } finally {
-      over.abort();
-      await visiting;
-    }
-    console.log(`${answers.length} visits`);
-    expect([...new Set(answers)]).toEqual([wikiPage]);
-  });
+      console.log(`${answers.length} visits`);
+      expect([...new Set(answers)]).toEqual([wikiPage]);
+    },
+  );
 });

@@ -101,7 +101,7 @@ describe.skipIf(missing.length > 0)("the ingress in a lab of three", () => {
 
   test("no request fails during continuous rolling updates, and only the application closes streams", async () => {
     const { failures, done, goodbyes, versions } = await visitsDuring(lab, everywhere(), async () => {
-      for (let round = 0; round < rounds(2, 20); round += 1)
+      for (let round = 0; round < rounds(1, 20); round += 1)
         await lab.apply(await siteManifest([host], ++version, { isBusy: round % 2 === 0 }));
     });
     console.log(`${JSON.stringify(done)}; goodbyes ${JSON.stringify(goodbyes)}`);

@@ -1,6 +1,7 @@
 /** Oversized Kubernetes files are refused at a line, within caps on CPU time and memory. */
 import { beforeAll, expect, test } from "bun:test";
 import { binaryPath, buildIfOld } from "./binary.ts";
+import { isLong } from "../rounds.ts";
 
 const header = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: big}\n";
 const labels = { app: "web" };
@@ -55,7 +56,10 @@ const measure = `
 
 beforeAll(buildIfOld);
 
-test.each(Object.entries(files))("a file with %s is refused", async (_name, [text, error]) => {
+// Each further file costs seconds of CPU time.
+const cases = Object.entries(files).slice(0, isLong ? undefined : 2);
+
+test.each(cases)("a file with %s is refused", async (_name, [text, error]) => {
   const command = ["prlimit", "--cpu=20", binaryPath, "manifest", "-f", "-"];
   const child = Bun.spawn([process.execPath, "-e", measure, ...command], {
     stdin: Buffer.from(text()),

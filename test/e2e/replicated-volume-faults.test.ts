@@ -1,6 +1,7 @@
 /**
  * PostgreSQL, MariaDB and SQLite on a replicated volume, while machines with lossy disks lose power or are
- * partitioned. With `LONG=1`, there are 30 power losses and 5 partitions. The times are printed, not asserted.
+ * partitioned. With `LONG=1`, there are 30 power losses and 5 partitions. The quick run has only PostgreSQL.
+ * The times are printed, not asserted.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { median } from "../../bench/node/measure.ts";
@@ -137,7 +138,7 @@ const faults: readonly Fault[] = [
   },
   {
     name: "both lose power, and the secondary is back first",
-    times: rounds(1, 4),
+    times: rounds(0, 4),
     powerLosses: 1,
     inject: () => untilContinued(fleet, ({ primary, secondary }) => loseBoth(secondary, primary)),
   },
@@ -193,7 +194,7 @@ describe.skipIf(!canReplicate("faults of replicated volumes"))("databases with t
   beforeAll(async () => {
     fleet = await Fleet.up("rflt", 3, { flags: ["--lossy-disks"] });
     lab = labOf(fleet);
-    writers = await DatabaseWriters.prepare(fleet, databases);
+    writers = await DatabaseWriters.prepare(fleet, isLong ? databases : ["postgresql"]);
     await writers.apply("n1", { copies: 2, storage: `${storageMiB}Mi` });
   });
   afterAll(async () => {

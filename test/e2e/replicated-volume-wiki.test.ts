@@ -19,7 +19,7 @@ import {
 const writePage = `cd /var/lib/postgresql/data; echo "$0" >"$0"; sync "$0" .`;
 const readPage = `timeout 5 wget -qO- "http://wiki:change-me@wiki-db:5432/$0"`;
 
-describe.skipIf(!canReplicate("the wiki example's failover"))("the wiki example", () => {
+describe.skipIf(!isLong || !canReplicate("the wiki example's failover"))("the wiki example", () => {
   let fleet: Fleet;
 
   /** Repeats a script in a replica until the script succeeds, and returns its output. */
@@ -69,12 +69,9 @@ describe.skipIf(!canReplicate("the wiki example's failover"))("the wiki example"
   }
 
   for (const role of ["third", "secondary", "primary"] as const)
-    test.if(isLong || role === "primary")(
-      `keeps its pages and serves without the ${role} machine`,
-      async () => {
-        await untilCurrent(fleet, "wiki-db");
-        await exec("n1", "wiki-db", writePage, role);
-        await untilContinued(fleet, (roles) => loseMachine(role, roles), "wiki-db");
-      },
-    );
+    test(`keeps its pages and serves without the ${role} machine`, async () => {
+      await untilCurrent(fleet, "wiki-db");
+      await exec("n1", "wiki-db", writePage, role);
+      await untilContinued(fleet, (roles) => loseMachine(role, roles), "wiki-db");
+    });
 });

@@ -65,11 +65,12 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
         await Promise.all(fleet.machines.map((machine) => startDaemon(fleet, machine, runtime)));
     }
 
-    test("the service changes to the runtime, and is updated there, without a failed request", async () => {
+    test("the service changes to the runtime without a failed request", async () => {
       await startDaemons();
       for (const machine of fleet.machines) await untilServed(machine);
       await withoutFailedRequests(async () => {
-        for (const version of ["1", "2"]) await apply(runtime, version);
+        // The long run also updates the service on the new runtime.
+        for (const version of isLong ? ["1", "2"] : ["2"]) await apply(runtime, version);
       });
       for (const { machine, container } of fleet.containers("web"))
         expect(readdirSync(join(fleet.dataDirectory(machine), "runtimes", runtime, "containers"))).toContain(
@@ -99,22 +100,25 @@ describe.skipIf(!canRun("one spec on every runtime", programs))("one spec on eve
       expect(await fleet.text(machine, "exec", "web", "--", "hostname")).toStartWith("web-");
     });
 
-    test("the replica moves after a power cut, and its machine returns without it", async () => {
-      const machine = host();
-      const witness = defined(
-        fleet.machines.find((other) => other !== machine),
-        "another machine",
-      );
-      await fleet.lab("kill", machine);
-      await fleet.untilExactly(witness, "web", replicas);
-      await untilServed(witness);
-      expect(fleet.containers("web").map((one) => one.machine)).not.toContain(machine);
-      await fleet.lab("start", machine);
-      await startDaemons();
-      await fleet.untilAllAlive();
-      const state = join(fleet.dataDirectory(machine), "runtimes", runtime, "containers");
-      await waitFor(`${machine} removes the old container`, () => readdirSync(state).length === 0);
-    });
+    test.if(isLong || runtime === "containerd")(
+      "the replica moves after a power cut, and its machine returns without it",
+      async () => {
+        const machine = host();
+        const witness = defined(
+          fleet.machines.find((other) => other !== machine),
+          "another machine",
+        );
+        await fleet.lab("kill", machine);
+        await fleet.untilExactly(witness, "web", replicas);
+        await untilServed(witness);
+        expect(fleet.containers("web").map((one) => one.machine)).not.toContain(machine);
+        await fleet.lab("start", machine);
+        await startDaemons();
+        await fleet.untilAllAlive();
+        const state = join(fleet.dataDirectory(machine), "runtimes", runtime, "containers");
+        await waitFor(`${machine} removes the old container`, () => readdirSync(state).length === 0);
+      },
+    );
   });
 
   test("image prune removes the root disks of an unused image", async () => {

@@ -45,7 +45,7 @@ export class Writes {
     while (!this.#isPaused) {
       this.#turn = this.#change();
       await this.#turn;
-      await Bun.sleep(isLong ? 0 : 300);
+      await Bun.sleep(isLong ? 0 : 1_000);
     }
   }
 

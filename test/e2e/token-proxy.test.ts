@@ -38,7 +38,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     });
 
   beforeAll(async () => {
-    lab = await IngressLab.up("token", 2, { flags: ["--vm-dir", await vmGuest()] });
+    lab = await IngressLab.up("token", 2, { flags: isLong ? ["--vm-dir", await vmGuest()] : [] });
     await Promise.all([lab.pushProxy(), lab.point(host)]);
     expect((await lab.fleet.on("n1", "add", "ui", `host=${host}`)).errors).toContain("muster add ingress");
     const authority = [`authority=${authorityUrl}`, `authority-ca=@${lab.authorityCaFile}`];
@@ -159,7 +159,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     expect(logs.join("")).not.toMatch(/muster_\w{64}/);
   });
 
-  test("the VM of examples/vm-operations restarts a deployment with its token", async () => {
+  test.if(isLong)("the VM of examples/vm-operations restarts a deployment with its token", async () => {
     // The image differs from the public one in that it trusts the lab's certificate authority.
     const scripts = { "root.pem": await Bun.file(lab.rootFile).text() };
     const settings = ["user=nobody", "env=CURL_CA_BUNDLE=/bin/root.pem"];

@@ -17,6 +17,7 @@ import { Fleet, registryHost } from "./fleet.ts";
 import { buildRelease, missingRelease } from "./release-programs.ts";
 import { Requests } from "./requests.ts";
 import { Writes } from "./steady-writes.ts";
+import { isLong } from "../rounds.ts";
 
 const withoutRelease = await missingRelease();
 const missing = [
@@ -175,7 +176,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       changes += 1;
       await fleet.untilAllAlive();
       await writes.avoid(undefined);
-      await expectHealthy();
+      await expectHealthy(isLong ? fleet.machines : [machine]);
     }
 
     /**
@@ -191,11 +192,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(readFileSync(copy, "utf8")).toBe(`web-${own}\n`);
     }
 
-    /** Asserts the running containers, and what both CLI versions see at every agent. */
-    async function expectHealthy(): Promise<void> {
+    /** Asserts the running containers, and what both CLI versions see at the agents of `machines`. */
+    async function expectHealthy(machines: readonly string[]): Promise<void> {
       expect(containers()).toEqual(before);
       for (const machine of fleet.machines) await fleet.untilListed(machine, fleet.machines);
-      for (const machine of fleet.machines)
+      for (const machine of machines)
         for (const program of [release, binaryPath]) {
           const ask = (...words: readonly string[]) => by(program, fleet, machine, ...words);
           const web = await waitFor(`${machine} reports that web runs`, async () => {
@@ -320,8 +321,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     }
 
     test("supports every read-only command with either version of CLI and agent", async () => {
-      for (const machine of [second, last])
-        for (const program of [release, binaryPath]) await expectReads(program, machine);
+      await expectReads(release, second);
+      await expectReads(binaryPath, last);
+      if (!isLong) return;
+      await expectReads(binaryPath, second);
+      await expectReads(release, last);
     });
 
     // A field of a later protocol version must be rejected here, with the name of the machine to upgrade.
@@ -399,8 +403,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
   });
 
   test.each([
-    ["the last release joins a fleet of this version", false],
-    ["this version joins a fleet of the last release", true],
+    ...(isLong ? [["the last release joins a fleet of this version", false] as const] : []),
+    ["this version joins a fleet of the last release", true] as const,
   ])("%s", async (_name, isOldFirst) => {
     const fleet = await Fleet.up("upjn", 2, {
       programs: { [isOldFirst ? "n1" : "n2"]: release },

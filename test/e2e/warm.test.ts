@@ -51,7 +51,7 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
   afterAll(async () => fleet?.down());
 
   test("replicas that start together are clones of the first, each with its own identity", async () => {
-    const count = isLong ? 11 : 3;
+    const count = isLong ? 11 : 2;
     await apply({ warm: true, replicas: count });
     const script = `cat /www/index.html /proc/sys/kernel/random/uuid; busybox hostname; busybox hostname -i
       busybox ip -o -4 address show eth0; busybox wget -qO- http://web`;

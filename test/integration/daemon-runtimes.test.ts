@@ -21,7 +21,7 @@ import type { DaemonName, TestDaemon } from "./test-daemon.ts";
 
 withDaemons(
   import.meta.path,
-  isLong ? /./ : /as under runc|while the agent is away|restart of the daemon/,
+  isLong ? /./ : /many settings is confined|while the agent is away|restart of the daemon/,
   (daemons) => {
     for (const name of ["containerd", "docker"] as const)
       describe(name, () => defineTests(name, daemons[name]));

@@ -6,8 +6,9 @@ import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.t
 import { compareApplyMethods } from "../kubernetes/apply-methods.ts";
 import { createMemoryNode } from "../memory-node.ts";
 import { canRun } from "./machine-needs.ts";
+import { isLong } from "../rounds.ts";
 
-test.skipIf(!canRun("the apply methods", missingKubernetesClients()))(
+test.skipIf(!isLong || !canRun("the apply methods", missingKubernetesClients()))(
   "all apply methods give equal specs, and a second apply replaces no replica",
   async () => {
     const node = await createMemoryNode();

@@ -7,6 +7,7 @@ import { KubernetesApi, missingKubernetesClients } from "../kubernetes-clients.t
 import { createMemoryNode } from "../memory-node.ts";
 import { isLong } from "../rounds.ts";
 import { deadlineMs, waitFor } from "../wait-for.ts";
+import { musterCommand } from "./muster-command.ts";
 
 const missing = missingKubernetesClients();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
@@ -204,7 +205,7 @@ test.skipIf(missing.length > 0 || !isLong)(
 );
 
 describe.skipIf(missing.length > 0)("muster kubectl", () => {
-  const muster = `${process.execPath} ${join(import.meta.dir, "../../src/main.ts")} --socket ${node.socketPath} kubectl`;
+  const muster = `${musterCommand.join(" ")} --socket ${node.socketPath} kubectl`;
 
   test.skipIf(!isLong)("arguments, also after --, go to kubectl, and its exit code is returned", async () => {
     await node.muster("run web --name echo -n other --wait");

@@ -11,6 +11,7 @@ import { trialBoot } from "../../src/adapters/runtimes/vm/prepare/trial-boot.ts"
 import { runProgram } from "../../src/linux/run-program.ts";
 import { isLong } from "../rounds.ts";
 import { kernelPackage } from "../vm-guest.ts";
+import { musterCommand } from "./muster-command.ts";
 
 const root = mkdtempSync(join(tmpdir(), "muster-vm-prepare-"));
 afterAll(() => rmSync(root, { recursive: true }));
@@ -35,11 +36,7 @@ const build = (directory: string, release: string, verify = async (): Promise<un
   buildGuest(directory, { source: () => kernelTree(release), verify });
 
 const prepare = (directory: string, kernel: string) =>
-  runProgram([
-    process.execPath,
-    join(import.meta.dir, "../../src/main.ts"),
-    ...["vm", "prepare", "--json", "--vm-dir", directory, "--kernel", kernel],
-  ]);
+  runProgram([...musterCommand, ...["vm", "prepare", "--json", "--vm-dir", directory, "--kernel", kernel]]);
 
 test("the initrd has compressed modules unpacked, after their dependencies", async () => {
   const directory = join(root, "modules");

@@ -280,19 +280,22 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       );
     });
 
-    test("a replacement has the network and the image's volumes, reads stdin, and reports an OOM kill", async () => {
-      const script = "httpd -h /kept; cat; exec dd if=/dev/zero of=/dev/null bs=90M";
-      await runtime.create(
-        spec("next", script, { ...shared(), replaces: "web", stdin: true, hasOneCaller: true }),
-      );
-      const session = await runtime.attach("next");
-      await session.write(Buffer.from("early\n"));
-      await runtime.start("next");
-      expect(await get("http://10.9.0.2/file")).toBe("kept\n");
-      await session.closeInput();
-      expect(await resultOf(session)).toEqual({ stdout: "early\n", stderr: "", exitCode: 137 });
-      expect((await exited("next")).oomKilled).toBe(true);
-    });
+    test.if(isLong)(
+      "a replacement has the network and the image's volumes, reads stdin, and reports an OOM kill",
+      async () => {
+        const script = "httpd -h /kept; cat; exec dd if=/dev/zero of=/dev/null bs=90M";
+        await runtime.create(
+          spec("next", script, { ...shared(), replaces: "web", stdin: true, hasOneCaller: true }),
+        );
+        const session = await runtime.attach("next");
+        await session.write(Buffer.from("early\n"));
+        await runtime.start("next");
+        expect(await get("http://10.9.0.2/file")).toBe("kept\n");
+        await session.closeInput();
+        expect(await resultOf(session)).toEqual({ stdout: "early\n", stderr: "", exitCode: 137 });
+        expect((await exited("next")).oomKilled).toBe(true);
+      },
+    );
   });
 
   test("a program with a terminal gets its size and input, and a kernel panic is reported", async () => {

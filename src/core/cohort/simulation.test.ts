@@ -79,7 +79,7 @@ function runWithFaults(seed: number, hasPort = false) {
   return { world, replicas, image: `web:${version}` };
 }
 
-const all = seeds(30, 400);
+const all = seeds(10, 400);
 
 describe("a cohort under faults", () => {
   test("every desired replica eventually runs exactly once, and the cohort then stays quiet", () => {

@@ -3,7 +3,7 @@ import { createRng } from "../rng.ts";
 import { seeds } from "../../../test/rounds.ts";
 import { SimulatedGroup } from "./testing/simulated-group.ts";
 
-const all = seeds(40, 1_000);
+const all = seeds(15, 1_000);
 
 function runSeed(seed: number): SimulatedGroup {
   try {

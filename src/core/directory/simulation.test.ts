@@ -10,6 +10,7 @@ import {
 } from "./protocol.ts";
 import { entriesIn, mergeRecords, recordHash, type DirectoryRecord, type RecordRef } from "./record.ts";
 import { joinRows, rowsOf } from "./rows.ts";
+import { isLong, rounds } from "../../../test/rounds.ts";
 
 interface Node {
   readonly id: string;
@@ -361,7 +362,7 @@ describe("puts and gets", () => {
 
 describe("churn", () => {
   test("a record is found while one copy survives, and ends up on its directory nodes", () => {
-    for (let seed = 1; seed <= 40; seed++) {
+    for (let seed = 1; seed <= rounds(14, 40); seed++) {
       const world = new World(seed, 4 + (seed % 14));
       world.lossShare = 0.1;
       world.run(10);
@@ -482,27 +483,30 @@ describe("tombstones", () => {
   });
 });
 
-test("an index full of tombstones evicts the oldest, and all nodes converge on the same entries", () => {
-  const world = new World(5, 3);
-  world.run(10);
-  const [writer, indexKey] = [world.anyUp(), world.hex()];
-  const id = "1".repeat(32);
-  const entry = (name: string, isPresent: boolean) =>
-    ({ name, id, epoch: 1, version: isPresent ? 0 : 1, lineage: "a", isPresent }) as const;
-  const names = Array.from({ length: 9_500 }, (_, at) => entry(`n${String(at).padStart(5, "0")}`, false));
-  for (let at = 0; at < names.length; at += 500) {
-    world.put(writer, { kind: "index", key: indexKey, entries: names.slice(at, at + 500) });
-    world.run(3_000);
-  }
-  world.put(writer, { kind: "index", key: indexKey, entries: [entry("web", true)] });
-  world.run(60_000);
-  const held = world.nodes.map(({ machine }) => machine.held({ kind: "index", key: indexKey }));
-  for (const record of held) expect(record).toEqual(held[0]);
-  const entries = held[0]?.kind === "index" ? held[0].entries : [];
-  expect(entries.length).toBeLessThan(9_000);
-  expect(entries.at(-1)?.name).toBe("web");
-  expect(world.nodes.map(({ disk }) => disk.size)).toEqual(world.nodes.map(() => entries.length));
-});
+test.if(isLong)(
+  "an index full of tombstones evicts the oldest, and all nodes converge on the same entries",
+  () => {
+    const world = new World(5, 3);
+    world.run(10);
+    const [writer, indexKey] = [world.anyUp(), world.hex()];
+    const id = "1".repeat(32);
+    const entry = (name: string, isPresent: boolean) =>
+      ({ name, id, epoch: 1, version: isPresent ? 0 : 1, lineage: "a", isPresent }) as const;
+    const names = Array.from({ length: 9_500 }, (_, at) => entry(`n${String(at).padStart(5, "0")}`, false));
+    for (let at = 0; at < names.length; at += 500) {
+      world.put(writer, { kind: "index", key: indexKey, entries: names.slice(at, at + 500) });
+      world.run(3_000);
+    }
+    world.put(writer, { kind: "index", key: indexKey, entries: [entry("web", true)] });
+    world.run(60_000);
+    const held = world.nodes.map(({ machine }) => machine.held({ kind: "index", key: indexKey }));
+    for (const record of held) expect(record).toEqual(held[0]);
+    const entries = held[0]?.kind === "index" ? held[0].entries : [];
+    expect(entries.length).toBeLessThan(9_000);
+    expect(entries.at(-1)?.name).toBe("web");
+    expect(world.nodes.map(({ disk }) => disk.size)).toEqual(world.nodes.map(() => entries.length));
+  },
+);
 
 test("the trace is the same for the same seed and differs for another", () => {
   const trace = (seed: number): number => {

@@ -27,7 +27,7 @@ function simulate(seed: number): SimulatedNode {
   return node;
 }
 
-const all = seeds(40, 1_000);
+const all = seeds(15, 1_000);
 
 test(`K1 to K11, K14 and K15 hold over ${all.length} seeds`, () => {
   let restarts = 0;

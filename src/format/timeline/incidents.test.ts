@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { formatOffset, formatElapsed } from "../duration.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
-import { seeds } from "../../../test/rounds.ts";
+import { isLong, seeds } from "../../../test/rounds.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
 import type { Incident } from "./incident.ts";
 import { incidentsOf } from "./incidents.ts";
@@ -187,7 +187,7 @@ test.each(seeds(20, 2_000))(
   },
 );
 
-test.each([
+test.if(isLong).each([
   ["one incident", [1]],
   ["many incidents", [1, 1, 9_000]],
 ])("the cost of %s is linear in the events", (_what, gaps) => {

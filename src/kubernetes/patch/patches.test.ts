@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
-import { rounds } from "../../../test/rounds.ts";
+import { isLong, rounds } from "../../../test/rounds.ts";
 import { password } from "../schema/testing/invalid-objects.ts";
 import { damaged, deployment, inContainer, manifest, service, valid } from "../schema/testing/objects.ts";
 import { validateObject } from "../schema/validate.ts";
@@ -71,7 +71,7 @@ test("a patch that is too long or too deep is refused", () => {
   expect(() => jsonPatch(web, [deep])).toThrow("64 levels");
 });
 
-test("merging a list takes linear time", () => {
+test.if(isLong)("merging a list takes linear time", () => {
   const cost = (length: number): number => {
     const env = Array.from({ length }, (_, index) => ({ name: `A${index}` }));
     return cpuMsOf(() => strategicPatch(deployment({ env }), inContainer({ env: env.toReversed() })));
@@ -119,6 +119,6 @@ test.each([
       expect(JSON.stringify([object, patch])).toBe(before);
       expect(Object.keys(Object.prototype)).toEqual([]);
     });
-    fc.assert(property, { numRuns: rounds(500, 10_000) });
+    fc.assert(property, { numRuns: rounds(100, 10_000) });
   },
 );

@@ -167,5 +167,5 @@ test("a damaged object is refused, or stays valid and stable with its defaults",
         expect(withDefaults(valid(withDefaults(object)))).toEqual(withDefaults(object));
     },
   );
-  fc.assert(property, { numRuns: rounds(1_000, 20_000) });
+  fc.assert(property, { numRuns: rounds(200, 20_000) });
 });

@@ -11,8 +11,9 @@ import { parseEnvLines } from "./files/env-lines.ts";
 import { notedKeys, refusedKeys } from "../validation/not-supported.ts";
 import { ignoredKeys, supportedKeys } from "./services/service-keys.ts";
 import { interpolate } from "./files/variables.ts";
+import { rounds } from "../../../test/rounds.ts";
 
-const runs = { numRuns: 300 };
+const runs = { numRuns: rounds(60, 300) };
 const nowhere = {
   env: {},
   architecture: "amd64",

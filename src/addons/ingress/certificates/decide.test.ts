@@ -14,6 +14,7 @@ import {
   type NameFacts,
 } from "./decide.ts";
 import { dayMs } from "./served.ts";
+import { rounds } from "../../../../test/rounds.ts";
 
 const host = "shop.muster.dev";
 const all: OrderContext = { nowMs: 0, authority: "a", isPublic: true, hasHook: false, placedMs: [] };
@@ -74,7 +75,7 @@ test("a flapping host has at most five failed validations per hour", () => {
         expect(orders.filter((second, at) => (orders[at + 5] ?? Infinity) - second < 3_600)).toEqual([]);
       },
     ),
-    { numRuns: 100 },
+    { numRuns: rounds(10, 100) },
   );
 });
 

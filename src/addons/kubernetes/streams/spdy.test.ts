@@ -6,7 +6,7 @@ import { PortForward } from "./port-forward.ts";
 import { spdyDictionary as dictionary } from "./spdy-dictionary.ts";
 import { controlFrame, SpdyDecoder, SpdyEncoder, SpdyError, spdyLimits, word } from "./spdy.ts";
 
-const runs = { seed: runSeed, numRuns: rounds(100, 5_000) };
+const runs = { seed: runSeed, numRuns: rounds(25, 5_000) };
 const decode = (bytes: Uint8Array) => [...new SpdyDecoder().push(bytes)];
 
 /** Returns a SYN_STREAM for each set of headers, compressed in one zlib stream as by a client. */

@@ -3,6 +3,7 @@ import fc from "fast-check";
 import { expander } from "../../../model/container/expansion.ts";
 import { containerOf, object, placesOf, specOf, workload } from "../testing/objects.ts";
 import { translate } from "../translate.ts";
+import { rounds } from "../../../../test/rounds.ts";
 
 const password = "hunter$$2$(A)";
 const secret = object("Secret", "login", { stringData: { S: password } });
@@ -35,7 +36,7 @@ test("translation and expansion on the node equal an expansion in the order of e
     expect(onNode(container.command?.[0])).toBe(expand(argument, expected));
     expect(JSON.stringify(container)).not.toContain("hunter");
   });
-  fc.assert(property, { seed: 1, numRuns: 300 });
+  fc.assert(property, { seed: 1, numRuns: rounds(60, 300) });
 });
 
 test("a Secret's value is a secret config, and a ConfigMap's value is literal", () => {
