@@ -100,8 +100,7 @@ describe.skipIf(missing.length > 0)("the ingress guide in a lab of two", () => {
         await untilSeen(other, "suggests the command", (text) => text.includes(recover));
         console.log(`the command is named after ${Math.round(performance.now() - diedMs)} ms`);
 
-        // A new name waits for its certificate just as a renewal does. Only the long run waits for a real
-        // renewal.
+        // A new name waits for its certificate just as a renewal does.
         await Promise.all([lab.point(host, [other]), lab.point(second, [other])]);
         await Bun.write(
           join(fleet.directory, "compose.yaml"),
