@@ -6,7 +6,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { BlobSharingOptions } from "../../src/node/images/blob-sharing.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { BlobPeers, BlobRange, LocalBlobs, PartialBlob } from "../../src/ports/image-store.ts";
-import { seeds } from "../../test/rounds.ts";
+import { isLong, seeds } from "../../test/rounds.ts";
 import { nodeId, SharingFleet } from "../../test/sharing-fleet.ts";
 import { VirtualClock } from "../world/virtual-clock.ts";
 
@@ -162,12 +162,15 @@ test("ten machines download a layer once, nearly as fast as one, and then become
   expect(site.clock.next).toBeUndefined();
 });
 
-test("twenty machines with a registry as fast as their network need under three times a single pull", async () => {
-  const site = await new Site(20, { mebibytes: 128 }).start();
-  site.registryMsPerChunk = peerMsPerChunk;
-  await site.pull().finish();
-  expect(site.clock.now()).toBeLessThan(3 * 128 * peerMsPerChunk);
-});
+test.if(isLong)(
+  "twenty machines with a registry as fast as their network need under three times a single pull",
+  async () => {
+    const site = await new Site(20, { mebibytes: 128 }).start();
+    site.registryMsPerChunk = peerMsPerChunk;
+    await site.pull().finish();
+    expect(site.clock.now()).toBeLessThan(3 * 128 * peerMsPerChunk);
+  },
+);
 
 test.each(["has forgotten the layer", "has died", "has restarted"])(
   "a later pull finds a holder after the tracker %s",

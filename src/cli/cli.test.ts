@@ -145,9 +145,7 @@ describe("exit codes and failures", () => {
   async function runTooLarge(): Promise<readonly string[]> {
     await muster("run nginx -r 3 --memory 600Mi".split(" "));
     const wait = "scale nginx 3 --wait --timeout 50ms".split(" ");
-    await waitFor("one replica runs", async () =>
-      /1 of 3 .* not scheduled/.test((await muster(wait)).errors),
-    );
+    await waitFor("a replica runs", async () => /1 of 3 .* not scheduled/.test((await muster(wait)).errors));
     return wait;
   }
 
@@ -172,14 +170,10 @@ describe("exit codes and failures", () => {
       interrupt.abort();
       return {};
     });
-    const run = await muster(["run", "nginx", "--wait"], {
-      interrupted: interrupt.signal,
-    });
+    const run = await muster(["run", "nginx", "--wait"], { interrupted: interrupt.signal });
     expect(run.code).toBe(130);
     expect(run.errors).toContain("the change remains in effect");
-    const exec = muster(["exec", "-i", "redis", "--", "cat"], {
-      interrupted: interrupt.signal,
-    });
+    const exec = muster(["exec", "-i", "redis", "--", "cat"], { interrupted: interrupt.signal });
     expect((await exec).code).toBe(130);
   });
 

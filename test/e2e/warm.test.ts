@@ -50,22 +50,25 @@ describe.skipIf(!canRun("warm VMs", vmPrograms))("warm and sleeping VMs", () => 
   beforeEach(() => fleet.reset());
   afterAll(async () => fleet?.down());
 
-  test("replicas that start together are clones of the first, each with its own identity", async () => {
-    const count = isLong ? 11 : 2;
-    await apply({ warm: true, replicas: count });
-    const script = `cat /www/index.html /proc/sys/kernel/random/uuid; busybox hostname; busybox hostname -i
+  test.if(isLong)(
+    "replicas that start together are clones of the first, each with its own identity",
+    async () => {
+      const count = 11;
+      await apply({ warm: true, replicas: count });
+      const script = `cat /www/index.html /proc/sys/kernel/random/uuid; busybox hostname; busybox hostname -i
       busybox ip -o -4 address show eth0; busybox wget -qO- http://web`;
-    const outputs: string[][] = [];
-    for (let replica = 0; replica < count; replica++)
-      outputs.push(
-        (await fleet.text("n1", "exec", `web/${replica}`, "--", "sh", "-c", script)).trim().split("\n"),
-      );
-    const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
-    expect(distinct).toEqual([1, count, count, count, count, 1]);
-    expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
-    await fleet.text("n1", "delete", "web", "--wait");
-    expect(snapshots()).toEqual([]);
-  });
+      const outputs: string[][] = [];
+      for (let replica = 0; replica < count; replica++)
+        outputs.push(
+          (await fleet.text("n1", "exec", `web/${replica}`, "--", "sh", "-c", script)).trim().split("\n"),
+        );
+      const distinct = outputs[0]?.map((_, line) => new Set(outputs.map((lines) => lines[line])).size);
+      expect(distinct).toEqual([1, count, count, count, count, 1]);
+      expect(await fleet.text("n1", "ps")).toMatch(/ (kvm|emulated), snapshot /);
+      await fleet.text("n1", "delete", "web", "--wait");
+      expect(snapshots()).toEqual([]);
+    },
+  );
 
   for (const warm of isLong ? [true, false] : [true])
     test(`a ${warm ? "warm" : "plain"} VM sleeps and wakes in both modes, also after an agent restart`, async () => {
