@@ -20,7 +20,7 @@ async function confirm(page: Page, name: string, preview = name): Promise<void> 
   const dialog = page.locator("dialog", { hasText: preview });
   await dialog.waitFor();
   expect(await layoutFaults(page)).toEqual([]);
-  await dialog.getByRole("button", { name }).click();
+  await dialog.getByRole("button", { name, exact: true }).click();
 }
 
 describe.skipIf(missing.length > 0)("the page", () => {
@@ -218,6 +218,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await shows(phone.locator("header"), "no response since");
     await phone.locator("main.stale").waitFor();
     expect(await accessibilityFaults(phone)).toEqual([]);
+    await phone.close();
   });
 
   test("a scheduled job shows its schedule, and the result of a run that the page has started", async () => {
@@ -230,6 +231,7 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await confirm(runs, "Run now");
     await shows(section.getByRole("row"), "ok");
     expect(await accessibilityFaults(runs)).toEqual([]);
+    await runs.close();
   });
 
   test("a deployment's host names are links, and a fleet without an ingress gets a hint to add one", async () => {
