@@ -65,6 +65,15 @@ export function runContainerStreamsSuite(
       second.kill();
     });
 
+    inputTest("with hasOneCaller, the end of the input reaches a running program", async () => {
+      await run("a-1", { kind: "cat" }, { stdin: true, hasOneCaller: true });
+      const session = await runtime.attach("a-1");
+      await session.write(Buffer.from("last\n"));
+      await session.closeInput();
+      expect(await read(session, Infinity)).toBe("last\n");
+      expect(await session.exitCode).toBe(0);
+    });
+
     attachTest("an attached session ends when the program exits, and returns its exit code", async () => {
       await run("b-0", { kind: "wait" });
       const session = await runtime.attach("b-0");

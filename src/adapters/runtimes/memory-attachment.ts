@@ -1,6 +1,5 @@
 import type { ExecSession } from "../../model/container/exec.ts";
-import type { Clock } from "../../ports/clock.ts";
-import type { MemoryContainer } from "./memory-machine.ts";
+import type { MemoryContainer, MemoryMachine } from "./memory-machine.ts";
 
 interface Chunk {
   readonly stream: "stdout" | "stderr";
@@ -14,7 +13,7 @@ interface Chunk {
 export class MemoryAttachment implements ExecSession {
   readonly output: AsyncIterable<Chunk>;
   readonly exitCode: Promise<number>;
-  readonly #clock: Clock;
+  readonly #machine: MemoryMachine;
   readonly #container: MemoryContainer;
   readonly #chunks: Chunk[] = [];
   readonly #exit = Promise.withResolvers<number>();
@@ -25,8 +24,8 @@ export class MemoryAttachment implements ExecSession {
   #isOver = false;
   #wake = Promise.withResolvers<void>();
 
-  constructor(ports: { readonly clock: Clock }, container: MemoryContainer) {
-    this.#clock = ports.clock;
+  constructor(machine: MemoryMachine, container: MemoryContainer) {
+    this.#machine = machine;
     this.#container = container;
     this.#seen = container.lines.length;
     this.exitCode = this.#exit.promise;
@@ -44,13 +43,17 @@ export class MemoryAttachment implements ExecSession {
     const texts = (this.#unfinished + new TextDecoder().decode(data)).split("\n");
     this.#unfinished = texts.pop() ?? "";
     const { lines, readers } = this.#container;
-    for (const text of texts) lines.push({ stream: "stdout", atMs: this.#clock.wallMs(), text });
+    for (const text of texts) lines.push({ stream: "stdout", atMs: this.#machine.clock.wallMs(), text });
     // This session has already received these lines as raw bytes.
     this.#seen = lines.length;
     for (const reader of readers) reader();
   }
 
-  async closeInput(): Promise<void> {}
+  async closeInput(): Promise<void> {
+    const { program, spec } = this.#container;
+    if (program.echoesInput && spec.stdin === true && spec.hasOneCaller === true)
+      this.#machine.end(spec.id, 0);
+  }
 
   resize(): void {}
 

@@ -112,7 +112,7 @@ export class MemoryRuntime implements ContainerRuntime {
   async attach(id: string): Promise<ExecSession> {
     const container = this.#get(id);
     if (container.status.phase !== "running" && container.status.phase !== "created") throw notRunning(id);
-    return new MemoryAttachment({ clock: this.#machine.clock }, container);
+    return new MemoryAttachment(this.#machine, container);
   }
 
   async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {

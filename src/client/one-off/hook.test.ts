@@ -18,7 +18,7 @@ async function call(name: string, flags: string, given: Partial<HookCall>): Prom
   }
 }
 
-// The in-memory runtime has no end of input, so a lab tests standard input.
+// A lab tests standard input.
 test("a hook gets its arguments, and returns its exit code and output", async () => {
   const result = await call("echo", "--entrypoint fatal", { args: ["1"] });
   expect(result).toEqual({ exitCode: 1, stdout: "", stderr: expect.stringContaining("FATAL") });

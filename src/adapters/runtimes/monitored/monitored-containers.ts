@@ -235,9 +235,10 @@ export class MonitoredContainers implements ContainerRuntime {
       const guardedPid = ownsInput === true ? readPid(paths.pid) : undefined;
       return attachTo(ports, { directory: paths.directory, terminal, isFromStart: true, guardedPid });
     }
-    return this.#openSession("attach to", id, ({ paths: { directory } }) =>
-      attachTo(ports, { directory, terminal }),
-    );
+    return this.#openSession("attach to", id, ({ paths }) => {
+      const hasOneCaller = this.#metas.read(paths)?.hasOneCaller;
+      return attachTo(ports, { directory: paths.directory, terminal, hasOneCaller });
+    });
   }
 
   async copyOut(id: string, path: string): Promise<AsyncIterable<Uint8Array>> {

@@ -97,6 +97,8 @@ export interface BundleMeta {
   /** The OCI runtime, by name or path; empty for the node's default. */
   readonly runtime: string;
   readonly sandbox?: string;
+  /** As in `ContainerSpec`. */
+  readonly hasOneCaller?: true;
   /** Ephemeral storage limit; 0 means no limit. */
   readonly ephemeralBytes: number;
   /** The size limit of each writable scratch directory on disk, by host path; 0 means no limit. */
@@ -126,7 +128,7 @@ export function createBundle(
     labels: spec.labels,
     cgroup,
     runtime: spec.runtime ?? "",
-    ...omitUndefined({ sandbox: spec.sandbox }),
+    ...omitUndefined({ sandbox: spec.sandbox, hasOneCaller: spec.hasOneCaller }),
     ephemeralBytes: spec.ephemeralBytes ?? 0,
     scratch: Object.fromEntries(
       (spec.mounts ?? []).flatMap((mount) =>
@@ -165,6 +167,7 @@ export function readMeta(paths: BundlePaths): BundleMeta | undefined {
       cgroup: textOf(fields.get("cgroup")),
       runtime: textOf(fields.get("runtime")),
       ...(typeof sandbox === "string" ? { sandbox } : {}),
+      ...(fields.get("hasOneCaller") === true ? { hasOneCaller: true } : {}),
       ephemeralBytes: numberOf(fields.get("ephemeralBytes")),
       scratch: Object.fromEntries(
         Object.entries(fields.get("scratch") ?? {}).map(([path, bytes]) => [path, numberOf(bytes)]),

@@ -59,6 +59,8 @@ export interface AttachTarget {
    * program, and closing the input sends EOF to the program.
    */
   readonly isFromStart?: true;
+  /** If set, closing the input sends EOF to a program that was already running too. */
+  readonly hasOneCaller?: true | undefined;
   /** The process to kill when the session breaks before its input is complete. */
   readonly guardedPid?: number | undefined;
 }
@@ -122,7 +124,7 @@ export async function attachTo({ clock, status }: AttachPorts, place: AttachTarg
     write,
     closeInput: async () => {
       if (place.terminal !== undefined) await write(endOfTransmission);
-      else if (place.isFromStart === true && socket.readyState === 1) endWriting(spare);
+      else if ((place.isFromStart ?? place.hasOneCaller) && socket.readyState === 1) endWriting(spare);
       guard?.release();
     },
     resize,
