@@ -241,7 +241,7 @@ describe.skipIf(missing.length > 0)("the page and the API behind the ingress", (
     test.skipIf(!isLong)("run -i passes its input to the end, and returns the exit code", async () => {
       const words = `kubectl run once -i --rm --restart=Never --image ${lab.fleet.image} --command -- sh -c`;
       const { code, out, errors } = await editor.run([...words.split(" "), "cat; exit 4"], "typed\n");
-      expect([code, out], errors).toEqual([4, expect.stringContaining("typed\n")]);
+      expect([code, out.match(/typed\n/g)], errors).toEqual([4, ["typed\n"]]);
     });
 
     test.skipIf(!isLong)("exec -it starts its command with the terminal's size", async () => {

@@ -20,6 +20,8 @@ export interface ExecOptions {
   readonly stdout: boolean;
   readonly stderr: boolean;
   readonly tty: boolean;
+  /** False for `attach`: kubectl would take an exit code for a failure to attach, and print the log again. */
+  readonly reportsExitCode: boolean;
   open(terminal: TerminalSize | undefined): Promise<ExecSession>;
 }
 
@@ -52,7 +54,8 @@ export async function runExec(socket: MessageSocket, options: ExecOptions): Prom
     addAbortListener(socket.closed, () => session.kill());
     for await (const { stream, data } of session.output)
       if (options[stream]) await send(channels[stream], data);
-    return session.exitCode;
+    const exitCode = await session.exitCode;
+    return options.reportsExitCode ? exitCode : 0;
   }
 
   // A failure of the session also ends the output, which reports it.

@@ -41,6 +41,7 @@ export async function servePodStream(
     stdout: flagIn(query, "stdout"),
     stderr: flagIn(query, "stderr"),
     tty: flagIn(query, "tty"),
+    reportsExitCode: subresource === "exec",
     async open(terminal) {
       if (subresource === "attach") return client.attach(deployment, choice, terminal);
       const args = query.getAll("command");
