@@ -194,3 +194,61 @@ test("if the fleet's first node leaves early, the remaining nodes act as witness
     await world.close();
   }
 });
+
+describe("machines that join during a partition do not create an exclusive deployment again", () => {
+  /** Returns the error code of the creation, or "created". */
+  async function create(world: World, { agent }: SimulatedNode, name: string): Promise<string | undefined> {
+    const spec = {
+      ...key,
+      name,
+      replicas: 1,
+      template: templateOf(name, 0),
+      guarantee: "exclusive",
+    } as const;
+    const options = { requestId: `r${world.events}`, createOnly: true };
+    const result = await world.settle(defined(agent, "an agent").deployments.declare(spec, options), 20_000);
+    return result?.ok === true ? "created" : result?.error.code;
+  }
+
+  async function joinWithout(world: World, unreachable: readonly SimulatedNode[]): Promise<SimulatedNode> {
+    const node = world.addNode();
+    for (const { id } of unreachable) world.net.cut(node.id, id);
+    await world.startAgent(node);
+    return node;
+  }
+
+  test("if they have reached only each other", async () => {
+    const violations = await withReplica(right, async (world) => {
+      const older = world.live;
+      const first = await joinWithout(world, older);
+      const second = await joinWithout(world, older);
+      expect(await create(world, second, "web")).toBe("unreachable");
+      world.killAgent(first);
+      await world.startAgent(first);
+      await world.run(15_000);
+      expect(await create(world, first, "web")).toBe("unreachable");
+      world.net.healAll();
+      await world.run(15_000);
+      expect(await create(world, first, "shop")).toBe("created");
+    });
+    expect(violations).toEqual([]);
+  });
+
+  test("if they have reached only a machine that restarted during the partition", async () => {
+    const violations = await withReplica(right, async (world) => {
+      const restarted = world.node(3);
+      isolate(world, restarted);
+      world.powerOff(restarted);
+      await world.run(5_000);
+      expect(await create(world, world.node(1), "shop")).toBe("created");
+      await world.startAgent(restarted);
+      const majority = [world.node(1), world.node(2)];
+      const joined = await joinWithout(world, majority);
+      await joinWithout(world, majority);
+      expect(await create(world, joined, "shop")).toBe("no-quorum");
+      await world.run(15_000);
+      for (const node of [joined, restarted]) expect(await create(world, node, "shop")).toBe("no-quorum");
+    });
+    expect(violations).toEqual([]);
+  });
+});

@@ -9,7 +9,7 @@ import type { Group } from "../cohorts/group.ts";
 import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
 
 export interface LateBootstrapPorts extends BootstrapDriverPorts {
-  readonly membership: { readonly isSettled: boolean };
+  readonly membership: { readonly isSettled: boolean; readonly expectsOlderMembers: boolean };
 }
 
 /**

@@ -16,6 +16,7 @@ import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 export interface WitnessPorts {
   readonly peers: Peers;
   readonly discovery: Discovery;
+  readonly membership: { readonly expectsOlderMembers: boolean };
 }
 
 const responseTimeoutMs = 400;
@@ -30,7 +31,7 @@ export const queriedMax = 256;
  * the witnesses cannot be determined, the deployment's ID stands for them as a silent node.
  */
 export async function queryWitnesses(
-  { peers, discovery }: WitnessPorts,
+  { peers, discovery, membership }: WitnessPorts,
   deployment: DeploymentId,
 ): Promise<readonly WitnessResponse[]> {
   const nearest = await discovery.nearest(deployment, queriedMax);
@@ -50,6 +51,8 @@ export async function queryWitnesses(
   });
   const near = await Promise.all(responses);
   const older = near.filter(({ kind }) => kind !== "new").length;
+  // New machines that have reached only each other know nothing about the fleet that they joined.
+  if (older === 0 && membership.expectsOlderMembers) return undetermined;
   if (!discovery.isPartial || older >= Math.min(near.length, bootstrapDefaults.witnesses)) return near;
   // New machines have pushed the witnesses out of the lookup's range, so every node must respond.
   const all = await discovery.query(methods.cohortOf, { deployment }).catch(() => undefined);

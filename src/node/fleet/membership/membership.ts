@@ -38,7 +38,7 @@ import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
 import { memberLists, type MemberLists } from "./member-lists.ts";
 import { SubscribedIds } from "./subscribed-ids.ts";
-import { MemberCache } from "./member-cache.ts";
+import { MemberCache, withCachedMembers } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
@@ -145,8 +145,9 @@ export class Membership {
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.#newcomer = new Newcomer({
       ...ports,
+      others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
       // With a partial view, directory records come only from the leaf set.
-      others: () =>
+      neighbours: () =>
         (this.#isPartial ? this.leafSet() : this.allKnownMembers()).filter(({ id }) => id !== options.id),
     });
     this.former = new FormerAddresses({
@@ -201,7 +202,7 @@ export class Membership {
     seeds: readonly PeerAddress[],
     places: readonly Address[],
   ): Promise<void> {
-    await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0);
+    await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0, seeds.length > 0);
     const members = written.filter(({ id }) => !this.#banned.has(id));
     for (const member of members) {
       this.#remembered.set(member.id, member);
@@ -250,6 +251,10 @@ export class Membership {
   /** True if this node joined recently and may not have received the fleet's records yet. */
   get isNew(): boolean {
     return this.#newcomer.isNew;
+  }
+
+  get expectsOlderMembers(): boolean {
+    return this.#newcomer.expectsOlderMembers;
   }
 
   /**
@@ -420,11 +425,17 @@ export class Membership {
     this.#hasMet = true;
     this.#refusal = undefined;
     const requestId = this.#nextRequest++;
+    const sender = this.remembered(theirs.from.id);
+    // A known sender may have restarted together with the cached members, and must give them time to return.
+    const isJoining =
+      sender === undefined || (sender.meta.isNew === true && this.#rememberedStatus() === "dead");
     const ours = await new Promise<FullState>((resolve) => {
       this.#replies.set(requestId, resolve);
       this.#lane.feed({ kind: "push-pull-request", requestId, state: theirs });
     });
-    return encode(ours);
+    if (this.#isPartial || !isJoining) return encode(ours);
+    const uptimeMs = this.#ports.clock.now() - this.#startedAt;
+    return encode(withCachedMembers(ours, [...this.#remembered.values()], uptimeMs));
   }
 
   #runEffect(effect: MembershipEffect): void {

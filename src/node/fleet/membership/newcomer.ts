@@ -2,15 +2,18 @@
  * Tracking of whether this machine is new to the fleet. A new machine may not have received all directory
  * records yet, so its response that a deployment does not exist proves nothing. A machine stops being new
  * once a majority of the older fleet members has been healthy for `catchUpMs`, or all older members have
- * left.
+ * left. Invited machines that have reached only each other stay new.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { NodeId } from "../../../model/ids.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 export interface NewcomerPorts extends PersistedRecordPorts {
-  /** All other members, including those that have left. */
+  /** The other members that send this node directory records, including those that have left. */
+  readonly neighbours: () => readonly MemberRecord[];
+  /** All other members in the view. */
   readonly others: () => readonly MemberRecord[];
 }
 
@@ -22,7 +25,12 @@ export class Newcomer {
   readonly #ports: NewcomerPorts;
   /** A flag in the local database that exists for as long as the machine is new. */
   readonly #record: PersistedRecord<1>;
+  /** The flag for `expectsOlderMembers`. */
+  readonly #invited: PersistedRecord<1>;
   #isNew = false;
+  #expectsOlderMembers = false;
+  /** An older member from the previous poll. */
+  #older: NodeId | undefined;
   /** The time since which a majority of the older members has been healthy. */
   #since: Instant | undefined;
   #cancel = (): void => {};
@@ -34,39 +42,77 @@ export class Newcomer {
       schema: v.literal(1),
       subject: "new-member flag",
     });
+    this.#invited = new PersistedRecord(ports, {
+      key: "invited",
+      schema: v.literal(1),
+      subject: "invited-member flag",
+    });
+  }
+
+  /** True if this new machine was admitted to an existing fleet, and has not seen the older members go. */
+  get expectsOlderMembers(): boolean {
+    return this.#expectsOlderMembers;
   }
 
   get isNew(): boolean {
     return this.#isNew;
   }
 
-  /** `isFirst` is true on the machine's first start in the fleet. */
-  async start(isFirst: boolean): Promise<void> {
+  /** `isFirst` is true on the machine's first start in the fleet, and `isInvited` if a member has just admitted it. */
+  async start(isFirst: boolean, isInvited: boolean): Promise<void> {
     const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;
     if (isFirst) this.#record.saveInBackground(() => 1);
+    if (isFirst && isInvited) this.#expectOlderMembers(true);
+    else if (isNoted) this.#expectsOlderMembers = (await this.#invited.read()) !== undefined;
     if (this.#isNew) this.#watch();
   }
 
   close(): void {
     this.#cancel();
     this.#record.close();
+    this.#invited.close();
+  }
+
+  #expectOlderMembers(areExpected: boolean): void {
+    if (areExpected !== this.#expectsOlderMembers)
+      this.#invited.saveInBackground(() => (areExpected ? 1 : undefined));
+    this.#expectsOlderMembers = areExpected;
+  }
+
+  /** Notices when the last older member has left or was forgotten. */
+  #trackOlderMembers(): void {
+    const others = this.#ports.others();
+    const hasLeft = others.some(({ status, meta }) => status === "left" && meta.isNew !== true);
+    // A member's first gossip lacks `isNew`, so a member that turns out to be new does not count as gone.
+    const isForgotten = this.#older !== undefined && !others.some(({ id }) => id === this.#older);
+    this.#older = others.find(isOlder)?.id;
+    if (this.#older === undefined && (hasLeft || isForgotten)) this.#expectOlderMembers(false);
   }
 
   #watch(): void {
-    const { clock, others } = this.#ports;
+    const { clock, neighbours } = this.#ports;
     const now = clock.now();
-    const met = others();
-    const olderMembers = met.filter(({ status, meta }) => status !== "left" && meta.isNew !== true);
+    this.#trackOlderMembers();
+    const isCutOff = this.#expectsOlderMembers && this.#older === undefined;
+    const met = neighbours();
+    const olderMembers = met.filter(isOlder);
     const healthy = olderMembers.filter(
       ({ status, meta: { condition } }) =>
         status === "alive" && condition !== "stalled" && condition !== "lost",
     );
     const hasHealthyMajority =
-      healthy.length > olderMembers.length / 2 || (olderMembers.length === 0 && met.length > 0);
+      healthy.length > olderMembers.length / 2 || (olderMembers.length === 0 && met.length > 0 && !isCutOff);
     this.#since = hasHealthyMajority ? (this.#since ?? now) : undefined;
     this.#isNew = this.#since === undefined || now - this.#since < catchUpMs;
     if (this.#isNew) this.#cancel = clock.at(now + pollIntervalMs, () => this.#watch());
-    else this.#record.saveInBackground(() => undefined);
+    else {
+      this.#record.saveInBackground(() => undefined);
+      this.#expectOlderMembers(false);
+    }
   }
+}
+
+function isOlder({ status, meta }: MemberRecord): boolean {
+  return status !== "left" && meta.isNew !== true;
 }
