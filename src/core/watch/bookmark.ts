@@ -82,7 +82,9 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
   const reached = lineages.map((lineage) => reachedIn(all, markOf(bookmark, lineage)));
   const isRead = (lineage: string, number: number): boolean =>
     reached.slice(lineages.indexOf(lineage)).some(({ count }) => count >= number);
-  const unread = all.slice(all.findLastIndex(({ mark }) => isRead(mark.lineage, mark.count)) + 1);
+  const unread = all
+    .slice(all.findLastIndex(({ mark }) => isRead(mark.lineage, mark.count)) + 1)
+    .map((line) => withReceivedTrail(line, markOf(bookmark, line.mark.lineage)));
   const from = tail === undefined ? 0 : Math.max(0, unread.length - tail);
   return {
     passed: unread.slice(0, from).reduce<Bookmark>((marks, { mark }) => advanced(marks, mark), []),
@@ -98,11 +100,21 @@ export function excerptOf(kept: KeptHistory, bookmark: Bookmark, tail: number | 
     // If `first` starts a recovered lineage, the preceding event belongs to the previous lineage.
     const isCreationEvent = first.event.kind === "founded" || isRecoveryLine(first.event, kept);
     const before = lineages[isCreationEvent ? Math.max(0, own - 1) : own] ?? "";
-    return first === all[0] && !isRead(before, first.mark.count - 1);
+    return first.mark.count === all[0]?.mark.count && !isRead(before, first.mark.count - 1);
   }
 }
 
 type Line = Excerpt["lines"][number];
+
+/**
+ * Drops the checksums of events that the client has from their own lineage. This lineage may have inherited
+ * other events with the same numbers, and their checksums would make the client read its events again.
+ */
+function withReceivedTrail({ event, mark }: Line, before: LineId | undefined): Line {
+  if (mark.trail === undefined || before === undefined) return { event, mark };
+  const length = (mark.count - before.count) * digits + (before.trail?.length ?? 0);
+  return { event, mark: { ...mark, trail: mark.trail.slice(0, length) } };
+}
 
 /**
  * Returns the highest event number up to which the client's history matches `all`. `isGuess` means that even

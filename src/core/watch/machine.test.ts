@@ -254,6 +254,15 @@ describe("W5: histories", () => {
     },
   );
 
+  test("a reader does not rewind past lines that came from the ancestor itself", () => {
+    const heir = history([a, b], 4, ["ready", "awarded", "awarded", "founded"]);
+    const before = parseBookmark(`${a}.2`);
+    const read = excerptOf(heir, before, undefined).lines.map(({ mark }) => mark);
+    const ancestor = history([a], 3, ["ready", "scaled", "scaled"]);
+    const next = excerptOf(ancestor, read.reduce(advanced, before), undefined);
+    expect([next.hasGap, next.lines.map(({ mark }) => mark.count)]).toEqual([false, [3]]);
+  });
+
   test("lines added by a recovery belong to the new lineage, however far the reader is in the ancestor", () => {
     const heir = history([a, b], 3, ["ready", "promised", "founded"]);
     const lines = heir.lines.map((line) =>
