@@ -175,4 +175,5 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     seed: 254886783,
     broke: "a replica that was adopted from a losing lineage kept that lineage's config file",
   },
+  { seed: 93, broke: "A9 blamed a voter that had never received the cohort's state" },
 ];

@@ -9,6 +9,7 @@ import { activity, changes, difference, isUneven } from "../checkers/convergence
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { imageDifference } from "../checkers/images.ts";
 import { InPlaceChecker } from "../checkers/in-place.ts";
+import { LostStateChecker } from "../checkers/lost-state.ts";
 import { NetworkChecker, networkDifference } from "../checkers/network.ts";
 import { QuietChecker } from "../checkers/quiet.ts";
 import { SafetyChecker } from "../checkers/safety.ts";
@@ -171,18 +172,6 @@ function extraFaultsOf(seed: number, { deployments }: Profile): Partial<Profile>
   return { place: Object.fromEntries(deployments.map((name) => [name, { on: ["disk!=hdd"] }])) };
 }
 
-/**
- * Returns the history events that attribute a recovery to voters that lost their state (rule A9 in
- * docs/internals/protocols/bootstrap.md). There must be none unless the storm rolled back a disk.
- */
-function spuriousDataLoss(world: World): readonly string[] {
-  const states = world.live.flatMap(
-    ({ agent }) => agent?.cohorts().flatMap(({ state }) => state ?? []) ?? [],
-  );
-  const causes = states.flatMap(({ history }) => history.map(({ cause }) => cause ?? ""));
-  return causes.filter((cause) => cause.includes("forgotten it"));
-}
-
 /** Returns a violation if a partial view is still wrong in an idle fleet. */
 function viewProblems({ live, options: { viewSize } }: World): readonly string[] {
   if (viewSize === undefined) return [];
@@ -197,6 +186,7 @@ class Storm {
   readonly #profile: Profile;
   readonly #safety: SafetyChecker;
   readonly #history: HistoryChecker;
+  readonly #lostState: LostStateChecker;
   readonly #network: NetworkChecker;
   readonly #ledger: WriteLedger;
   readonly #exclusive: ExclusiveChecker | undefined;
@@ -213,6 +203,7 @@ class Storm {
     this.#profile = profile;
     this.#safety = new SafetyChecker(world);
     this.#history = new HistoryChecker(world);
+    this.#lostState = new LostStateChecker(world);
     this.#network = new NetworkChecker(world);
     this.#ledger = new WriteLedger(world);
     this.#exclusive = profile.exclusive === undefined ? undefined : new ExclusiveChecker(world);
@@ -263,7 +254,7 @@ class Storm {
       !this.#faults.hasForgotten || !voidedByDataLoss.test(violation);
     problems.push(
       ...this.#safety.violations.filter(isKept),
-      ...(this.#faults.hasForgotten ? [] : spuriousDataLoss(world)),
+      ...(this.#faults.hasForgotten ? [] : this.#lostState.violations()),
       ...this.#network.violations,
       ...this.#history.finish(this.#faults.hasForgotten),
       ...this.#ledger.violations.filter(isKept),
@@ -322,6 +313,7 @@ class Storm {
     this.#safety.check();
     this.#network.check();
     this.#history.check();
+    this.#lostState.observe();
     this.#inPlace?.check();
     this.#ledger.observe();
   }
@@ -343,6 +335,8 @@ class Storm {
   /** Lets the converged fleet settle, then checks that nothing changes and that it sends few messages. */
   async #checkIdle(problems: string[]): Promise<void> {
     const world = this.#world;
+    // The fleet has to converge despite runtime failures, but their retries can outlast any fixed wait.
+    world.runtimeFailures = 0;
     await world.run(settleMs);
     // A replica with an init container takes seconds to move, and the load already looks even meanwhile.
     await world.until(() => this.#hasConverged(), moveMs, stepMs);

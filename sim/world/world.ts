@@ -226,11 +226,14 @@ export class World {
   readonly deletedElsewhere = new Set<string>();
   /** Probability that a container probe fails. */
   sickness = 0;
+  /** Probability that a runtime operation fails. */
+  runtimeFailures: number;
   /** Called after every event. */
   afterEvent: () => void = () => {};
 
   constructor(options: WorldOptions) {
     this.options = options;
+    this.runtimeFailures = options.runtimeFailures;
     this.rng = createRng(options.seed);
     this.net = new MemoryNetwork(
       { clock: this.clock, rng: createRng(options.seed ^ 0x9e3779b9) },
@@ -308,7 +311,7 @@ export class World {
     const runtime = slowRuntime(new MemoryRuntime({ machine: node.machine }), clock, life, {
       delayMs: () => 5 + this.rng.next() * 30,
       fails: () => {
-        const fails = this.rng.next() < this.options.runtimeFailures;
+        const fails = this.rng.next() < this.runtimeFailures;
         if (fails) this.trace(`runtime failure on ${node.name}`);
         return fails;
       },

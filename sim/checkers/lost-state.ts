@@ -1,0 +1,48 @@
+/**
+ * Checks that no recovery blames a voter that once had the cohort's state for lacking it (rule A9 in
+ * docs/internals/protocols/bootstrap.md). The check applies only if no disk was rolled back. A voter may never
+ * have received the state, because a bootstrap waits only for a majority.
+ */
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import type { GroupId } from "../../src/model/ids.ts";
+import type { World } from "../world/world.ts";
+
+export class LostStateChecker {
+  readonly #world: World;
+  /** The names of the nodes that were seen with each cohort's state. */
+  readonly #holders = new Map<GroupId, Set<string>>();
+  /** The causes of the recoveries that blame only voters that never had the state. */
+  readonly #excused = new Set<string>();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  observe(): void {
+    for (const { name, state } of this.#states()) {
+      const holders = this.#holders.get(state.group);
+      this.#holders.set(state.group, (holders ?? new Set<string>()).add(name));
+      const ancestor = state.relations?.line.at(-1);
+      if (holders !== undefined || ancestor === undefined) continue;
+      const cause = state.history.findLast(({ kind }) => kind === "founded")?.cause ?? "";
+      if (!blamedIn(cause).some((voter) => this.#holders.get(ancestor.group)?.has(voter)))
+        this.#excused.add(cause);
+    }
+  }
+
+  violations(): readonly string[] {
+    return this.#states()
+      .flatMap(({ state }) => state.history.map(({ cause = "" }) => cause))
+      .filter((cause) => blamedIn(cause).length > 0 && !this.#excused.has(cause));
+  }
+
+  #states(): readonly { readonly name: string; readonly state: CohortState }[] {
+    return this.#world.live.flatMap(({ name, agent }) =>
+      (agent?.cohorts() ?? []).flatMap(({ state }) => (state === undefined ? [] : { name, state })),
+    );
+  }
+}
+
+function blamedIn(cause: string): readonly string[] {
+  return /((?:\w+, )*\w+) (?:has|have) forgotten it/.exec(cause)?.[1]?.split(", ") ?? [];
+}
