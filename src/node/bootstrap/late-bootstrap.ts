@@ -5,11 +5,12 @@
  * therefore performs the last bootstrap steps itself: it queries the directory nodes, and acknowledges
  * nothing until they respond.
  */
+import type { Membership } from "../fleet/membership/membership.ts";
 import type { Group } from "../cohorts/group.ts";
 import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
 
 export interface LateBootstrapPorts extends BootstrapDriverPorts {
-  readonly membership: { readonly isSettled: boolean; readonly expectsOlderMembers: boolean };
+  readonly membership: Pick<Membership, "isSettled" | "newcomer">;
 }
 
 /**

@@ -33,7 +33,7 @@ export interface RecoveryQueryPorts extends RecoverCohortPorts {
     readonly isLinked: (addresses: readonly string[]) => boolean;
     readonly probeGateways: () => void;
   };
-  readonly membership: Pick<Membership, "isSettled" | "expectsOlderMembers">;
+  readonly membership: Pick<Membership, "isSettled" | "newcomer">;
   readonly transport: Pick<Transport, "addresses">;
 }
 

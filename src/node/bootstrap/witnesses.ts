@@ -10,13 +10,14 @@ import type { Discovery } from "../fleet/discovery/discovery.ts";
 import { isUp, type MemberRecord } from "../../model/fleet/member.ts";
 import { nearestOnRing } from "../../model/fleet/ring.ts";
 import { forwarded } from "../fleet/directory/forwarder.ts";
+import type { Membership } from "../fleet/membership/membership.ts";
 import type { Peers } from "../peers/peers.ts";
 import { bootstrapDefaults } from "../../core/bootstrap/protocol.ts";
 
 export interface WitnessPorts {
   readonly peers: Peers;
   readonly discovery: Discovery;
-  readonly membership: { readonly expectsOlderMembers: boolean };
+  readonly membership: Pick<Membership, "newcomer">;
 }
 
 const responseTimeoutMs = 400;
@@ -52,7 +53,7 @@ export async function queryWitnesses(
   const near = await Promise.all(responses);
   const older = near.filter(({ kind }) => kind !== "new").length;
   // New machines that have reached only each other know nothing about the fleet that they joined.
-  if (older === 0 && membership.expectsOlderMembers) return undetermined;
+  if (older === 0 && membership.newcomer.expectsOlderMembers) return undetermined;
   if (!discovery.isPartial || older >= Math.min(near.length, bootstrapDefaults.witnesses)) return near;
   // New machines have pushed the witnesses out of the lookup's range, so every node must respond.
   const all = await discovery.query(methods.cohortOf, { deployment }).catch(() => undefined);

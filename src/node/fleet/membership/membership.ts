@@ -95,6 +95,7 @@ export type MembershipListener = (event: MembershipEvent) => void;
 export class Membership {
   readonly deaths: Deaths;
   readonly former: FormerAddresses;
+  readonly newcomer: Newcomer;
   readonly outdated: Outdated;
   readonly own: OwnRecord;
   readonly subscribed: SubscribedIds;
@@ -120,7 +121,6 @@ export class Membership {
    */
   readonly #met = new Map<NodeId, string>();
   readonly #lastDatagramAt = new Map<NodeId, Instant>();
-  readonly #newcomer: Newcomer;
   readonly #cache: MemberCache;
   readonly #banned = new Set<NodeId>();
   #refusal: string | undefined;
@@ -143,7 +143,7 @@ export class Membership {
     this.deaths = new Deaths(ports.clock);
     this.#cache = new MemberCache(ports);
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
-    this.#newcomer = new Newcomer({
+    this.newcomer = new Newcomer({
       ...ports,
       others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
       // With a partial view, directory records come only from the leaf set.
@@ -202,7 +202,7 @@ export class Membership {
     seeds: readonly PeerAddress[],
     places: readonly Address[],
   ): Promise<void> {
-    await this.#newcomer.start(written.length === 0 && seeds.length + places.length > 0, seeds.length > 0);
+    await this.newcomer.start(written.length === 0 && seeds.length + places.length > 0, seeds.length > 0);
     const members = written.filter(({ id }) => !this.#banned.has(id));
     for (const member of members) {
       this.#remembered.set(member.id, member);
@@ -246,15 +246,6 @@ export class Membership {
   get isSearching(): boolean {
     const hasFound = this.#hasMet && this.#machine.hasConverged;
     return this.#isJoining && !hasFound && this.#ports.clock.now() - this.#startedAt < searchMs;
-  }
-
-  /** True if this node joined recently and may not have received the fleet's records yet. */
-  get isNew(): boolean {
-    return this.#newcomer.isNew;
-  }
-
-  get expectsOlderMembers(): boolean {
-    return this.#newcomer.expectsOlderMembers;
   }
 
   /**
@@ -339,7 +330,7 @@ export class Membership {
     this.#cancelWarning();
     this.own.close();
     this.#cache.close();
-    this.#newcomer.close();
+    this.newcomer.close();
     this.former.close();
     this.#lane.close();
   }

@@ -38,7 +38,7 @@ export interface MetaGossipPorts {
   /** How many replicas are promised here. */
   readonly promises: () => number;
   readonly gossip: (meta: MemberMeta) => void;
-  readonly membership: Pick<Membership, "isNew">;
+  readonly membership: Pick<Membership, "newcomer">;
 }
 
 export class MetaGossip {
@@ -136,10 +136,10 @@ export class MetaGossip {
       ...(this.#ports.hasLoadedImages() ? { hasLoadedImages: true } : {}),
       ...this.#placementHints(),
       life: this.#bootId,
-      ...(membership.isNew ? { isNew: true } : {}),
+      ...(membership.newcomer.isNew ? { isNew: true } : {}),
     });
     // `isNew` expires without an event, so keep polling while it is set.
-    if (membership.isNew) this.changed();
+    if (membership.newcomer.isNew) this.changed();
     const text = JSON.stringify(meta);
     if (text === this.#lastGossiped) return;
     this.#lastGossiped = text;

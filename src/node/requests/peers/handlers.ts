@@ -47,7 +47,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
   readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
-  readonly membership: OffersPorts["membership"] & { readonly isNew: boolean };
+  readonly membership: OffersPorts["membership"] & { readonly newcomer: { readonly isNew: boolean } };
   readonly recovery: Pick<Recovery, "outranked">;
 }
 
@@ -112,7 +112,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
   peers.handle(methods.cohortOf, (_from, { deployment }) => {
     const charter = directory.held(deployment);
-    const isNew = ports.membership.isNew ? ({ isNew: true } as const) : {};
+    const isNew = ports.membership.newcomer.isNew ? ({ isNew: true } as const) : {};
     return charter === undefined || charter.deleted ? isNew : { group: charter.group };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
