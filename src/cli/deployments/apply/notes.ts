@@ -10,7 +10,8 @@ import type { CliContext } from "../../terminal/console.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import { formatBytes } from "../../../format/bytes.ts";
 
-const listFormat = new Intl.ListFormat("en-GB");
+/** Creates the formatter on use. At module level, it would load ICU data into every process. */
+const formatList = (items: readonly string[]): string => new Intl.ListFormat("en-GB").format(items);
 
 export function formatNote(key: Key, note: Note): string {
   switch (note.kind) {
@@ -52,7 +53,7 @@ export function formatNote(key: Key, note: Note): string {
       return `${what}; ${next}`;
     }
     case "gathered":
-      return `${listFormat.format(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${listFormat.format(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
+      return `${formatList(note.names)} share the ${note.volumes.length === 1 ? "volume" : "volumes"} ${formatList(note.volumes)}: all ${note.replicas} replicas run on one machine, and fail together if it goes down`;
     case "replicas-gathered":
       return note.replicas === "everywhere"
         ? `it runs only ${onMachineWith(note.volumes)}, instead of everywhere`
