@@ -4,6 +4,7 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { CopyTarget } from "../copy/copy-process.ts";
 import { thawCgroup } from "../monitored/cgroups/freezer.ts";
+import { MigrationLock } from "../monitored/cgroups/migration-lock.ts";
 import type { ConmonResult } from "../monitored/conmon.ts";
 import type {
   ContainerKind,
@@ -53,11 +54,13 @@ export class OciContainers implements ContainerKind {
   readonly #options: OciRuntimeOptions;
   readonly #bundles: Bundles;
   readonly #commands: RuntimeCommands;
+  readonly #migrationLock: MigrationLock;
 
   constructor(place: HostState, { log }: OciRuntimePorts, options: OciRuntimeOptions) {
     const { directories, metas } = place;
     this.#place = place;
     this.#options = options;
+    this.#migrationLock = new MigrationLock(place.tree);
     this.#bundles = new Bundles(place, log, options);
     this.#commands = new RuntimeCommands(
       { machine: this.#bundles.machine, metas, log },
@@ -70,6 +73,7 @@ export class OciContainers implements ContainerKind {
   async make(container: NewContainer): Promise<ConmonResult> {
     const { id, spec } = container;
     const program = this.#commands.programFor(spec);
+    if (program.family === "runc") void this.#migrationLock.warmUp();
     const bundle = openBundle(container, this.#bundles, program);
     const [runtimePath, ...runtimeArgs] = this.#commands.argv(program);
     const monitor = container.monitor({ runtimePath, runtimeArgs, runtimeEnvironment: program.environment });

@@ -1,8 +1,9 @@
 import { afterEach, beforeEach, expect, test } from "bun:test";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { cgroupProcesses, hasSwapLimit, oomKills, readCgroupTree, removeNodeCgroup } from "./cgroups.ts";
+import { MigrationLock } from "./migration-lock.ts";
 
 let root: string;
 beforeEach(() => {
@@ -83,4 +84,16 @@ test("hybrid cgroup v1 and v2 mounts are parsed", () => {
     unified: "/sys/fs/cgroup/unified",
     isV2: false,
   });
+});
+
+test("warming up the migration lock moves the agent only into the cgroup that already contains it", async () => {
+  const lock = new MigrationLock(readCgroupTree(`cgroup2 ${root} cgroup2 rw 0 0\n`));
+  file("other/cgroup.procs", "0\n");
+  file("own/cgroup.procs", `0\n${process.pid}\n`);
+  for (const group of ["missing", "other", "own"]) {
+    file("membership", `1:cpu:/other\n0::/${group}\n`);
+    await lock.warmUp(join(root, "membership"));
+  }
+  expect(readFileSync(join(root, "other/cgroup.procs"), "utf8")).toBe("0\n");
+  expect(readFileSync(join(root, "own/cgroup.procs"), "utf8")).toBe(String(process.pid));
 });
