@@ -18,6 +18,10 @@ declare module "bun" {
   interface CompileBuildOptions {
     /** Compiles ahead of time to machine code. Works only for the host's architecture. */
     aot?: boolean;
+    /** Places the functions that this file lists next to each other, so that a process maps fewer pages. */
+    aotOrder?: string;
+    /** Makes the executable write such a file to `$BUN_AOT_ORDER_OUT`. */
+    aotRecordOrder?: boolean;
     disallowCodeGenerationFromStrings?: "strict";
     /** Omits the parts of Bun that the program never calls, and the parts listed in `remove`. */
     trim?: { remove: readonly string[]; locales?: readonly string[] };
@@ -25,7 +29,12 @@ declare module "bun" {
 }
 
 const root = join(import.meta.dir, "..");
-const { values } = parseArgs({ options: { target: { type: "string", default: process.arch } } });
+const { values } = parseArgs({
+  options: {
+    target: { type: "string", default: process.arch },
+    "record-order": { type: "boolean", default: false },
+  },
+});
 
 /**
  * Parts of Bun that neither Muster nor its dependencies use, but that Bun cannot prove unused. Removing them
@@ -76,6 +85,7 @@ try {
     },
     compile: {
       aot: isNative,
+      ...(isNative ? await layout() : {}),
       trim: { remove: isNative ? [...unused, "interpreter"] : unused, locales },
       target: `bun-linux-${target}`,
       outfile: built,
@@ -95,6 +105,14 @@ try {
 }
 const { size } = await Bun.file(outfile).stat();
 console.log(`${outfile}: ${(size / 2 ** 20).toFixed(1)} MiB, ${versionOutput ?? "not run"}`);
+
+/** Returns the options for profile-guided layout (record-order.ts). An outdated profile costs only memory. */
+async function layout(): Promise<Bun.CompileBuildOptions> {
+  if (values["record-order"]) return { aotRecordOrder: true };
+  const aotOrder = join(tempDirectory, "agent.order");
+  await Bun.write(aotOrder, Bun.gunzipSync(await Bun.file(join(import.meta.dir, "agent.order.gz")).bytes()));
+  return { aotOrder };
+}
 
 /**
  * Returns the binary's --version output, or undefined if it cannot run here. As root, hides node_modules
