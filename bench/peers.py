@@ -30,7 +30,7 @@ class Subject(NamedTuple):
 def subjects(binary: str, baseline: str) -> dict[str, Subject]:
     """A failover that takes five minutes gets only one round."""
     ours, peers = f'{PROJECT}/bench/muster_driver.py', f'{L.HERE}/drivers'
-    fast = dict(idle=3, start=15, restart=9, follower=5, leader=5, majority=3)
+    fast = dict(idle=3, start=15, restart=9, follower=9, leader=9, majority=3)
     slow = dict(idle=3, start=5, restart=3, follower=3, leader=3, majority=1)
     return {
         'muster': Subject(ours, fast, dict(MUSTER=binary)),
