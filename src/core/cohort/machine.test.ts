@@ -57,6 +57,16 @@ describe("a new leader", () => {
     expect(later.takeEffects("propose-conf-change")).toEqual([]);
   });
 
+  test("sends a raised epoch to every replica's node, so that the losing lineage cannot inherit their promises", () => {
+    const harness = running();
+    harness.effects = [];
+    harness.feed({ kind: "request", requestId: "h", change: { kind: "hold", epoch: 3 } });
+    expect(harness.takeEffects("inquire")).toMatchObject([
+      { to: "b", cohort: { epoch: 3 } },
+      { to: "c", cohort: { epoch: 3 } },
+    ]);
+  });
+
   test("breaks a promise that a complete response lacks, or releases it if it was releasing", () => {
     const harness = running();
     harness.feed({ kind: "request", requestId: "s", change: { kind: "scale", replicas: 1 } });

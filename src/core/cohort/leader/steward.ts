@@ -303,6 +303,8 @@ export class Steward {
     if (command.kind === "gone-on") this.#pendingCalls.inquire(command.node);
     const isMoved = placeText(before.spec.place) !== placeText(step.state.spec.place);
     if ((command.kind === "voters-changed" || isMoved) && this.#isSettled) this.#inquireAll(step);
+    // A node that knows only the old epoch would give its promises to the losing lineage during an election.
+    if (step.state.epoch !== before.epoch) this.#inquireAll(step);
     // An inquiry also delivers the sleep policy.
     if (formatSleep(before.spec.sleep) !== formatSleep(step.state.spec.sleep)) this.#inquireAll(step);
   }
