@@ -11,7 +11,7 @@ set -euo pipefail
 
 checks=(types format lint simulation fleets build cross house unit contract integration e2e)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
-parts=(upgrade ingress failover data network vm runtime commands)
+parts=(upgrade ingress failover data network vm runtime soak commands)
 declare -A part_pattern=(
   [upgrade]='/(upgrade|outdated|stored-fleet|packages)\.'
   [ingress]='/(ingress|floating-ip|token-proxy|routes)'
@@ -20,6 +20,7 @@ declare -A part_pattern=(
   [network]='/(transport|relayed|identity|fabric|host-fabric|cni|overlay|tunnel|balancer|name|nat\.|network|nic|packet|routing|gateways|forward|kept-table|own-addresses|echo|encryption)'
   [vm]='[/.](vm|warm|unikernel)[.-]'
   [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
+  [soak]='/soak\.'
   [commands]='.'
 )
 names=("${checks[@]}" "${parts[@]}")

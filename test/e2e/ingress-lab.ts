@@ -271,8 +271,8 @@ export class IngressLab {
 
 const curl = ["curl", "--silent", "--show-error", "--noproxy", "*", "--max-time", "10"];
 
-export async function defaultProxyTag(): Promise<string> {
-  const manifest = await mustRun([binaryPath, "add", "entrance", "mail=ann@example.org", "--manifest"]);
+export async function defaultProxyTag(program = binaryPath): Promise<string> {
+  const manifest = await mustRun([program, "add", "entrance", "mail=ann@example.org", "--manifest"]);
   return defined(
     /\bhaproxy:(\d[\w.-]*)/.exec(manifest)?.[1],
     "the tag of HAProxy in the entrance's manifest",

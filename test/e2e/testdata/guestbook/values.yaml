@@ -8,7 +8,7 @@ prelude: trap 'exit 0' TERM
 # Each replica crashes for this long after its first start.
 crashSeconds: 0
 progressDeadlineSeconds: 600
-# With a database, each request adds a row.
+# With a database, each request adds a row with its query string.
 database: false
 storageClass: standard
 # The host name of an Ingress.

@@ -47,7 +47,7 @@ spec:
               [ ! -e /data/db ] || exit 0
               initdb --auth=trust --no-locale --no-sync --pwfile=/login/password /data/db
               echo 'host all all all scram-sha-256' >> /data/db/pg_hba.conf
-              echo 'CREATE TABLE visits (id serial)' | postgres --single -D /data/db postgres
+              echo 'CREATE TABLE visits (id serial, query text)' | postgres --single -D /data/db postgres
               sync -f /data
           volumeMounts:
             - {name: data, mountPath: /data}

@@ -10,7 +10,8 @@ data:
   index.cgi: |
     #!/bin/sh
     {{- if .Values.database }}
-    if ! error=$(psql -h db -U postgres -qc 'INSERT INTO visits DEFAULT VALUES' 2>&1); then
+    insert="INSERT INTO visits (query) VALUES (:'query')"
+    if ! error=$(echo "$insert" | psql -h db -U postgres -q -v ON_ERROR_STOP=1 -v query="$QUERY_STRING" 2>&1); then
       printf 'Status: 500 Failed\r\n\r\n%s' "$error"
       exit
     fi
