@@ -152,6 +152,8 @@ test.if(isLong)("a holder still knows after a minute that its voters have died",
   await bootFleet({ nodes: 24 });
   const spec = specOf("bank", { guarantee: "exclusive" });
   await apply(world.node(1), { ...spec, replicas: 0 });
+  // The followers create their Raft members after the leader.
+  await world.until(() => membersOf("bank").length === 3, 1_000);
   const voters = membersOf("bank");
   const holder = strangerOf(...voters);
   await apply(holder, { ...spec, place: { on: [`node=${holder.name}`] } });
