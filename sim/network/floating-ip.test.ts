@@ -10,7 +10,8 @@ import { lanLink, World } from "../world/world.ts";
 
 const subnet = [defined(parseIpv4Range("192.0.2.0/24"), "a range")];
 
-test.each(seeds(2, 6))(
+// With seed 4, the only machine in the subnet is outside the first sample of nodes.
+test.each([...new Set([...seeds(1, 6), 4])])(
   "seed %d: a floating IP runs only in its subnet, and a drain moves it but no other host-network replica",
   async (seed) => {
     const world = new World({ seed, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });

@@ -18,7 +18,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import type { Peers } from "../peers/peers.ts";
 import { withTimeout } from "../turn/with-timeout.ts";
-import { findNodes, notSearched, type FindNodesPorts } from "../cohorts/find-nodes.ts";
+import { findNodes, isUseful, notSearched, type FindNodesPorts } from "../cohorts/find-nodes.ts";
 
 export interface OfferRequestPorts extends FindNodesPorts {
   readonly peers: Peers;
@@ -67,7 +67,7 @@ export async function requestOffers(
 ): Promise<OfferResults> {
   const request = placementRequestFor(deployment, spec);
   const timeoutMs = isAgain ? timeoutsMs.again : timeoutsMs.first;
-  const { first: near } = ports.policy.sample(ports.fleet().alive, request);
+  const { first: near, rest } = ports.policy.sample(ports.fleet().alive, request);
   // A partial view only fills up the sample. Otherwise one API node would load all work onto its neighbours.
   const enough = spec.place === undefined ? spec.replicas : request.count;
   const { rows: found, coverage } = ports.discovery.isPartial
@@ -85,15 +85,21 @@ export async function requestOffers(
   const first = request.paths === undefined ? sampled : [...new Set([ports.peers.self, ...sampled])];
   const responses = new Map<NodeId, OfferResponse>();
   let failure: string | undefined;
-  const pending = first.map(async (node) => {
+  const asked = new Set<NodeId>();
+  const ask = async (node: NodeId): Promise<void> => {
+    asked.add(node);
     try {
       responses.set(node, await ports.peers.call(node, methods.call, request, timeoutMs));
     } catch (error) {
       failure ??= errorMessage(error);
       ports.logger.debug("no response to a request for offers", { node, error: String(error) });
     }
-  });
-  await Promise.all(pending);
+  };
+  await Promise.all(first.map(ask));
+  // Gossip does not show subnets or host directories, so the only suitable node may be outside the sample.
+  // With a partial view, the search has already covered the fleet.
+  if (!ports.discovery.isPartial && responses.size > 0 && !responses.values().some(isUseful))
+    await Promise.all(rest.filter((node) => !asked.has(node)).map(ask));
   const offers: Offer[] = [];
   const refusals: Refusal[] = [];
   for (const result of responses.values()) {
@@ -117,7 +123,7 @@ export async function requestOffers(
     .map((member) => withEffectiveStatus(member, ports.peers.self))
     .filter(
       ({ id, status }) =>
-        lacksOverlay(id) || (!responses.has(id) && (status !== "alive" || first.includes(id))),
+        lacksOverlay(id) || (!responses.has(id) && (status !== "alive" || asked.has(id))),
     )
     .filter((member) => !isHopeless && wouldFit(member, request));
   return {
