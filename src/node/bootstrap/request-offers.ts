@@ -122,8 +122,7 @@ export async function requestOffers(
   const awaited = members
     .map((member) => withEffectiveStatus(member, ports.peers.self))
     .filter(
-      ({ id, status }) =>
-        lacksOverlay(id) || (!responses.has(id) && (status !== "alive" || asked.has(id))),
+      ({ id, status }) => lacksOverlay(id) || (!responses.has(id) && (status !== "alive" || asked.has(id))),
     )
     .filter((member) => !isHopeless && wouldFit(member, request));
   return {
