@@ -165,7 +165,11 @@ test.each(["return", "are forgotten"])(
     const { world } = fleet;
     const old = [fleet.primary, fleet.secondary];
     for (const node of old) world.powerOff(node);
-    await world.startAgent(world.addNode());
+    // A machine that restores a backup starts without an invite. The old machines find it later.
+    const restoring = world.addNode();
+    restoring.isApart = true;
+    await world.startAgent(restoring);
+    delete restoring.isApart;
     await world.run(30_000);
     const saved = {
       epoch: 1,
