@@ -6,7 +6,6 @@ import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
 import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
 import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
-import { gitopsNote } from "./deployments/gitops-notes.ts";
 import { callersSocket, connect, explicitNamespace, type Program } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { usageFailure } from "./terminal/failure.ts";
@@ -75,7 +74,6 @@ async function showInTerminal(
     device,
     hasColour: (env["NO_COLOR"] ?? "") === "",
     yamlOf: (spec) => manifestText(shortManifest(spec)),
-    gitopsNote: (key) => gitopsNote(subject.client, key),
   });
 }
 

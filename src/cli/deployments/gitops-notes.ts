@@ -42,11 +42,3 @@ export async function prepareGitopsNotes(
     }
   };
 }
-
-/** Returns the note for one deployment, or undefined if GitOps does not manage it. */
-export async function gitopsNote(client: MusterClient, key: Key): Promise<string | undefined> {
-  const views = (await client.deployments(key.namespace)).filter(isKnown);
-  const view = views.find(({ name }) => name === key.name);
-  const manager = view && managerOf(view, views);
-  return manager && revertNote(client, manager);
-}

@@ -9,6 +9,7 @@ import { rootCaller } from "../../../model/permissions/caller.ts";
 import { pauseKey } from "../../../model/storage/store.ts";
 import type { PageRequests } from "../page-messages.ts";
 import type { ApplicationsLine } from "../state/dashboard-state.ts";
+import { sendChange } from "../terminal/changes.ts";
 import { ApplicationPoller } from "./application-poller.ts";
 import type { PageAccess } from "./page-access.ts";
 import { handleRequest } from "./request-handlers.ts";
@@ -113,6 +114,11 @@ test("applications come from manifests, GitOps and Helm, and unchanged specs are
   clock.mockRestore();
   expect(reads).toHaveBeenCalledTimes(1);
   expect((await ask(editor, "management", named("wiki"))).join()).toContain("Helm release docs");
+});
+
+test("the terminal also warns that Helm may revert a change", async () => {
+  const change = { kind: "scale", key: named("wiki"), label: "wiki", from: 1, to: 0 } as const;
+  expect((await sendChange(editor.client, change)).text).toContain("Helm release docs");
 });
 
 test("a viewer, a read-only page and a page of another namespace change nothing", async () => {

@@ -5,21 +5,16 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { counted } from "../../../format/counting.ts";
 import { returnedValueNotes } from "../../../format/rollback-notes.ts";
 import type { DeploymentView } from "../../../model/views.ts";
-import type { Change, Notice, Target } from "./state.ts";
+import { managementNotes } from "../server/deployment-details.ts";
+import type { Change, Notice } from "./state.ts";
 import type { Undo } from "./undo.ts";
 
-export interface ChangeOptions {
-  readonly client: MusterClient;
-  /** Returns a warning if GitOps manages the deployment, and so reverts manual changes. */
-  readonly gitopsNote: (key: Target["key"]) => Promise<string | undefined>;
-}
-
 /** Resolves with the message to show. */
-export async function sendChange({ client, gitopsNote }: ChangeOptions, change: Change): Promise<Notice> {
+export async function sendChange(client: MusterClient, change: Change): Promise<Notice> {
   const { key, label } = change;
   if (change.kind === "undo") return sendUndo(client, change);
   if (change.kind === "scale") {
-    const warning = await gitopsNote(key);
+    const [warning] = await managementNotes(client, key);
     const { desired, notes } = await client.scale(key, change.to);
     return noticeOf(`${label} is scaled to ${counted(desired, "replica")}.`, notes, warning);
   }
@@ -28,7 +23,10 @@ export async function sendChange({ client, gitopsNote }: ChangeOptions, change: 
   return noticeOf(`${label} is being restarted.`, notes);
 }
 
-async function sendUndo(client: MusterClient, { key, label, view, to, gitopsNote }: Undo): Promise<Notice> {
+async function sendUndo(
+  client: MusterClient,
+  { key, label, view, to, revertWarning }: Undo,
+): Promise<Notice> {
   // The API has no conditional rollback, so this check covers only the time for which the prompt was open.
   if (declaredVersion(await client.inspect(key)) !== declaredVersion(view))
     throw new CommandFailure({
@@ -39,9 +37,9 @@ async function sendUndo(client: MusterClient, { key, label, view, to, gitopsNote
   const { changed, notes } = await client.steer(key, { kind: "undo", to });
   if (!changed) return noticeOf("Nothing was changed.", notes);
   if (to === view.rollout?.version)
-    return noticeOf(`The waiting update of ${label} is cancelled.`, notes, gitopsNote);
+    return noticeOf(`The waiting update of ${label} is cancelled.`, notes, revertWarning);
   const valueNotes = returnedValueNotes(await client.inspect(key).catch(() => undefined));
-  return noticeOf(`${label} is rolling back to version ${to}.`, [...notes, ...valueNotes], gitopsNote);
+  return noticeOf(`${label} is rolling back to version ${to}.`, [...notes, ...valueNotes], revertWarning);
 }
 
 function declaredVersion({ id, templateHash, heldUpdate }: DeploymentView): string {

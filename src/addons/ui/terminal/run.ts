@@ -4,7 +4,8 @@
  */
 import { Interrupted } from "../../../client/failures.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { sendChange, type ChangeOptions } from "./changes.ts";
+import { managementNotes } from "../server/deployment-details.ts";
+import { sendChange } from "./changes.ts";
 import { formatFailure } from "./format-failure.ts";
 import { followLog } from "./logs/follow.ts";
 import { withBatch } from "./logs/log-keys.ts";
@@ -17,7 +18,7 @@ import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
 
-export interface ScreenOptions extends WatchOptions, ChangeOptions {
+export interface ScreenOptions extends WatchOptions {
   /** Formats a spec as `muster inspect --manifest` does. */
   readonly yamlOf: (spec: DeploymentSpec) => string;
   readonly device: Device;
@@ -124,11 +125,11 @@ class View {
 
   /** Returns the part of the state that shows the manifest or the rollback prompt. */
   async #load(request: Load): Promise<Partial<State>> {
-    const { client, yamlOf, gitopsNote, aimed: withTarget } = this.#options;
+    const { client, yamlOf, aimed: withTarget } = this.#options;
     const view = await client.inspect(request.key);
     if (request.purpose === "manifest")
       return { page: "manifest", firstLine: 0, manifest: manifestOf(request, view.spec, yamlOf) };
-    const note = await gitopsNote(request.key);
+    const [note] = await managementNotes(client, request.key);
     const undo = undoOf(request, view, note && withTarget(note));
     return undo.ok ? { prompt: undo.value } : { notice: { text: undo.error, isBad: true } };
   }
@@ -205,7 +206,7 @@ class View {
         case "scale":
         case "restart":
         case "undo": {
-          const { text, isBad } = await sendChange(this.#options, effect);
+          const { text, isBad } = await sendChange(this.#options.client, effect);
           return showNotice(withTarget(text), isBad);
         }
       }

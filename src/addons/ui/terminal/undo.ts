@@ -14,22 +14,22 @@ export interface Undo extends Target {
   readonly view: DeploymentView;
   /** The version to restore. The current version's number cancels a held update. */
   readonly to: number;
-  /** A warning that GitOps will revert the rollback. */
-  readonly gitopsNote: string | undefined;
+  /** A warning that GitOps or Helm can revert the rollback. */
+  readonly revertWarning: string | undefined;
 }
 
 /** Returns the prompt, with the last working version selected, or the reason why there is nothing to undo. */
 export function undoOf(
   { key, label }: Target,
   view: DeploymentView,
-  gitopsNote: string | undefined,
+  revertWarning: string | undefined,
 ): Outcome<Undo, string> {
   const { rollout, heldUpdate } = view;
   if (rollout === undefined) return refused(`No node of ${label} reports its versions.`);
   const target = heldUpdate === undefined ? rollout.former.findLast((one) => hasWorked(one, view)) : rollout;
   return target === undefined
     ? refused(`${label} has no earlier version that worked, so there is nothing to undo.`)
-    : ok({ kind: "undo", key, label, view, to: target.version, gitopsNote });
+    : ok({ kind: "undo", key, label, view, to: target.version, revertWarning });
 }
 
 /** A job's rollout never completes, so a job's version is judged by its latest run among the recent ones. */
@@ -51,8 +51,8 @@ export function withOtherVersion(undo: Undo, by: number): Undo {
   return { ...undo, to: versions[versions.indexOf(undo.to) + by] ?? undo.to };
 }
 
-/** Returns the prompt's paragraphs: both versions, the warning about GitOps, and the question. */
-export function undoQuestion({ label, view, to, gitopsNote }: Undo, nowMs: number): readonly Line[] {
+/** Returns the prompt's paragraphs: both versions, the warning about GitOps or Helm, and the question. */
+export function undoQuestion({ label, view, to, revertWarning }: Undo, nowMs: number): readonly Line[] {
   const { rollout, heldUpdate, spec } = view;
   const former = rollout?.former.find(({ version }) => version === to);
   const question =
@@ -61,7 +61,7 @@ export function undoQuestion({ label, view, to, gitopsNote }: Undo, nowMs: numbe
     [span(`current version ${rollout?.version}: ${versionContents(spec.template)}`)],
     ...(heldUpdate === undefined ? [] : [[span(`waiting update, to be cancelled: ${heldUpdate.images}`)]]),
     ...(former === undefined ? [] : [formerLine(former, view, nowMs)]),
-    ...(gitopsNote === undefined ? [] : [[bad(`! ${gitopsNote}`)]]),
+    ...(revertWarning === undefined ? [] : [[bad(`! ${revertWarning}`)]]),
     [bold(question), dim(versionsOf(view).length > 1 ? " (← and → select a version)" : ""), span(" y/n")],
   ];
 }

@@ -506,7 +506,7 @@ test("the manifest hides values until an editor asks for them, and never shows a
 });
 
 /** Opens the rollback prompt of a deployment whose version 1 ran, and whose version 2 failed. */
-function undoPrompt(fields: Partial<DeploymentView>, gitopsNote?: string): Harness {
+function undoPrompt(fields: Partial<DeploymentView>, revertWarning?: string): Harness {
   const harness = new Harness(usual);
   const row = harness.state.fleet.viewModel.rows.at(-1);
   if (row?.is === undefined) throw new Error("no deployment");
@@ -522,7 +522,7 @@ function undoPrompt(fields: Partial<DeploymentView>, gitopsNote?: string): Harne
   const undo = undoOf(
     row,
     { ...row.is, spec: specOf(3, "web:3"), epoch: 1, freshness, rollout, ...fields },
-    gitopsNote,
+    revertWarning,
   );
   harness.state = { ...harness.state, prompt: undo.ok ? undo.value : undefined };
   return harness;
