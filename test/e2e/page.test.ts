@@ -304,4 +304,14 @@ describe.skipIf(missing.length > 0)("the page", () => {
     await confirm(page, "Uncordon");
     await shows(page.locator("h1"), "n1 is alive");
   });
+
+  test("a read that failed while the agent was down is repeated after the reconnection", async () => {
+    await fleet.lab("kill-agent", "n1");
+    await shows(page.locator("header"), "no response since");
+    await page.getByRole("button", { name: "Drain" }).click();
+    await shows(page.locator("dialog"), "No agent is listening");
+    await fleet.lab("start-agent", "n1");
+    await shows(page.locator("dialog"), "Muster will try to move");
+    expect(await page.locator("dialog").innerText()).not.toContain("No agent is listening");
+  });
 });

@@ -13,6 +13,7 @@ import { Keys } from "./keys.tsx";
 import { useLive, type Live, type Loss } from "./live.ts";
 import { fleetHref, hrefOf, nodeHref, nodeOf, routeOf } from "./route.ts";
 import { formatProblemSentences } from "./sentences.ts";
+import { DisconnectedContext } from "./use-answer.ts";
 import { CommandPrefixContext, formatTimeOfDay } from "./widgets.tsx";
 
 export function App() {
@@ -33,40 +34,42 @@ export function App() {
       : `${place}: ${row === undefined ? "not found" : `${row.job?.state ?? row.sleep ?? `${row.runs} running`}${row.needsAttention ? ", needs attention" : ""}`}`;
   return (
     <CommandPrefixContext.Provider value={live?.onlooker.aims ?? []}>
-      <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
-        <header>
-          <a class="brand" href={fleetHref}>
-            Muster
-          </a>
-          {place !== undefined && <span class="place">/ {place}</span>}
-          <span class="answers" role="status">
-            <ConnectionStatus live={live} loss={loss} />
-          </span>
-          <Keys />
-          {loss !== undefined && <p class="lost">{formatProblemSentences(loss.problem)} Retrying.</p>}
-          <span class="unseen" aria-live="polite" aria-atomic="true">
-            {live === undefined ? "" : announcement}
-          </span>
-        </header>
-        <main
-          class={loss === undefined ? undefined : "stale"}
-          aria-busy={live === undefined && loss === undefined}
-        >
-          {live === undefined ? (
-            <h1 tabIndex={-1} class="muted">
-              Connecting to the fleet…
-            </h1>
-          ) : node !== undefined ? (
-            <NodePage key={node} live={live} name={node} />
-          ) : route === undefined ? (
-            <FleetPage live={live} find={find} onFind={setFind} />
-          ) : row === undefined ? (
-            <NoDeployment name={route.deployment} />
-          ) : (
-            <DeploymentPage key={row.name} live={live} row={row} route={route} />
-          )}
-        </main>
-      </Changes>
+      <DisconnectedContext.Provider value={loss !== undefined}>
+        <Changes mayChange={live?.onlooker.mayChange === true} rows={live?.viewModel.rows ?? []}>
+          <header>
+            <a class="brand" href={fleetHref}>
+              Muster
+            </a>
+            {place !== undefined && <span class="place">/ {place}</span>}
+            <span class="answers" role="status">
+              <ConnectionStatus live={live} loss={loss} />
+            </span>
+            <Keys />
+            {loss !== undefined && <p class="lost">{formatProblemSentences(loss.problem)} Retrying.</p>}
+            <span class="unseen" aria-live="polite" aria-atomic="true">
+              {live === undefined ? "" : announcement}
+            </span>
+          </header>
+          <main
+            class={loss === undefined ? undefined : "stale"}
+            aria-busy={live === undefined && loss === undefined}
+          >
+            {live === undefined ? (
+              <h1 tabIndex={-1} class="muted">
+                Connecting to the fleet…
+              </h1>
+            ) : node !== undefined ? (
+              <NodePage key={node} live={live} name={node} />
+            ) : route === undefined ? (
+              <FleetPage live={live} find={find} onFind={setFind} />
+            ) : row === undefined ? (
+              <NoDeployment name={route.deployment} />
+            ) : (
+              <DeploymentPage key={row.name} live={live} row={row} route={route} />
+            )}
+          </main>
+        </Changes>
+      </DisconnectedContext.Provider>
     </CommandPrefixContext.Provider>
   );
 }
