@@ -297,7 +297,8 @@ function replicaRow(
     mark: isLost || hasFailed ? "fails" : ready ? readyMark(view) : isEnding ? "ends" : "starts",
     phase: isLost ? "lost" : phaseWithSleep(formatPhase(view, hasFailed), view),
     assessment: isLost ? "broken" : ready || isEnding ? "kept" : "late",
-    age: formatPhaseAge(view, nowMs),
+    // For a lost replica, `sinceMs` is not the time of the loss.
+    age: isLost ? "" : formatPhaseAge(view, nowMs),
     restarts,
     message: sanitize(formatReason(view.message ?? "")),
     vm: formatVmStarts(view.containers),

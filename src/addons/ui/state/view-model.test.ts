@@ -117,7 +117,12 @@ test("after a node is lost, the view model agrees with ps and contains no secret
       "lost, has the data, voter",
     ]);
     expect(web?.cohortText).toBe("leader n1, voters n1 n2 n3; n3 is dead, and one more loss pauses changes");
-    expect(hurt.promises[0]).toMatchObject({ label: "shop/db", assessment: "broken", mark: "fails" });
+    expect(hurt.promises[0]).toMatchObject({
+      label: "shop/db",
+      assessment: "broken",
+      mark: "fails",
+      age: "",
+    });
     await seen(
       "its story",
       () => state.timeline("default/web")[0]?.headline.includes("n3 died: 1 replica moved") === true,

@@ -5,11 +5,10 @@ import { counted } from "../../../format/counting.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import { formatRefusalMessage } from "../../../format/refusal.ts";
 import { formatAutoscaled, withCurrentReplicaCount } from "../../../model/deployment/autoscaling.ts";
-import { sanitize } from "../../../model/sanitize.ts";
 import type { DeploymentRow } from "../state/deployment-row.ts";
 import { Confirm } from "./confirm.tsx";
 import { callServer } from "./connection.ts";
-import { formatProblemSentences, sentence } from "./sentences.ts";
+import { formatProblemSentences, sentence, withNotes } from "./sentences.ts";
 import { useAnswer } from "./use-answer.ts";
 import { Name, useWithTarget } from "./widgets.tsx";
 
@@ -65,10 +64,6 @@ interface DialogProps {
   readonly row: DeploymentRow;
   readonly onDone: (text: string) => void;
   readonly onClose: () => void;
-}
-
-function withNotes(text: string, notes: readonly string[]): string {
-  return [text, ...notes.map(sanitize)].join(" ");
 }
 
 function ConfirmDialog({ change, ...props }: DialogProps & { readonly change: Change }) {

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { formatProblemSentences } from "./sentences.ts";
+import { formatProblemSentences, withNotes } from "./sentences.ts";
 
 test("a message that begins with a name is not capitalized", () => {
   const reported = (message: string) =>
@@ -8,4 +8,10 @@ test("a message that begins with a name is not capitalized", () => {
   expect(reported("web: no replica runs")).toBe("web: no replica runs. Ask root.");
   expect(reported("the-shop is gone")).toBe("the-shop is gone. Ask root.");
   expect(reported("this link has been used")).toBe("This link has been used. Ask root.");
+});
+
+test("each note of a change is a sentence", () => {
+  expect(withNotes("Restarting web.", ["", "two nodes: losing n1 stops changes", "web is paused"])).toBe(
+    "Restarting web. Two nodes: losing n1 stops changes. web is paused.",
+  );
 });

@@ -19,9 +19,18 @@ function withFullStop(text: string): string {
  * First words that are safe to capitalize. Any other first word may be the name of a user, node or
  * deployment, whose case must not change.
  */
-const commonFirstWord = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|only|cannot) /;
+const commonFirstWord = /^(a|an|the|this|that|there|it|its|no|not|nobody|nothing|none|too|two|only|cannot) /;
+
+function messageSentence(message: string): string {
+  return commonFirstWord.test(message) ? sentence(message) : withFullStop(sanitize(message));
+}
+
+/** Appends the API's notes to the result of a change. */
+export function withNotes(result: string, notes: readonly string[]): string {
+  return [result, ...notes.filter((note) => note !== "").map(messageSentence)].join(" ");
+}
 
 export function formatProblemSentences({ message, next }: Problem): string {
-  const what = commonFirstWord.test(message) ? sentence(message) : withFullStop(sanitize(message));
+  const what = messageSentence(message);
   return next === undefined ? what : `${what} ${sentence(next)}`;
 }
