@@ -71,6 +71,18 @@ describe("K12: an exclusive instance", () => {
     expect(harness.requested).toEqual(["stop main"]);
   });
 
+  test("keeps the cause of its exit if it completes while a renewal is pending", () => {
+    const job = singleContainer({ image: "job" }, { restart: "never" });
+    const harness = new Harness(job, { guarantee: "exclusive" }).settle();
+    harness.feed({ kind: "leased", promise: "g/1", requestedAt: 0 }).settle();
+    harness
+      .at(leaseAskMs)
+      .ended("main", 3)
+      .settle()
+      .at(2 * leaseMs);
+    expect(harness.report.message).toBe("exited with 3");
+  });
+
   test("requests no lease after it has completed", () => {
     const job = singleContainer({ image: "job" }, { restart: "never" });
     const harness = new Harness(job, { guarantee: "exclusive" }).settle();

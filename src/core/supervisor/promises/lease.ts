@@ -114,6 +114,7 @@ export function stopIfLeaseExpiring(
 
 /** Sets a status message once the instance has waited for its lease for `leaseMessageDelayMs`. */
 export function noteWaiting(instance: Instance, now: Instant, options: SupervisorOptions): void {
+  if (!isNeeded(instance)) return;
   const since = instance.lease?.requestingSince;
   const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
