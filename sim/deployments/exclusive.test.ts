@@ -244,11 +244,37 @@ describe("machines that join during a partition do not create an exclusive deplo
       await world.startAgent(restarted);
       const majority = [world.node(1), world.node(2)];
       const joined = await joinWithout(world, majority);
-      await joinWithout(world, majority);
+      const other = await joinWithout(world, majority);
       expect(await create(world, joined, "shop")).toBe("no-quorum");
       await world.run(15_000);
       for (const node of [joined, restarted]) expect(await create(world, node, "shop")).toBe("no-quorum");
+      for (const node of [restarted, joined, other]) world.killAgent(node);
+      for (const node of [restarted, joined, other]) await world.startAgent(node);
+      await world.run(15_000);
+      expect(await create(world, joined, "shop")).toBe("no-quorum");
     });
     expect(violations).toEqual([]);
+  });
+
+  test("a restarted node still waits for its cached members after a join", async () => {
+    await withReplica(right, async (world) => {
+      for (const node of world.live) world.powerOff(node);
+      await world.startAgent(world.node(1));
+      await joinWithout(world, []);
+      await world.run(6_000);
+      const members = defined(world.node(1).agent, "an agent").discovery.sample();
+      expect(members.filter(({ status }) => status === "dead")).toEqual([]);
+    });
+  });
+
+  test("the protection ends after an hour without an older member", async () => {
+    await withReplica(right, async (world) => {
+      const older = world.live;
+      const joined = await joinWithout(world, older);
+      await joinWithout(world, older);
+      for (const node of older) world.powerOff(node);
+      await world.run(3_700_000);
+      expect(await create(world, joined, "shop")).toBe("created");
+    });
   });
 });

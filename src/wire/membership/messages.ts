@@ -132,6 +132,8 @@ export const fullStateSchema = v.object({
   from: senderSchema,
   digests: v.exactOptional(v.pipe(v.array(countSchema), v.maxLength(8_192))),
   arc: v.exactOptional(v.tuple([idSchema, idSchema])),
+  /** For a new machine: the members that the sender has not heard of since its restart. */
+  cached: v.exactOptional(v.pipe(v.array(memberRecordSchema), v.maxLength(8_192))),
   members: v.pipe(
     v.array(
       v.object({

@@ -2,7 +2,6 @@
  * The on-disk cache of fleet members. A restarted node uses the cache to find its fleet again and to tell
  * which members are missing.
  */
-import type { FullState } from "../../../core/membership/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -99,20 +98,4 @@ export class MemberCache {
       for (const [id, member] of [...this.#unwritten]) this.#commit(id, member);
     });
   }
-}
-
-/**
- * Adds, as dead, the members that this node knows only from its cache. Without them, a machine that joins
- * through a restarted node would take one side of a partition for the whole fleet.
- */
-export function withCachedMembers(
-  state: FullState,
-  known: readonly MemberRecord[],
-  goneForMs: number,
-): FullState {
-  const listed = new Set(state.members.map(({ record }) => record.id));
-  const cached = known
-    .filter(({ id }) => !listed.has(id))
-    .map((member) => ({ record: { ...member, status: "dead" as const }, evidence: 0, goneForMs }));
-  return { ...state, members: [...state.members, ...cached] };
 }

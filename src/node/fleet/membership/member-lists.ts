@@ -10,7 +10,7 @@ import { withUniqueNames } from "./unique-names.ts";
 export interface MemberListsPorts {
   readonly machine: MembershipMachine;
   readonly outdated: Outdated;
-  /** Members known only from an earlier agent run. After the start, the map only shrinks. */
+  /** Members known only from an earlier agent run or, on a new machine, from a peer's cache. */
   readonly remembered: ReadonlyMap<NodeId, MemberRecord>;
   /** Returns the status of these members, or undefined once they are forgotten. */
   readonly rememberedStatus: () => "suspect" | "dead" | undefined;

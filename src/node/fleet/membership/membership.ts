@@ -38,18 +38,19 @@ import { Deaths } from "./deaths.ts";
 import { FormerAddresses } from "./former-addresses.ts";
 import { memberLists, type MemberLists } from "./member-lists.ts";
 import { SubscribedIds } from "./subscribed-ids.ts";
-import { MemberCache, withCachedMembers } from "./member-cache.ts";
+import { MemberCache } from "./member-cache.ts";
 import { logMembership } from "./membership-log.ts";
 import { Newcomer } from "./newcomer.ts";
 import { Outdated } from "./outdated.ts";
 import { OwnRecord } from "./own-record.ts";
+import { Refusal } from "./refusal.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
 import { Turn } from "../../turn/turn.ts";
 
 export const pushPullMethod = "membership.push-pull";
 /** The channel for datagrams that travel as posts. */
 export const datagramChannel = "membership.datagram";
-const pushPullTimeoutMs = 1_000;
+const pushPullOptions = { timeoutMs: 1_000 };
 /**
  * Maximum number of remembered nodes. It equals the most nodes that a full-state exchange or a key rotation
  * can list.
@@ -123,9 +124,7 @@ export class Membership {
   readonly #lastDatagramAt = new Map<NodeId, Instant>();
   readonly #cache: MemberCache;
   readonly #banned = new Set<NodeId>();
-  #refusal: string | undefined;
-  /** The last logged reason why a member refused this node, so that each reason is logged only once. */
-  #loggedRefusal: string | undefined;
+  readonly #refusal = new Refusal();
   #startedAt = 0;
   #isJoining = false;
   #isResumed = false;
@@ -145,6 +144,8 @@ export class Membership {
     this.outdated = new Outdated({ ...ports, record: (id) => this.#machine.member(id) }, options.id);
     this.newcomer = new Newcomer({
       ...ports,
+      remembered: this.#remembered,
+      forgetAfterMs: options.membership.forgetAfterMs,
       others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
       // With a partial view, directory records come only from the leaf set.
       neighbours: () =>
@@ -252,7 +253,7 @@ export class Membership {
    * The reason that another member gave for refusing this node. Undefined once any member accepts this node.
    */
   get refusal(): string | undefined {
-    return this.#refusal;
+    return this.#refusal.reason;
   }
 
   /** True once the search for members after a start is over. */
@@ -412,21 +413,30 @@ export class Membership {
 
   /** Handles another member's full state, and responds with this node's. */
   async receivePushPull(payload: Uint8Array): Promise<Uint8Array> {
-    const theirs = this.outdated.state(decodeAs(fullStateSchema, payload));
-    this.#hasMet = true;
-    this.#refusal = undefined;
+    const theirs = this.#receiveState(payload);
     const requestId = this.#nextRequest++;
-    const sender = this.remembered(theirs.from.id);
-    // A known sender may have restarted together with the cached members, and must give them time to return.
-    const isJoining =
-      sender === undefined || (sender.meta.isNew === true && this.#rememberedStatus() === "dead");
+    const cached = this.#cachedFor(theirs.from.id);
     const ours = await new Promise<FullState>((resolve) => {
       this.#replies.set(requestId, resolve);
       this.#lane.feed({ kind: "push-pull-request", requestId, state: theirs });
     });
-    if (this.#isPartial || !isJoining) return encode(ours);
-    const uptimeMs = this.#ports.clock.now() - this.#startedAt;
-    return encode(withCachedMembers(ours, [...this.#remembered.values()], uptimeMs));
+    return encode({ ...ours, ...cached });
+  }
+
+  /** Returns, for a new machine, the members that this node knows only from its cache. */
+  #cachedFor(peer: NodeId): { readonly cached?: readonly MemberRecord[] } {
+    const record = this.remembered(peer);
+    if (this.#isPartial || (record !== undefined && record.meta.isNew !== true)) return {};
+    const cached = this.allKnownMembers().filter(({ id }) => this.#machine.member(id) === undefined);
+    return cached.length === 0 ? {} : { cached };
+  }
+
+  #receiveState(payload: Uint8Array): FullState {
+    const { cached = [], ...state } = decodeAs(fullStateSchema, payload);
+    this.#hasMet = true;
+    this.#refusal.reason = undefined;
+    this.newcomer.addCached(cached.filter(({ id }) => !this.#banned.has(id) && !this.#machine.member(id)));
+    return this.outdated.state(state);
   }
 
   #runEffect(effect: MembershipEffect): void {
@@ -468,16 +478,13 @@ export class Membership {
 
   async #pushPull(to: Address, member: NodeId | undefined, state: FullState): Promise<void> {
     const { transport } = this.#ports;
-    const id =
-      member ?? this.#seeds.get(to) ?? (await transport.whoIsAt(to, { timeoutMs: pushPullTimeoutMs }));
+    const id = member ?? this.#seeds.get(to) ?? (await transport.whoIsAt(to, pushPullOptions));
     if (id === undefined || id === this.#options.id) return;
     try {
-      const response = await transport.call(this.#peerAt(to, id), pushPullMethod, encode(state), {
-        timeoutMs: pushPullTimeoutMs,
-      });
-      this.#hasMet = true;
-      this.#refusal = undefined;
-      const theirs = this.outdated.state(decodeAs(fullStateSchema, response));
+      const request = encode({ ...state, ...this.#cachedFor(id) });
+      const theirs = this.#receiveState(
+        await transport.call(this.#peerAt(to, id), pushPullMethod, request, pushPullOptions),
+      );
       // Each later join calls all seeds again, and a restored fleet joins at each of its former addresses.
       if (this.#isPartial && this.#seeds.delete(to)) this.former.found(to);
       this.#lane.feed({ kind: "push-pull-response", state: theirs });
@@ -485,23 +492,10 @@ export class Membership {
       // The address may have been reassigned to another machine, so the next attempt looks up the node ID
       // again.
       if (error instanceof TransportError && error.info.code === "identity") this.#seeds.delete(to);
-      this.#noteRefusal(error);
+      this.#refusal.note(error, this.#ports.logger);
       // The state machine retries automatically, so it need not be told about the failure.
       this.#ports.logger.debug("state exchange failed", { to, error: String(error) });
     }
-  }
-
-  /**
-   * Logs why a member refuses this node. Without the log message, a forgotten machine would get no responses
-   * and its user no explanation.
-   */
-  #noteRefusal(error: unknown): void {
-    const reason =
-      error instanceof TransportError && error.info.code === "identity" ? error.info.verdict : undefined;
-    if (reason === undefined) return;
-    if (reason !== this.#loggedRefusal)
-      this.#ports.logger.warn("a member of the fleet refuses this node", { reason });
-    this.#refusal = this.#loggedRefusal = reason;
   }
 
   async #probe(member: NodeId, addresses: readonly Address[], timeoutMs: number): Promise<void> {

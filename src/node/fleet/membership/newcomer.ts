@@ -2,7 +2,7 @@
  * Tracking of whether this machine is new to the fleet. A new machine may not have received all directory
  * records yet, so its response that a deployment does not exist proves nothing. A machine stops being new
  * once a majority of the older fleet members has been healthy for `catchUpMs`, or all older members have
- * left. Invited machines that have reached only each other stay new.
+ * left. Invited machines that have reached only each other stay new, until the older members would be forgotten.
  */
 import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
@@ -15,6 +15,9 @@ export interface NewcomerPorts extends PersistedRecordPorts {
   readonly neighbours: () => readonly MemberRecord[];
   /** All other members in the view. */
   readonly others: () => readonly MemberRecord[];
+  /** The members that count although gossip has not mentioned them. */
+  readonly remembered: Map<NodeId, MemberRecord>;
+  readonly forgetAfterMs: number;
 }
 
 const pollIntervalMs = 1_000;
@@ -27,6 +30,9 @@ export class Newcomer {
   readonly #record: PersistedRecord<1>;
   /** The flag for `expectsOlderMembers`. */
   readonly #invited: PersistedRecord<1>;
+  /** The entries of `remembered` that came from peers. */
+  readonly #cachedByPeers: NodeId[] = [];
+  #startedAt: Instant = 0;
   #isNew = false;
   #expectsOlderMembers = false;
   /** An older member from the previous poll. */
@@ -60,12 +66,27 @@ export class Newcomer {
 
   /** `isFirst` is true on the machine's first start in the fleet, and `isInvited` if a member has just admitted it. */
   async start(isFirst: boolean, isInvited: boolean): Promise<void> {
+    this.#startedAt = this.#ports.clock.now();
     const isNoted = (await this.#record.read()) !== undefined;
     this.#isNew = isFirst || isNoted;
     if (isFirst) this.#record.saveInBackground(() => 1);
     if (isFirst && isInvited) this.#expectOlderMembers(true);
     else if (isNoted) this.#expectsOlderMembers = (await this.#invited.read()) !== undefined;
     if (this.#isNew) this.#watch();
+  }
+
+  /**
+   * Counts the members that a restarted peer knows only from its cache, so that a new machine does not take one
+   * side of a partition for the whole fleet. The entries may be stale, so they stay out of gossip and off the
+   * disk, and count only while this machine is new.
+   */
+  addCached(members: readonly MemberRecord[]): void {
+    if (!this.#isNew) return;
+    const { remembered } = this.#ports;
+    for (const member of members.filter(({ id }) => !remembered.has(id))) {
+      remembered.set(member.id, member);
+      this.#cachedByPeers.push(member.id);
+    }
   }
 
   close(): void {
@@ -87,7 +108,8 @@ export class Newcomer {
     // A member's first gossip lacks `isNew`, so a member that turns out to be new does not count as gone.
     const isForgotten = this.#older !== undefined && !others.some(({ id }) => id === this.#older);
     this.#older = others.find(isOlder)?.id;
-    if (this.#older === undefined && (hasLeft || isForgotten)) this.#expectOlderMembers(false);
+    const hasExpired = this.#ports.clock.now() - this.#startedAt > this.#ports.forgetAfterMs;
+    if (this.#older === undefined && (hasLeft || isForgotten || hasExpired)) this.#expectOlderMembers(false);
   }
 
   #watch(): void {
@@ -109,6 +131,7 @@ export class Newcomer {
     else {
       this.#record.saveInBackground(() => undefined);
       this.#expectOlderMembers(false);
+      for (const id of this.#cachedByPeers.splice(0)) this.#ports.remembered.delete(id);
     }
   }
 }
