@@ -60,7 +60,7 @@ export async function gatherSurvivingState(
       logger.info(
         "a machine did not report its state of a deployment; recovery after quorum loss waits for it",
         {
-          node: name,
+          machine: name,
           error: String(error),
         },
       );
