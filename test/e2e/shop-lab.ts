@@ -97,7 +97,8 @@ export class ShopLab {
     this.here = await machineOf(fleet, "store");
     const [create = "", scale = ""] = guide.create.split("\n");
     await type(fleet, this.here, `${create}\n${scale}`);
-    await add("notify", `json=http://${switchAddress4}:8080/`);
+    // Each missed run doubles the delay before a recovery is reported, and the default could outlast the test.
+    await add("notify", `json=http://${switchAddress4}:8080/`, "patience=2s");
     const prometheus = `place: { on: [node=${this.here}] }\n${await Bun.file(join(examples, "prometheus.yaml")).text()}`;
     await fleet.text("n1", "apply", "-f", join(examples, "collector.yaml"));
     await fleet.withInput("n1", prometheus, "apply", "-f", "-", "--wait", "--timeout", "5m");
