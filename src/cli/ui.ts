@@ -1,8 +1,6 @@
 import { Option } from "@commander-js/extra-typings";
 import { ok, refused, type Outcome } from "../model/outcome.ts";
 import type { DashboardOptions } from "../addons/ui/dashboard-options.ts";
-import { showLines } from "../addons/ui/terminal/line-mode.ts";
-import { runTerminalDashboard } from "../addons/ui/terminal/run.ts";
 import type { WatchOptions } from "../addons/ui/terminal/fleet-watcher.ts";
 import { withOwnSocket } from "../client/connection/user-socket.ts";
 import { manifestText, shortManifest } from "../manifest/manifest-text.ts";
@@ -64,8 +62,11 @@ async function showInTerminal(
   const { terminal, interrupted: signal } = console;
   const write = (data: string | Uint8Array) => console.write(data);
   // A dumb terminal cannot move its cursor.
-  if (wantsLines || terminal === undefined || env["TERM"] === "dumb")
+  if (wantsLines || terminal === undefined || env["TERM"] === "dumb") {
+    const { showLines } = await import("../addons/ui/terminal/line-mode.ts");
     return showLines({ ...subject, signal, write });
+  }
+  const { runTerminalDashboard } = await import("../addons/ui/terminal/run.ts");
   remote?.keepOffTerminal();
   const device = { ...terminal, write: nonBlockingWriter() ?? write, input: () => console.input() };
   await runTerminalDashboard({
