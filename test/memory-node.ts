@@ -114,7 +114,7 @@ function programOf([program = "", argument]: readonly string[]): MemoryProgram {
   return {
     ...waitingProgram,
     ignoresSignals: program === "/deaf",
-    echoesInput: true,
+    echoesInput: program !== "/deaf",
     output: [
       { stream: "stdout", text: "hello" },
       { stream: "stderr", text: "oops \u{1f600}" },

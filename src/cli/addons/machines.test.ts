@@ -38,7 +38,8 @@ test.each([
 });
 
 test("an editor or viewer of all namespaces cannot read the log of a hook's run", async () => {
-  await node.muster("run -n muster --name cloud --replicas 0 web");
+  // This image keeps running after the end of its input.
+  await node.muster("run -n muster --name cloud --replicas 0 deaf");
   const stop = new AbortController();
   const call = ports(stop.signal)
     .hook(["list"])
