@@ -68,3 +68,27 @@ test("without a majority, a write is refused within two seconds", async () => {
   expect(outcome).toMatchObject({ error: { code: "no-quorum" } });
   expect(tookMs).toBeLessThan(2_000);
 });
+
+test("exec and logs reach a running replica while the restarted leader's log lags", async () => {
+  const world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  const agent = () => defined(world.node(1).agent, "an agent");
+  try {
+    await world.boot();
+    const spec = { ...key, replicas: 1, template: templateOf("web", 0) };
+    await world.settle(agent().deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
+    await world.run(5_000);
+    world.killAgent(world.node(1));
+    await world.run(200);
+    await world.startAgent(world.node(1));
+    const [view, session] = [
+      agent().deployments.inspect(key),
+      agent().containers.exec(key, {}, { args: ["sh"], env: [] }),
+    ];
+    const logs = agent().containers.logs(key, { follow: false, signal: new AbortController().signal });
+    expect(await world.settle(view, 5_000)).toMatchObject({ value: { replicas: [{ phase: "awarded" }] } });
+    expect(await world.settle(logs, 5_000)).toMatchObject({ ok: true });
+    expect(await world.settle(session, 5_000)).toMatchObject({ ok: true });
+  } finally {
+    await world.close();
+  }
+});

@@ -33,12 +33,21 @@ export function chosenContainer(
   const unknown = unknownContainer(view, choice.container);
   if (unknown !== undefined) return refused(unknown);
   const container = choice.container ?? mainContainer(view.spec.template).name;
-  const candidates = view.replicas.map((replica) => ({ replica, container }));
-  const found = candidates.find(
-    (chosen) =>
-      isFit(chosen, view) && (choice.replica === undefined || chosen.replica.replica === choice.replica),
-  );
+  const candidates = view.replicas
+    .filter(({ replica }) => choice.replica === undefined || replica === choice.replica)
+    .map((replica) => ({ replica, container }));
+  const found =
+    candidates.find((chosen) => isFit(chosen, view)) ??
+    candidates.find(({ replica }) => mayHaveStarted(view, replica));
   return found === undefined ? refused(noReplica(view, choice.replica)) : ok(found);
+}
+
+/**
+ * Returns whether only the replica's node can tell if the replica runs. Until a leader is elected, a restarted
+ * member does not apply its newest log entries.
+ */
+export function mayHaveStarted({ freshness }: DeploymentView, { phase }: ReplicaView): boolean {
+  return freshness.source === "member" && ["awarded", "admitted", "starting"].includes(phase);
 }
 
 /**

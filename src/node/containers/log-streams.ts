@@ -22,7 +22,7 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { asUnreachable } from "./failures.ts";
 import { LogPosition } from "../../model/container/log-position.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { noReplica, runOf, unknownContainer } from "./chosen-container.ts";
+import { mayHaveStarted, noReplica, runOf, unknownContainer } from "./chosen-container.ts";
 import { Channel, MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 
@@ -280,7 +280,9 @@ export class LogStreams {
 }
 
 function selectedReplicas(view: DeploymentView, { replica }: LogQuery): readonly ReplicaView[] {
-  return view.replicas.filter((one) => isHeld(one) && (replica === undefined || one.replica === replica));
+  return view.replicas.filter(
+    (one) => (isHeld(one) || mayHaveStarted(view, one)) && (replica === undefined || one.replica === replica),
+  );
 }
 
 /**
