@@ -145,6 +145,7 @@ export class Membership {
     this.newcomer = new Newcomer({
       ...ports,
       remembered: this.#remembered,
+      viewSize,
       forgetAfterMs: options.membership.forgetAfterMs,
       others: () => this.allKnownMembers().filter(({ id }) => id !== options.id),
       // With a partial view, directory records come only from the leaf set.

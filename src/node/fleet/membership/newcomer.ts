@@ -18,6 +18,7 @@ export interface NewcomerPorts extends PersistedRecordPorts {
   /** The members that count although gossip has not mentioned them. */
   readonly remembered: Map<NodeId, MemberRecord>;
   readonly forgetAfterMs: number;
+  readonly viewSize: number | undefined;
 }
 
 const pollIntervalMs = 1_000;
@@ -101,7 +102,7 @@ export class Newcomer {
     this.#expectsOlderMembers = areExpected;
   }
 
-  /** Notices when the last older member has left or was forgotten. */
+  /** Stops expecting older members once their absence no longer suggests a partition. */
   #trackOlderMembers(): void {
     const others = this.#ports.others();
     const hasLeft = others.some(({ status, meta }) => status === "left" && meta.isNew !== true);
@@ -109,7 +110,10 @@ export class Newcomer {
     const isForgotten = this.#older !== undefined && !others.some(({ id }) => id === this.#older);
     this.#older = others.find(isOlder)?.id;
     const hasExpired = this.#ports.clock.now() - this.#startedAt > this.#ports.forgetAfterMs;
-    if (this.#older === undefined && (hasLeft || isForgotten || hasExpired)) this.#expectOlderMembers(false);
+    // When many machines join at once, they push the older members out of a partial view.
+    const isViewFull = others.length >= (this.#ports.viewSize ?? Infinity);
+    if (this.#older === undefined && (hasLeft || isForgotten || hasExpired || isViewFull))
+      this.#expectOlderMembers(false);
   }
 
   #watch(): void {
