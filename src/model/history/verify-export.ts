@@ -96,6 +96,14 @@ function gapsAt(starts: readonly Link[]): readonly Finding[] {
   ];
 }
 
+/**
+ * Returns whether the event names the leader that wrote the first log entry. The event before it names no
+ * machine, so cohorts that were created in the same millisecond have that one in common.
+ */
+function namesCreator({ kind, index, number }: Link): boolean {
+  return kind === "steward" && index === 1 && number === 2;
+}
+
 /** Reports events with several successors. A fork is genuine if all branches but one record a recovery. */
 function* forksIn(children: ReadonlyMap<string, readonly Link[]>): Generator<Finding> {
   // Maps each event to the nearest event at or after it that records a recovery.
@@ -110,6 +118,14 @@ function* forksIn(children: ReadonlyMap<string, readonly Link[]>): Generator<Fin
   for (const [previousHash, branches] of children) {
     const [first, second] = branches;
     if (previousHash === zeroHash || first === undefined || second === undefined) continue;
+    if (branches.every(namesCreator)) {
+      yield findingAt(
+        "new-chain",
+        second,
+        "starts a new chain, because several machines created the deployment at the same time",
+      );
+      continue;
+    }
     const [a, b] = [first, second].map((one) => (recoveries.get(one) ?? one).epoch);
     const [one, other] = branches.filter((branch) => recoveries.get(branch) === undefined);
     if (one === undefined || other === undefined)

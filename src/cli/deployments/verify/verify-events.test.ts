@@ -32,6 +32,10 @@ function chainOf(
 }
 
 const web = chainOf();
+const createdBy = (actor: string, index = 1) => [
+  ...web.slice(0, 1),
+  ...chainOf({ kind: "steward", actor, index }, web[0]),
+];
 const newest = formatCheckpoint(defined(web[3], "an event"));
 const linesOf = (values: readonly object[], indent = 0): string =>
   values.map((one) => `${JSON.stringify(one, undefined, indent)}\n`).join("");
@@ -87,6 +91,8 @@ test.each([
     linesOf([...web, ...chainOf({ kind: "founded", epoch: 2 }, web[1])]),
   ],
   ["starts a new chain", 0, linesOf([...web.slice(1), ...chainOf({ atMs: 90_000 })])],
+  ["created the deployment at the same time", 0, linesOf([...createdBy("a"), ...createdBy("b")])],
+  ["no recovery explains", 1, linesOf([...createdBy("a"), ...createdBy("b", 2)])],
   ["earlier events are not checked", 0, linesOf(web.slice(2))],
   ["line 4 does not start a complete JSON object", 1, linesOf(web).slice(0, -9)],
   ["line 1 is not an event", 1, "{}"],
