@@ -187,7 +187,8 @@ test.if(isLong)(
     fleet.run(4_000);
     const rack = shuffled(fleet.nodes, fleet.rng).slice(0, 20);
     for (const node of rack) node.side = 1;
-    for (const ms of [5_000, 70_000]) {
+    // An idle node pings one routing entry every 3 s, and the first of them may be in its own rack.
+    for (const ms of [8_000, 70_000]) {
       fleet.run(ms);
       expect(idsOf(fleet.nodes.filter(({ routing }) => routing.isolation.isIsolated))).toEqual(
         idsOf(rack).toSorted(),
