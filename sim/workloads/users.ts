@@ -17,6 +17,8 @@ import { withPlacementFields } from "./placement-fields.ts";
 const responseTimeoutMs = 20_000;
 /** With partial views, a request gets this many more round trips for lookups and new connections. */
 const lookupRoundTrips = 40;
+/** A lookup also waits for each unreachable node on its path, however short the round trips are. */
+const lookupTimeoutsMs = 10_000;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
@@ -209,7 +211,8 @@ export class Users {
     response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
     const { clock, options } = this.#world;
-    const lookupsMs = options.viewSize === undefined ? 0 : lookupRoundTrips * 2 * options.link.latencyMs;
+    const lookupsMs =
+      options.viewSize === undefined ? 0 : lookupTimeoutsMs + lookupRoundTrips * 2 * options.link.latencyMs;
     this.pending += 1;
     let isWaiting = true;
     let cancelTimeout = (): void => undefined;
@@ -225,7 +228,8 @@ export class Users {
     wait();
     try {
       const outcome = await response;
-      if (!isWaiting) return;
+      if (!isWaiting)
+        return this.#world.trace(`late answer ${requestId} ${outcome.ok ? "ok" : outcome.error.code}`);
       this.#note(requestId, outcome);
       if (outcome.ok) this.#onAcknowledged(name);
       if (outcome.ok && this.#profile.killOnAckRate > 0) this.#pollReads(name);
