@@ -176,4 +176,8 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     broke: "a replica that was adopted from a losing lineage kept that lineage's config file",
   },
   { seed: 93, broke: "A9 blamed a voter that had never received the cohort's state" },
+  {
+    seed: 64141081,
+    broke: "a former sole voter with an old disk led half of a cohort in the other half's term",
+  },
 ];

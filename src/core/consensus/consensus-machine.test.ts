@@ -414,6 +414,20 @@ test("C14: with two leaders in one term, a member follows the second once the fi
   expect(hears(b, electionTicks * tickMs)).toEqual(["bad-message", "self-overruled"]);
 });
 
+test.each([
+  ["c", ["bad-message"]],
+  ["outsider", ["bad-message", "self-overruled"]],
+])("C14: a leader that hears %s lead the same term reports %j", (from, events) => {
+  const [a] = electFirst(["a", "b", "c"]);
+  const { term } = a.machine.status();
+  const before = a.effects.length;
+  const message: Message = { kind: "heartbeat", from, to: "a", term, commit: 0, readSequence: 0 };
+  a.step({ kind: "message", from, message }, 1);
+  expect(
+    a.effects.slice(before).flatMap((one) => (one.kind === "event" ? String(one.event.kind) : [])),
+  ).toEqual(events);
+});
+
 test("an idle group quiesces without a timer, and wakes on a proposal", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   const watched = new Set(["a", "b", "c"]);

@@ -32,14 +32,16 @@ export function acksBeyondLog(raft: RaftState, message: Message): boolean {
 
 /**
  * Returns whether the message is from a second leader of the current term, while the first leader is
- * unresponsive. A term can have two leaders only if a disk rollback made voters vote twice (invariant C14 in
- * docs/internals/protocols/consensus.md).
+ * unresponsive, or is this member and does not know the second. A term can have two leaders only after a disk
+ * rollback (invariant C14 in docs/internals/protocols/consensus.md).
  */
 function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boolean {
   const isOfLeader = kind === "append" || kind === "heartbeat" || kind === "snapshot";
   const isRival = raft.leader !== undefined && raft.leader !== from && term === raft.term;
   const isSilent = raft.role === "follower" && raft.electionElapsed >= raft.options.electionTicks;
-  return isOfLeader && isRival && isSilent;
+  // A leader sends nothing to a rival outside its configuration, so only this leader can end the split.
+  const isFromNonMember = raft.role === "leader" && !raft.tracker.progress.has(from);
+  return isOfLeader && isRival && (isSilent || isFromNonMember);
 }
 
 /**
