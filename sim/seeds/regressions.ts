@@ -180,4 +180,12 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     seed: 64141081,
     broke: "a former sole voter with an old disk led half of a cohort in the other half's term",
   },
+  {
+    seed: 64141146,
+    broke: "the winning lineage inherited and stopped a replica before its node had handed it over",
+  },
+  {
+    seed: 64141306,
+    broke: "verification reported damage for cohorts that were created in the same millisecond",
+  },
 ];

@@ -21,6 +21,7 @@ import {
   isForeign,
   runsForOthers,
 } from "../../promises/lineage-handover.ts";
+import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
@@ -61,6 +62,7 @@ export function installHandlers(ports: HandlerPorts): void {
 function installTableHandlers(ports: HandlerPorts): void {
   const { peers, promiseTable, reporter } = ports;
   const offers = new Offers(ports);
+  const handover = new LateHandover(ports);
   peers.handle(methods.call, async (_from, request) => offers.quote(request));
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
   peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
@@ -101,7 +103,8 @@ function installTableHandlers(ports: HandlerPorts): void {
     const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
     if (accepted.length > 0) promiseTable.acknowledged(accepted);
     const unwanted = unknown.filter((promise) => promiseTable.hasAuthority(cohort, promise));
-    if (unwanted.length > 0) promiseTable.release(unwanted, "its cohort does not want it any more", cohort);
+    const released = unwanted.filter((promise) => !handover.delaysRelease(from, cohort, promise));
+    if (released.length > 0) promiseTable.release(released, "its cohort does not want it any more", cohort);
     if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
     return {};
   });

@@ -1,0 +1,59 @@
+/**
+ * Offers an inherited replica for adoption before its release (rule R2 in docs/internals/protocols/bootstrap.md).
+ * The winning lineage inherits all promises as soon as one node of the losing lineage has merged, which can be
+ * before this node has handed over its replicas.
+ */
+import type { HeldInstance } from "../../model/cohort/ancestry.ts";
+import type { CohortRef } from "../../model/cohort/promise.ts";
+import type { NodeId, PromiseId } from "../../model/ids.ts";
+import { requestChange } from "../cohorts/routing/change-request.ts";
+import { heldOf, type InheritancePorts } from "./lineage-handover.ts";
+
+const timeoutMs = 1_500;
+
+export class LateHandover {
+  readonly #ports: InheritancePorts;
+  readonly #offers = new Map<PromiseId, "sent" | "ended">();
+
+  constructor(ports: InheritancePorts) {
+    this.#ports = ports;
+  }
+
+  /**
+   * Returns whether the release of a promise that the leader does not know must wait for an offer. Each promise
+   * is offered once. The node repeats its unacknowledged report, so the leader then decides again.
+   */
+  delaysRelease(leader: NodeId, cohort: CohortRef, promise: PromiseId): boolean {
+    const { peers, promiseTable } = this.#ports;
+    if (this.#offers.has(promise)) return this.#offers.get(promise) === "sent";
+    const instance = this.#replacedInPlace(cohort, promise);
+    if (instance === undefined) return false;
+    const existing = new Set(promiseTable.entries().map(({ terms }) => terms.id));
+    for (const id of this.#offers.keys()) if (!existing.has(id)) this.#offers.delete(id);
+    this.#offers.set(promise, "sent");
+    const { group } = cohort;
+    const from = { group, specVersion: 0, line: [] };
+    const change = { kind: "met", node: peers.self, from, held: [instance] } as const;
+    const end = (): void => void this.#offers.set(promise, "ended");
+    requestChange(peers, leader, { group, requestId: `held/${promise.slice(-24)}`, change }, timeoutMs).then(
+      end,
+      end,
+    );
+    return true;
+  }
+
+  /** Returns the promise's instance if another lineage started it, and an identical one waits here for its slot. */
+  #replacedInPlace({ deployment, group }: CohortRef, promise: PromiseId): HeldInstance | undefined {
+    if (promise.startsWith(`${group}/`)) return undefined;
+    const { promiseTable } = this.#ports;
+    const instance = heldOf(promiseTable, deployment, group).find(({ report }) => report.promise === promise);
+    if (instance?.report.phase !== "running") return undefined;
+    const isReplaced = promiseTable
+      .entries()
+      .filter(({ terms, report }) => terms.group === group && report.phase === "admitted")
+      .some(
+        ({ terms }) => terms.replica === instance.replica && terms.templateHash === instance.templateHash,
+      );
+    return isReplaced ? instance : undefined;
+  }
+}
