@@ -188,4 +188,8 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     seed: 64141306,
     broke: "verification reported damage for cohorts that were created in the same millisecond",
   },
+  {
+    seed: 64141295,
+    broke: "a merge stopped an `everywhere` replica whose slot the winning lineage had removed",
+  },
 ];

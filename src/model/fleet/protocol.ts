@@ -55,6 +55,9 @@ export const skipsUsedNumbersSince = 4;
  */
 export const comparesSettingsSince = 4;
 
+/** The protocol version that added the field `addsSlots` to `met` log entries. */
+export const addsSlotsSince = 4;
+
 /** The protocol version that added the field `wildcards` to quotas. */
 export const wildcardQuotaSince = 4;
 

@@ -7,7 +7,6 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
 import { charterWithDeclaration } from "../../core/cohort/charter.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
-import { wantedSlots } from "../../core/cohort/slots.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type {
   RecoveryResponse,
@@ -22,7 +21,6 @@ import type { NodeId } from "../../model/ids.ts";
 import { type Outcome, ok } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { stateIn } from "../cohorts/raft/log-encoding.ts";
 import { bootstrapCohort, type BootstrapPorts } from "./bootstrap-node.ts";
@@ -132,28 +130,19 @@ function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortSta
   return job !== undefined && job.revision > (state.job?.revision ?? 0) ? { ...declared, job } : declared;
 }
 
-/**
- * Adds the slots in which an `everywhere` deployment runs on live nodes. Its slots change as nodes come and
- * go, so the directory record or an outdated log may lack them.
- */
-function withHeldSlots(state: CohortState, remains: readonly NodeRemains[]): CohortState {
-  if (!isEverywhere(state.spec.place)) return state;
-  const wanted = new Set(wantedSlots(state));
-  const used = new Set(remains.flatMap(({ held }) => held.map(({ replica }) => replica)));
-  if (used.isSubsetOf(wanted)) return state;
-  const slots = [...wanted.union(used)];
-  const stamp = { atMs: state.declaredMs, actor: state.founder, proposal: 0 };
-  return applyCommand(state, { kind: "fitted", slots, ...stamp }, state.index + 1, sha256Hex).state;
-}
-
 /** Adopts the replicas on live nodes, so that they keep running there. */
 function withAdoptedReplicas(state: CohortState, remains: readonly NodeRemains[]): CohortState {
-  let next = withHeldSlots(state, remains);
+  let next = state;
   for (const { node, held } of remains) {
     const from = { group: state.group, specVersion: 0, line: [] };
     const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: `held/${node}` } as const;
     if (held.length > 0)
-      next = applyCommand(next, { kind: "met", node, from, held, ...stamp }, next.index + 1, sha256Hex).state;
+      next = applyCommand(
+        next,
+        { kind: "met", addsSlots: true, node, from, held, ...stamp },
+        next.index + 1,
+        sha256Hex,
+      ).state;
   }
   return next;
 }

@@ -135,6 +135,7 @@ const metChange = {
   ),
   held: heldSchema,
   comparesSettings: v.exactOptional(v.literal(true)),
+  addsSlots: v.exactOptional(v.literal(true)),
 };
 const storeChange = { kind: v.literal("store"), change: storeChangeSchema };
 const storageChange = {

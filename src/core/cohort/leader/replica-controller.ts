@@ -70,7 +70,8 @@ export class ReplicaController implements Controller {
       // A partial view may lack eligible nodes until the search ends. The loss of a node does not wait for that.
       const hasLoss = step.state.promises.values().some((one) => isOccupying(one) && step.isLost(one.node));
       if (step.search.isPending && !hasLoss) return;
-      if (!step.isInFlight("fitted")) step.propose({ kind: "fitted", slots });
+      // A merge that is in flight may add slots, which this list would remove again.
+      if (!step.isInFlight("fitted") && !step.isInFlight("met")) step.propose({ kind: "fitted", slots });
       return;
     }
     const kept = reinstatement.advance(step);

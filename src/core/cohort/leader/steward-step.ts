@@ -39,7 +39,7 @@ export interface StewardStep {
   readonly emit: (effect: CohortEffect) => void;
   readonly propose: (change: OwnChange) => void;
   /** Returns whether a change of this kind is proposed but not yet committed or dropped. */
-  readonly isInFlight: (kind: StewardChange["kind"]) => boolean;
+  readonly isInFlight: (kind: StewardChange["kind"] | "met") => boolean;
 }
 
 /** One task of the leader. Each reconciliation pass advances all controllers in a fixed order. */

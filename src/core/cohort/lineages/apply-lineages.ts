@@ -15,7 +15,8 @@ import { formatImages, keepsData } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import { mergeJob } from "../jobs/recovery.ts";
-import { isWantedSlot } from "../slots.ts";
+import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
+import { isWantedSlot, wantedSlots } from "../slots.ts";
 import { beginDeletion, changeSpec, firstRollout } from "../log/spec-change.ts";
 import { isOccupying, isRunning, isServing, type PromiseRecord } from "../state.ts";
 import { addPins, settlePins } from "../versions/pins.ts";
@@ -39,7 +40,7 @@ export interface OtherDeclaration {
 
 export function applyLineageMerge(
   draft: Draft,
-  { node, from, declared, held, comparesSettings }: Change<"met">,
+  { node, from, declared, held, comparesSettings, addsSlots }: Change<"met">,
 ): void {
   const { line = [], met = [] } = draft.relations ?? {};
   const own = { group: draft.base.group, specVersion: draft.specVersion, line };
@@ -64,7 +65,17 @@ export function applyLineageMerge(
   if (from.group !== draft.base.group) draft.relations = withMerged(draft.relations, known);
   mergeJob(draft, from, declared?.job);
   // A job's replicas are not adopted, because each is an attempt of a run in the other lineage.
-  if (workloadOf(draft.spec).kind !== "job") for (const one of held) adoptReplica(draft, node, one);
+  if (workloadOf(draft.spec).kind === "job") return;
+  if (addsSlots === true) addSlots(draft, held);
+  for (const one of held) adoptReplica(draft, node, one);
+}
+
+/** Adds the slots in which an `everywhere` deployment runs. Its slots come and go with nodes, so lineages differ. */
+function addSlots(draft: Draft, held: readonly HeldInstance[]): void {
+  const wanted = new Set(wantedSlots(draft));
+  const used = new Set(held.map(({ replica }) => replica));
+  if (draft.status === "active" && !used.isSubsetOf(wanted))
+    applyEverywhereSlots(draft, { kind: "fitted", slots: [...wanted.union(used)] });
 }
 
 /**

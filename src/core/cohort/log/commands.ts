@@ -106,6 +106,8 @@ type RequestedChange =
        * the two specs are compared.
        */
       readonly comparesSettings?: true;
+      /** Makes an `everywhere` deployment add the slots of the replicas in `held`. */
+      readonly addsSlots?: true;
     }
   /**
    * Raises this cohort's epoch, so that the cohort's state takes precedence. Logged when other nodes know a

@@ -4,12 +4,14 @@
  * as before.
  */
 import {
+  addsSlotsSince,
   checksEndsSince,
   comparesSettingsSince,
   keepsCopiesSince,
   skipsUsedNumbersSince,
 } from "../../../model/fleet/protocol.ts";
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
 import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { withoutRotation } from "../lineages/rotated-copies.ts";
@@ -40,7 +42,9 @@ export function asLogged(
     ...(mayReuseNumber && isKnown(skipsUsedNumbersSince) ? ({ skipsUsedNumbers: true } as const) : {}),
   };
   if (change.kind === "met" && state !== undefined) {
-    const met = { ...withoutRotation(change, state), ...flags };
+    const slots =
+      isEverywhere(state.spec.place) && isKnown(addsSlotsSince) ? ({ addsSlots: true } as const) : {};
+    const met = { ...withoutRotation(change, state), ...flags, ...slots };
     return met.declared !== undefined && isKnown(comparesSettingsSince)
       ? { ...met, comparesSettings: true }
       : met;
