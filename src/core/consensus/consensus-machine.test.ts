@@ -428,6 +428,18 @@ test.each([
   ).toEqual(events);
 });
 
+test("C14: a sole voter keeps its log when it hears another leader of its term", () => {
+  const [only] = group(["a"]);
+  if (only === undefined) throw new Error("one member");
+  only.step({ kind: "campaign" }, 0);
+  deliver([only], 0);
+  const { term, role } = only.machine.status();
+  only.effects = [];
+  const message: Message = { kind: "heartbeat", from: "b", to: "a", term, commit: 0, readSequence: 0 };
+  only.step({ kind: "message", from: "b", message }, 1);
+  expect([role, only.effects]).toMatchObject(["leader", [{ event: { kind: "bad-message" } }]]);
+});
+
 test("an idle group quiesces without a timer, and wakes on a proposal", () => {
   const [a, b, c, members] = electFirst(["a", "b", "c"]);
   const watched = new Set(["a", "b", "c"]);

@@ -40,8 +40,10 @@ function isFromSecondLeader(raft: RaftState, { kind, term, from }: Message): boo
   const isRival = raft.leader !== undefined && raft.leader !== from && term === raft.term;
   const isSilent = raft.role === "follower" && raft.electionElapsed >= raft.options.electionTicks;
   // A leader sends nothing to a rival outside its configuration, so only this leader can end the split.
-  const isFromNonMember = raft.role === "leader" && !raft.tracker.progress.has(from);
-  return isOfLeader && isRival && (isSilent || isFromNonMember);
+  // A sole voter does not yield, because no other member need have its committed entries.
+  const mustYield =
+    raft.role === "leader" && !raft.tracker.progress.has(from) && raft.tracker.voters.length > 1;
+  return isOfLeader && isRival && (isSilent || mustYield);
 }
 
 /**
