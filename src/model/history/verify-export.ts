@@ -97,11 +97,16 @@ function gapsAt(starts: readonly Link[]): readonly Finding[] {
 }
 
 /**
- * Returns whether the event names the leader that wrote the first log entry. The event before it names no
- * machine, so cohorts that were created in the same millisecond have that one in common.
+ * Returns whether the events name the first leaders of cohorts that were created in the same millisecond. Such
+ * cohorts have event 1 in common, because it names no machine.
  */
-function namesCreator({ kind, index, number }: Link): boolean {
-  return kind === "steward" && index === 1 && number === 2;
+function areCreatedAtOnce(branches: readonly Link[]): boolean {
+  return (
+    new Set(branches.map(({ actor }) => actor)).size === branches.length &&
+    branches.every(
+      ({ kind, number, atMs }) => kind === "steward" && number === 2 && atMs === branches[0]?.atMs,
+    )
+  );
 }
 
 /** Reports events with several successors. A fork is genuine if all branches but one record a recovery. */
@@ -118,7 +123,7 @@ function* forksIn(children: ReadonlyMap<string, readonly Link[]>): Generator<Fin
   for (const [previousHash, branches] of children) {
     const [first, second] = branches;
     if (previousHash === zeroHash || first === undefined || second === undefined) continue;
-    if (branches.every(namesCreator)) {
+    if (areCreatedAtOnce(branches)) {
       yield findingAt(
         "new-chain",
         second,

@@ -32,9 +32,9 @@ function chainOf(
 }
 
 const web = chainOf();
-const createdBy = (actor: string, index = 1) => [
+const createdBy = (actor: string, fields: Partial<ChainedEvent> = {}) => [
   ...web.slice(0, 1),
-  ...chainOf({ kind: "steward", actor, index }, web[0]),
+  ...chainOf({ kind: "steward", actor, ...fields }, web[0]),
 ];
 const newest = formatCheckpoint(defined(web[3], "an event"));
 const linesOf = (values: readonly object[], indent = 0): string =>
@@ -92,7 +92,8 @@ test.each([
   ],
   ["starts a new chain", 0, linesOf([...web.slice(1), ...chainOf({ atMs: 90_000 })])],
   ["created the deployment at the same time", 0, linesOf([...createdBy("a"), ...createdBy("b")])],
-  ["no recovery explains", 1, linesOf([...createdBy("a"), ...createdBy("b", 2)])],
+  ["no recovery explains", 1, linesOf([...createdBy("a"), ...createdBy("a", { epoch: 2 })])],
+  ["forked at an election", 1, linesOf([...createdBy("a"), ...createdBy("b", { atMs: 2 })])],
   ["earlier events are not checked", 0, linesOf(web.slice(2))],
   ["line 4 does not start a complete JSON object", 1, linesOf(web).slice(0, -9)],
   ["line 1 is not an event", 1, "{}"],
