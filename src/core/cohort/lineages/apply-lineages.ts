@@ -73,7 +73,9 @@ export function applyLineageMerge(
 /** Adds the slots in which an `everywhere` deployment runs. Its slots come and go with nodes, so lineages differ. */
 function addSlots(draft: Draft, held: readonly HeldInstance[]): void {
   const wanted = new Set(wantedSlots(draft));
-  const used = new Set(held.map(({ replica }) => replica));
+  const used = new Set(
+    held.filter(({ templateHash }) => templateHash === draft.templateHash).map(({ replica }) => replica),
+  );
   if (draft.status === "active" && !used.isSubsetOf(wanted))
     applyEverywhereSlots(draft, { kind: "fitted", slots: [...wanted.union(used)] });
 }

@@ -339,3 +339,19 @@ test.each<UserChange>([
   expect(after(joined, asLogged(change, joined, fleetWith(4))).templateHash).not.toBe(joined.templateHash);
   expect(asLogged(change, joined, fleetWith(3))).toEqual(change);
 });
+
+test.each([
+  ["adds the slot of an everywhere replica", 4, "web:1", 2],
+  ["adds no slot while a node runs protocol 3", 3, "web:1", 1],
+  ["adds no slot for a replica of another version", 4, "web:2", 1],
+])("a merge %s", (_name, protocol, templateHash, replicas) => {
+  const other = { ...state(), spec: { ...specOf(2), place: { everywhere: true } } } as const;
+  const winner = {
+    ...recovered(other),
+    templateHash,
+    spec: { ...other.spec, replicas: 1 },
+    promises: new Map(),
+  };
+  const merged = met(winner, other, ["old/2"], fleetWith(protocol));
+  expect([merged.spec.replicas, merged.promises.has("old/2")]).toEqual([replicas, replicas === 2]);
+});
