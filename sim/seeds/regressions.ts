@@ -192,4 +192,8 @@ export const regressions: readonly { readonly seed: number; readonly broke: stri
     seed: 64141295,
     broke: "a merge stopped an `everywhere` replica whose slot the winning lineage had removed",
   },
+  {
+    seed: 64141806,
+    broke: "a rounding error kept a cached member suspect at its deadline, so its routes stayed",
+  },
 ];

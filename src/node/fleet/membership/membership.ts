@@ -247,7 +247,12 @@ export class Membership {
    */
   get isSearching(): boolean {
     const hasFound = this.#hasMet && this.#machine.hasConverged;
-    return this.#isJoining && !hasFound && this.#ports.clock.now() - this.#startedAt < searchMs;
+    return this.#isJoining && !hasFound && this.#isWithinSearchTime;
+  }
+
+  /** Compares with the sum, as timers do. At that instant, the elapsed time can round to less than `searchMs`. */
+  get #isWithinSearchTime(): boolean {
+    return this.#ports.clock.now() < this.#startedAt + searchMs;
   }
 
   /**
@@ -293,7 +298,7 @@ export class Membership {
   #rememberedStatus(): "suspect" | "dead" | undefined {
     const waitedMs = this.#ports.clock.now() - this.#startedAt;
     if (waitedMs > this.#options.membership.forgetAfterMs) return undefined;
-    return waitedMs < searchMs ? "suspect" : "dead";
+    return this.#isWithinSearchTime ? "suspect" : "dead";
   }
 
   /**
@@ -301,8 +306,7 @@ export class Membership {
    * event is emitted at that time.
    */
   get cachedMembersDeadAt(): Instant {
-    const at = this.#startedAt + searchMs;
-    return this.#ports.clock.now() < at && this.#remembered.size > 0 ? at : Infinity;
+    return this.#isWithinSearchTime && this.#remembered.size > 0 ? this.#startedAt + searchMs : Infinity;
   }
 
   /** Returns one member from `allKnownMembers`. */
