@@ -15,9 +15,9 @@ import { withPlacementFields } from "./placement-fields.ts";
 
 /** A running agent must respond within this time, even if only with an error. */
 const responseTimeoutMs = 20_000;
-/** With partial views, a request gets this many more round trips for lookups and new connections. */
-const lookupRoundTrips = 40;
-/** A lookup also waits for each unreachable node on its path, however short the round trips are. */
+/** A request gets this many more round trips for lookups, new connections and retries after conflicts. */
+const extraRoundTrips = 40;
+/** With partial views, a lookup also waits for each unreachable node on its path, however short the round trips are. */
 const lookupTimeoutsMs = 10_000;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
@@ -211,13 +211,13 @@ export class Users {
     response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
     const { clock, options } = this.#world;
-    const lookupsMs =
-      options.viewSize === undefined ? 0 : lookupTimeoutsMs + lookupRoundTrips * 2 * options.link.latencyMs;
+    const lookupsMs = options.viewSize === undefined ? 0 : lookupTimeoutsMs;
+    const roundTripsMs = extraRoundTrips * 2 * options.link.latencyMs;
     this.pending += 1;
     let isWaiting = true;
     let cancelTimeout = (): void => undefined;
     const wait = (): void => {
-      cancelTimeout = clock.at(clock.now() + responseTimeoutMs + lookupsMs, () => {
+      cancelTimeout = clock.at(clock.now() + responseTimeoutMs + lookupsMs + roundTripsMs, () => {
         // A paused agent cannot respond, so extend the timeout.
         if (life.isStopped && !life.isOver) return wait();
         isWaiting = false;
