@@ -17,7 +17,8 @@ export function lastAppliedManifest(object: unknown): unknown {
 }
 
 export function readLastApplied(object: unknown): KubernetesObject | undefined {
-  return ownedFields(lastAppliedManifest(object), String(valueAt(object, "metadata", "namespace")));
+  const namespace = valueAt(object, "metadata", "namespace");
+  return ownedFields(lastAppliedManifest(object), typeof namespace === "string" ? namespace : undefined);
 }
 
 /** Returns the fields that a later apply may remove. As in Kubernetes, a key from `stringData` stays. */

@@ -71,6 +71,14 @@ test("a patch that is too long or too deep is refused", () => {
   expect(() => jsonPatch(web, [deep])).toThrow("64 levels");
 });
 
+test.each([[{ toString: 1 }], [[{ toString: 1 }]], [1]])(
+  "a strategic patch with the namespace %j fails validation at that field",
+  (namespace) => {
+    const patched = strategicPatch(web, { metadata: { namespace }, spec: { replicas: 2 } });
+    expect(validateObject(patched, {}).errors).toMatchObject([{ path: ["metadata", "namespace"] }]);
+  },
+);
+
 test.if(isLong)("merging a list takes linear time", () => {
   const cost = (length: number): number => {
     const env = Array.from({ length }, (_, index) => ({ name: `A${index}` }));
