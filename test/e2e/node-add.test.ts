@@ -31,6 +31,9 @@ shift; exec /run/setpriv --reuid=0 --regid=0 --clear-groups "$@"`;
 const signal = (name: string, pids: readonly number[]) =>
   run(["sh", "-c", `kill -${name} ${pids.join(" ")}`]);
 
+const runsSsh = (parent: number) =>
+  allPids().some((pid) => parentOf(pid) === parent && argumentsOf(pid)?.includes("-S"));
+
 const isSkipped = !canRun("node add", [
   ...missingTools(),
   "ssh",
@@ -142,9 +145,12 @@ describe.skipIf(isSkipped)("node add", () => {
       const connections = allPids().filter(
         (pid) => parentOf(pid) === command.pid && argumentsOf(pid)?.includes("-N"),
       );
-      // A terminal sends the signal to ssh too.
+      // A terminal sends the signal to ssh too. On a busy machine, ssh exits before the command runs again.
+      command.kill("SIGSTOP");
       if (fault === "Ctrl-C") command.kill("SIGINT");
       await signal("INT", connections);
+      await waitFor("ssh has exited", async () => !runsSsh(command.pid) || notYet("it runs"));
+      command.kill("SIGCONT");
       expect(await command.exited).toBe(fault === "Ctrl-C" ? 130 : 3);
       expect(await invites()).toEqual([]);
       await waitFor(

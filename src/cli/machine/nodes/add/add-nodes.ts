@@ -1,5 +1,5 @@
 /** The implementation of `muster node add`. Hosts are added one at a time, because ssh may prompt for each. */
-import { CommandFailure, Interrupted } from "../../../../client/failures.ts";
+import { AgentUnreachable, CommandFailure, Interrupted } from "../../../../client/failures.ts";
 import { shortId } from "../../../../model/ids.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import { warnIfOverridden } from "../../../remote/context.ts";
@@ -70,7 +70,7 @@ export async function addNodes(
         await record(await withMachine(host, options, (machine) => joinMachine(machine, existing, options)));
     } catch (error) {
       const errors = error instanceof SeveralFailures ? error.failures : [error];
-      failures.push(...errors.map((one) => (one instanceof Interrupted ? interruptedAt(host.url) : one)));
+      failures.push(...errors.map((one) => (isInterruption(one, context) ? interruptedAt(host.url) : one)));
       if (existing === undefined || context.console.interrupted.aborted) break;
     }
   }
@@ -90,6 +90,11 @@ function checkNewFleetFlags(flags: AddFlags, up: UpFlags): void {
       "--new-fleet cannot be used with --host, --context, --socket, --data-dir or --join, which select an existing fleet",
       "name the new context with --context-name, and put the agent's --data-dir after --",
     );
+}
+
+/** Ctrl-C also kills ssh, and the broken connection may be noticed before the signal. */
+function isInterruption(error: unknown, { console }: CliContext): boolean {
+  return error instanceof Interrupted || (error instanceof AgentUnreachable && console.interrupted.aborted);
 }
 
 function interruptedAt(url: string): CommandFailure {
