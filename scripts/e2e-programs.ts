@@ -1,5 +1,5 @@
 /**
- * Builds the binary, its packages and the last release before test/e2e starts. The test files run in
+ * Builds the binary, its packages and the base release before test/e2e starts. The test files run in
  * parallel, so a rebuild by one of them would replace the binary under the others.
  */
 import { join } from "node:path";

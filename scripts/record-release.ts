@@ -6,4 +6,4 @@ import { buildRelease } from "../test/e2e/release-programs.ts";
 import { record } from "../test/releases/record.ts";
 import { lastRelease } from "../test/releases/releases.ts";
 
-await record(lastRelease, await buildRelease());
+await record(lastRelease, await buildRelease(lastRelease));

@@ -55,7 +55,7 @@ describe.skipIf(missing.length > 0)("the view size", () => {
     expect(await fleet.client("n2").status()).toMatchObject({ view: { size: 10 } });
   });
 
-  test.if(hasRelease)("the last release can neither use the data directory nor join", async () => {
+  test.if(hasRelease)("the base release can neither use the data directory nor join", async () => {
     const program = await buildRelease();
     await fleet.lab("kill-agent", "n2");
     expect(await up("n2", [], program)).toContain("has format 2, and this program reads 1");

@@ -1,10 +1,10 @@
 /**
- * Tests of upgrading a fleet from the outdated release, through the last release, to the current build. The
+ * Tests of upgrading a fleet from the outdated release, through the base release, to the current build. The
  * outdated binary is slow to build, so only the long run does this. sim/fleet/upgrade.test.ts tests the rules.
  */
 import { afterAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
-import { lastRelease, outdatedRelease } from "../releases/releases.ts";
+import { baseRelease, outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { binaryPath, missingTools, mustRun } from "./binary.ts";
@@ -45,7 +45,7 @@ test.skipIf(isSkipped)(
 );
 
 test.skipIf(isSkipped)(
-  `a fleet of ${outdatedRelease.version} is upgraded through ${lastRelease.version}, and its containers keep running`,
+  `a fleet of ${outdatedRelease.version} is upgraded through ${baseRelease.version}, and its containers keep running`,
   async () => {
     const old = await buildRelease(outdatedRelease);
     const programs = { n1: old, n2: old, n3: old };

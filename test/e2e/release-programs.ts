@@ -5,7 +5,7 @@
 import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { lastRelease, type Release } from "../releases/releases.ts";
+import { baseRelease, type Release } from "../releases/releases.ts";
 import { mustRun, run } from "./binary.ts";
 import { cacheDirectory } from "./cache.ts";
 
@@ -14,14 +14,14 @@ const directory = join(cacheDirectory, "releases");
 const programOf = (commit: string): string => join(directory, `muster-${commit.slice(0, 12)}`);
 
 /** Returns why the release cannot be built here; undefined when it can. */
-export async function missingRelease({ commit }: Release = lastRelease): Promise<string | undefined> {
+export async function missingRelease({ commit }: Release = baseRelease): Promise<string | undefined> {
   if (existsSync(programOf(commit))) return undefined;
   const { code } = await run(["git", "-C", root, "cat-file", "-e", `${commit}^{commit}`]);
   return code === 0 ? undefined : `commit ${commit.slice(0, 12)}: git fetch --unshallow`;
 }
 
 /** Returns the path of the release's binary, and builds it if necessary. */
-export async function buildRelease({ commit }: Pick<Release, "commit"> = lastRelease): Promise<string> {
+export async function buildRelease({ commit }: Pick<Release, "commit"> = baseRelease): Promise<string> {
   const program = programOf(commit);
   if (existsSync(program)) return program;
   await mkdir(directory, { recursive: true });

@@ -1,5 +1,5 @@
 /**
- * One fleet with every feature, upgraded from the last release and then kept under overlapping faults. The
+ * One fleet with every feature, upgraded from the base release and then kept under overlapping faults. The
  * tests build on each other. After the first one, no command changes the fleet.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
@@ -8,7 +8,7 @@ import { createRng } from "../../src/core/rng.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { vmPrograms } from "../integration/vm-rig.ts";
 import { missingKubernetesClients } from "../kubernetes-clients.ts";
-import { lastRelease } from "../releases/releases.ts";
+import { baseRelease } from "../releases/releases.ts";
 import { isLong, runSeed } from "../rounds.ts";
 import { vmGuest } from "../vm-guest.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -51,7 +51,7 @@ async function canSoak(): Promise<boolean> {
   const missing = [
     missingForIngress(),
     missingKubernetesClients(),
-    (await missingRelease(lastRelease)) ?? [],
+    (await missingRelease(baseRelease)) ?? [],
   ];
   const needs = [...missing.flat(), ...vmPrograms, "git", "wg", "wireguard-go"];
   return canRun("the soak test", needs) && canReplicate("the soak test");
@@ -78,7 +78,7 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
   const step = (name: string, body: () => Promise<void>): void => test(name, tracked(body));
 
   async function setUp(): Promise<void> {
-    const program = await buildRelease(lastRelease);
+    const program = await buildRelease(baseRelease);
     const settings = { vmDir: await vmGuest(), failureTimeoutFactor };
     lab = await startMachines(program);
     ({ fleet } = lab);
@@ -90,7 +90,7 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
       vm: new Client(lab, "vm", /^\d+\.\d+/),
       home: new Client(lab, "home", /^home/),
     };
-    log(`installing on ${lastRelease.version} in ${fleet.directory}`);
+    log(`installing on ${baseRelease.version} in ${fleet.directory}`);
     await workloads.installOld(program);
     await clients.site.untilPage("commit 1", addressOf("n1"));
     await waitFor("the cron job runs", () => workloads.dueTimes().length > 0);

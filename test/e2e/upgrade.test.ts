@@ -1,5 +1,5 @@
 /**
- * Tests of a rolling upgrade from the last release to this version, under load. No request fails, no
+ * Tests of a rolling upgrade from the base release to this version, under load. No request fails, no
  * container is restarted and nothing is lost. Each machine can roll back until the last is upgraded
  * (docs/internals/protocols/upgrades.md).
  */
@@ -28,11 +28,11 @@ const missing = [
 if (missing.length > 0) console.log(`the upgrade is left out; missing: ${missing.join(", ")}`);
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
-/** Agents of the last release have no setting for their timers. */
+/** Agents of the base release have no setting for their timers. */
 const productionTimers = true;
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
-/** Fields introduced by the last release's protocol version. */
+/** Fields introduced by the base release's protocol version. */
 const newest = { mounts: [{ volume: "scratch", cache: true, subpath: "inner", target: "/scratch" }] };
 const stateCommands = [
   "store set notes colour blue",
@@ -61,7 +61,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     let writes: Writes;
     let before: readonly string[];
     let history: readonly string[];
-    /** The log lines from before the upgrade. The last release warns about a machine that is slow to join. */
+    /** The log lines from before the upgrade. The base release warns about a machine that is slow to join. */
     let startupLogs: ReadonlySet<string>;
     let changes = 0;
     let programs = "";
@@ -329,7 +329,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     });
 
     // A field of a later protocol version must be rejected here, with the name of the machine to upgrade.
-    test("allows every feature that a machine of the last release supports", async () => {
+    test("allows every feature that a machine of the base release supports", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
       expect(
         await apply(binaryPath, second, "newest", { ...newest, place: { on: [`node=${last}`] } }),
@@ -354,7 +354,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       console.log(`    ${answered} requests answered, ${writes.count} writes acknowledged`);
     });
 
-    test("keeps everything that the last release stored", async () => {
+    test("keeps everything that the base release stored", async () => {
       await expectRestarts("turned", last, [release, binaryPath]);
       await expectReads(binaryPath, last);
       const said = await fleet.client(first).declare(declared, { createOnly: false });
@@ -376,7 +376,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       expect(new Set(commits).size).toBe(1);
     });
 
-    test("a machine of the last release that joins late gets replicas and votes", async () => {
+    test("a machine of the base release that joins late gets replicas and votes", async () => {
       await fleet.text(second, "down");
       await rm(fleet.dataDirectory(second), { recursive: true });
       await install(second, release);
@@ -403,8 +403,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
   });
 
   test.each([
-    ...(isLong ? [["the last release joins a fleet of this version", false] as const] : []),
-    ["this version joins a fleet of the last release", true] as const,
+    ...(isLong ? [["the base release joins a fleet of this version", false] as const] : []),
+    ["this version joins a fleet of the base release", true] as const,
   ])("%s", async (_name, isOldFirst) => {
     const fleet = await Fleet.up("upjn", 2, {
       programs: { [isOldFirst ? "n1" : "n2"]: release },

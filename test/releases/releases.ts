@@ -11,22 +11,29 @@ export interface Release {
   readonly protocol: number;
 }
 
-/** A release too old for a direct upgrade: its fleets must be upgraded through `lastRelease`. */
+/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
 export const outdatedRelease: Release = {
   version: "0.1.0",
   commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2",
   protocol: 2,
 };
 
-/** The release from which a running fleet can be upgraded. */
-export const lastRelease: Release = {
+/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
+export const baseRelease: Release = {
   version: "0.2.0",
   commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
   protocol: 3,
 };
 
+/** The newest release. Its protocol version is closed. */
+export const lastRelease: Release = {
+  version: "0.3.0",
+  commit: "f441e462a6cc843c7b1e3746c89254c0261b5a09",
+  protocol: 4,
+};
+
 /** All releases, oldest first. */
-export const releases: readonly Release[] = [outdatedRelease, lastRelease];
+export const releases: readonly Release[] = [outdatedRelease, baseRelease, lastRelease];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);

@@ -30,7 +30,7 @@ export const oldestProtocol = 3;
 
 /**
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
- * Version 3 is frozen (test/releases), so additions belong to version 4.
+ * Version 4 is frozen (test/releases), so additions belong to version 5.
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
 

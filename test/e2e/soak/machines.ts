@@ -1,4 +1,4 @@
-/** The machines of the soak test: four that start on the last release, and one behind NAT that joins later. */
+/** The machines of the soak test: four that start on the base release, and one behind NAT that joins later. */
 import { readFileSync, readlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { readLabFile, writeLabFile } from "../../../src/lab/lab-file.ts";
@@ -13,14 +13,14 @@ import { labOf } from "../replicated-lab.ts";
 export const servers = ["n1", "n2", "n3", "n4"];
 export const natMachine = "n5";
 
-/** Agent settings that the last release rejects. */
+/** Agent settings that the base release rejects. */
 export interface NewSettings {
   readonly vmDir: string;
   readonly failureTimeoutFactor: number;
 }
 
 export function startMachines(program: string): Promise<IngressLab> {
-  // The last release has no replicated volumes, and rejects the variables that lossy disks set for them.
+  // The base release has no replicated volumes, and rejects the variables that lossy disks set for them.
   const wrapper = `${program}.lossy`;
   const script =
     '#!/bin/sh\nunset MUSTER_LAB_BUFFERED_COPIES MUSTER_LAB_DROP_FLUSHES\nexec "${0%.lossy}" "$@"\n';

@@ -84,7 +84,7 @@ export class Workloads {
     await Promise.all(this.#daemons.map(({ exited }) => exited));
   }
 
-  /** Installs the ingress and GitOps, with a site and a cron job, through the CLI of the last release. */
+  /** Installs the ingress and GitOps, with a site and a cron job, through the CLI of the base release. */
   async installOld(program: string): Promise<void> {
     await this.#lab.pushProxy(await defaultProxyTag(program));
     await this.#lab.pushProxy();
@@ -102,7 +102,7 @@ export class Workloads {
     await add("gitops", "-n", "shop", "every=10s", ...source);
   }
 
-  /** Updates the add-ons, and installs everything that the last release lacks. */
+  /** Updates the add-ons, and installs everything that the base release lacks. */
   async installNew(): Promise<void> {
     for (const addon of ["gitops -n shop", "ingress", `floating-ip address=${floatingAddress}`])
       await this.#fleet.text("n1", "add", ...addon.split(" "), patience);
