@@ -32,7 +32,7 @@ export const oldestProtocol = 3;
  * The lowest and highest protocol versions that this release supports. Each node gossips its own range.
  * Version 4 is frozen (test/releases), so additions belong to version 5.
  */
-export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 4];
+export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 5];
 
 /** The protocol version that added the RPC `node.port-holders`. */
 export const portHoldersSince = 4;
