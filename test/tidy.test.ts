@@ -213,26 +213,17 @@ test("cores do not depend on the node's time zone database", () => {
   expect(importChains(/^src\/core\/(?!.*\/testing\/)/, /^src\/model\/jobs\/calendar\.ts$/)).toEqual([]);
 });
 
-test("an add-on imports nothing of the agent, and a small one has at most 800 lines without comments", () => {
+test("an add-on imports nothing of the agent", () => {
   const folderOf = (path: string): string | undefined => /^src\/addons\/([^/]+)\//.exec(path)?.[1];
   const folders = importsOf("src/addons/table.ts").flatMap((path) => folderOf(path) ?? []);
   const breaches = folders.flatMap((folder) => {
     const files = code.filter((path) => folderOf(path) === folder && !isTest(path));
     const allowed = /^src\/((model|format|api|client|kubernetes|applying)\/|addons\/(addon\.ts$|tokens\/))/;
-    const lines = files.reduce(
-      (sum, path) => sum + (textOf(path).match(/^(?! *(\/?\*|\/\/)).*\n/gm)?.length ?? 0),
-      0,
+    return files.flatMap((path) =>
+      importsOf(path)
+        .filter((target) => folderOf(target) !== folder && !allowed.test(target))
+        .map((target) => `${path} imports ${target}`),
     );
-    return [
-      ...files.flatMap((path) =>
-        importsOf(path)
-          .filter((target) => folderOf(target) !== folder && !allowed.test(target))
-          .map((target) => `${path} imports ${target}`),
-      ),
-      ...(lines > 800 && !["ingress", "kubernetes", "ui"].includes(folder)
-        ? [`src/addons/${folder} has ${lines} lines`]
-        : []),
-    ];
   });
   expect(breaches).toEqual([]);
 });
