@@ -79,6 +79,8 @@ export interface PrimaryDisks {
   status(id: CopyId): Promise<MountStatus | undefined>;
   /** Returns the size of the mounted file system and its used part, or undefined if that takes too long. */
   usage(id: CopyId): Promise<{ readonly sizeBytes: number; readonly usedBytes: number } | undefined>;
+  /** Syncs the file system if it has changed, and waits as a write does. An idle volume gets no I/O. */
+  syncFileSystem(id: CopyId): Promise<void>;
   /** Grows the file system to the reserved size. Returns false if only the next `mount` can do that. */
   grow(id: CopyId): Promise<boolean>;
   /** Starts to record which blocks are written. Names are never reused. */

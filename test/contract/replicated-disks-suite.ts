@@ -193,6 +193,20 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       },
     );
 
+    scenario(
+      "syncing an idle volume causes no I/O, and syncing an aborted mount fails",
+      async (pair, a, b) => {
+        await pair.start();
+        await pair.write("file");
+        await a.settle(pair.data);
+        await a.disks.syncFileSystem(id);
+        b.pauseServer(true);
+        await a.disks.syncFileSystem(id);
+        await a.disks.abort(id);
+        await rejection(a.disks.syncFileSystem(id));
+      },
+    );
+
     scenario("plain volumes move into an image, and out again after an abort", async (_, a) => {
       await rejection(
         a.disks.create(id, metadata, sizeBytes, new Map([["data", `${a.makePlain({})}/missing`]])),

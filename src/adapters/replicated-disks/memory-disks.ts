@@ -145,6 +145,11 @@ export class MemoryDisks implements ReplicatedDisks {
     });
   }
 
+  async syncFileSystem(id: CopyId): Promise<void> {
+    const mount = this.#mounted(id);
+    if (mount.image.hasUnflushed && !(await mount.flush())) throw diskError(id, "the sync failed");
+  }
+
   async grow(id: CopyId): Promise<boolean> {
     return this.#slowly(async () => {
       const mount = this.#mounted(id);

@@ -19,6 +19,10 @@ export class MemoryImage {
     return this.#visible;
   }
 
+  get hasUnflushed(): boolean {
+    return this.#unflushed.length > 0;
+  }
+
   /** Returns the empty string for a block of zeros. */
   read(block: string): string {
     return this.#visible.get(block) ?? "";

@@ -28,6 +28,7 @@ export function openDisks(root: string): ReplicatedDisks {
     directory: async (...args) => (await load()).directory(...args),
     status: async (...args) => (await load()).status(...args),
     usage: async (...args) => (await load()).usage(...args),
+    syncFileSystem: async (...args) => (await load()).syncFileSystem(...args),
     grow: async (...args) => (await load()).grow(...args),
     addCheckpoint: async (...args) => (await load()).addCheckpoint(...args),
     dropCheckpointsBefore: async (...args) => (await load()).dropCheckpointsBefore(...args),

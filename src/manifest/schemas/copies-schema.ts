@@ -1,4 +1,4 @@
-/** The manifest syntax of `copies` and `storage`. */
+/** The manifest syntax of `copies`, `storage` and `syncEvery`. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -8,9 +8,16 @@ import {
   storageBytesMin,
   storageBytesStep,
 } from "../../model/storage/replication.ts";
+import {
+  formatSyncEvery,
+  isSyncInterval,
+  syncEveryMsMax,
+  syncEveryMsMin,
+  syncOff,
+} from "../../model/storage/sync-interval.ts";
 import type { Form } from "../tables/field.ts";
 import { optional } from "../tables/forms.ts";
-import { parseBytes } from "../values/quantity.ts";
+import { parseBytes, parseDuration } from "../values/quantity.ts";
 import { parsedText } from "./text-schemas.ts";
 
 /** One copy is a plain volume, which the spec expresses by omitting the field. */
@@ -28,6 +35,16 @@ export function parseStorage(text: string): Outcome<number, string> {
   return bytes.value > storageBytesMax ? refused(`is more than ${exactBytes(storageBytesMax)}`) : bytes;
 }
 
+/** Refuses `0`, which could mean both "never" and "after every write". YAML 1.1 tools rewrite `off` as `false`. */
+export function parseSyncEvery(text: string): Outcome<number, string> {
+  if (text === "off" || text === "false") return ok(syncOff);
+  const interval = parseDuration(text);
+  if (interval.ok && isSyncInterval(interval.value)) return interval;
+  return refused(
+    `is not a duration from ${formatSyncEvery(syncEveryMsMin)} to ${formatSyncEvery(syncEveryMsMax)}, or off`,
+  );
+}
+
 export const copiesForm: Form<2 | undefined> = {
   schema: v.optional(parsedText("1 or 2", parseCopies), "1"),
   write: String,
@@ -40,3 +57,8 @@ export const storageForm: Form<number | undefined> = {
     return rounded === storageBytesDefault ? undefined : rounded;
   },
 };
+
+export const syncEveryForm: Form<number | undefined> = optional(
+  parsedText("a duration such as 1s, or off", parseSyncEvery),
+  formatSyncEvery,
+);

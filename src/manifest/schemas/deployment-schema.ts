@@ -25,7 +25,11 @@ import { hasReplicasWithScale } from "./scale-schema.ts";
 import { warmConflict } from "../validation/warm-conflicts.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";
 import { runtimeConflicts } from "../validation/runtime-conflicts.ts";
-import { copiesConflict, storageWithoutCopies } from "../../model/storage/copies-conflicts.ts";
+import {
+  copiesConflict,
+  storageWithoutCopies,
+  syncEveryWithoutCopies,
+} from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 
@@ -223,14 +227,16 @@ function copiesCheck(written: unknown) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
     const spec = dataset.value;
-    const [name, message] =
-      spec.template.copies === undefined && spec.storageBytes !== undefined
-        ? ["storage", storageWithoutCopies]
-        : [
-            "copies",
-            copiesConflict(hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec),
-          ];
-    if (message !== undefined) addIssue({ message, ...omitUndefined({ path: issuePath(spec, [name]) }) });
+    const refuse = (name: string, message: string): void =>
+      addIssue({ message, ...omitUndefined({ path: issuePath(spec, [name]) }) });
+    if (spec.template.copies === undefined) {
+      if (spec.storageBytes !== undefined) refuse("storage", storageWithoutCopies);
+      if (spec.syncEveryMs !== undefined) refuse("syncEvery", syncEveryWithoutCopies);
+    }
+    const conflict = copiesConflict(
+      hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec,
+    );
+    if (conflict !== undefined) refuse("copies", conflict);
   });
 }
 

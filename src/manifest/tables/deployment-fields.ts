@@ -17,9 +17,10 @@ import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
 import { defaulted, optionalTrueForm, optional, required } from "./forms.ts";
 import { scaleFlags, scaleForm, type Scaling } from "../schemas/scale-schema.ts";
-import { parseStorage, storageForm } from "../schemas/copies-schema.ts";
+import { parseStorage, parseSyncEvery, storageForm, syncEveryForm } from "../schemas/copies-schema.ts";
 import { exactBytes } from "../../format/bytes.ts";
 import { storageBytesDefault } from "../../model/storage/replication.ts";
+import { formatSyncEvery, syncEveryMsDefault } from "../../model/storage/sync-interval.ts";
 
 /**
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
@@ -259,5 +260,22 @@ export const deploymentFields: Table<DeploymentFields> = {
       },
     ],
     compose: { key: "x-muster-storage", as: "text" },
+  },
+  syncEveryMs: {
+    name: "syncEvery",
+    form: syncEveryForm,
+    type: "duration, or off",
+    meaning:
+      "With `copies: 2`, how often Muster syncs the volumes, from 100ms to 30s. A failover can lose newer files that the program has not synced itself, such as uploads. Changing this field does not replace replicas.",
+    example: "500ms",
+    absent: formatSyncEvery(syncEveryMsDefault),
+    flags: [
+      {
+        usage: "--sync-every <duration>",
+        help: `with --copies 2: how often to sync the volumes, or off (default: ${formatSyncEvery(syncEveryMsDefault)})`,
+        check: parseSyncEvery,
+      },
+    ],
+    compose: { key: "x-muster-sync-every", as: "text" },
   },
 };

@@ -9,6 +9,7 @@ import { areSameUpdates, formatUpdatePolicy } from "./update-policy.ts";
 import { formatScale } from "./autoscaling.ts";
 import { formatSleep } from "./sleep.ts";
 import { changedOwnConfigs } from "../storage/own-config.ts";
+import { formatSyncEvery } from "../storage/sync-interval.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -18,7 +19,7 @@ type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | 
  * they must not change.
  */
 export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec): readonly string[] {
-  const { application, after = {}, update = {}, place, guarantee, storageBytes } = spec;
+  const { application, after = {}, update = {}, place, guarantee, storageBytes, syncEveryMs } = spec;
   const changes: Readonly<Record<Beside | "configs" | "document" | "missing", string | false>> = {
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
@@ -31,6 +32,9 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     storageBytes:
       storageBytes !== before.storageBytes &&
       `storage ${storageBytes === undefined ? "default" : `${storageBytes / 1024 ** 2}Mi`}`,
+    syncEveryMs:
+      syncEveryMs !== before.syncEveryMs &&
+      `syncEvery ${syncEveryMs === undefined ? "default" : formatSyncEvery(syncEveryMs)}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
     configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",

@@ -411,6 +411,8 @@ export interface DeploymentSpec extends Reach {
    * not part of the template, so that growth replaces no replica.
    */
   readonly storageBytes?: number;
+  /** With `copies`: how often the primary syncs the volumes, or `syncOff`. Defaults to `syncEveryMsDefault`. */
+  readonly syncEveryMs?: number;
   /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
 }
@@ -497,6 +499,7 @@ export const deploymentSince: Since<DeploymentSpec> = {
   place: 2,
   guarantee: 2,
   storageBytes: 4,
+  syncEveryMs: 5,
   job: 3,
 };
 

@@ -7,6 +7,9 @@ import { growthProblemPrefix, storageBytesDefault } from "./replication.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
 
+export const syncEveryWithoutCopies =
+  "requires copies: 2, because Muster syncs only replicated volumes; add copies: 2, or remove this field";
+
 export const storageWithoutCopies =
   "requires copies: 2, because a plain volume has no fixed size; add copies: 2, or remove this field";
 

@@ -93,6 +93,8 @@ export interface CopiesResponse {
   readonly copies?: SlotCopies;
   /** The size that the spec asks for. */
   readonly storageBytes: number;
+  /** The spec's field, if it is set. */
+  readonly syncEveryMs?: number;
 }
 
 /** The record that is stored beside each copy. */

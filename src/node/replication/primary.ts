@@ -10,6 +10,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
+import { PeriodicSync } from "./periodic-sync.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 
@@ -24,6 +25,7 @@ export class Primary {
   readonly #id: CopyId;
   readonly #logger: Logger;
   readonly #machine: PrimaryMachine;
+  readonly #periodicSync: PeriodicSync;
   readonly #ready = Promise.withResolvers<void>();
   /** Unlinks and aborts, which must end before the copy is mounted again. */
   #interruptions: Promise<unknown> = Promise.resolve();
@@ -46,6 +48,7 @@ export class Primary {
     this.#id = copyIdOf(terms);
     this.#logger = ports.logger.child({ deployment: deploymentName(terms), replica: terms.replica });
     this.#machine = new PrimaryMachine({ ...options, self: ports.peers.self }, ports.clock.now());
+    this.#periodicSync = new PeriodicSync({ ...ports, logger: this.#logger }, this.#id);
     this.#grownBytes = options.sizeBytes;
     const { generation, adopted } = options;
     if (adopted?.peer !== undefined) this.#linkTo(adopted.peer, generation);
@@ -68,6 +71,7 @@ export class Primary {
   async close(beforeUnmount: () => Promise<void>): Promise<void> {
     this.#isClosing = true;
     await beforeUnmount();
+    this.#periodicSync.stop();
     this.#feed({ kind: "closing" });
     await this.#interruptions;
     const isClean = await this.#ports.disks.unmount(this.#id);
@@ -84,6 +88,7 @@ export class Primary {
   /** Stops making decisions. The mount and its link stay. */
   stop(): void {
     this.#isStopped = true;
+    this.#periodicSync.stop();
     this.#cancelTimer?.();
     this.#interruptions = Promise.all([this.#interruptions, this.#link?.cancel()]);
     this.#ready.resolve();
@@ -91,6 +96,7 @@ export class Primary {
 
   #feed(input: PrimaryInput): void {
     if (this.#isStopped) return;
+    if (input.kind === "response") this.#periodicSync.update(input.response);
     const { clock } = this.#ports;
     const effects = this.#machine.step(input, clock.now());
     const deadline = this.#machine.deadline();

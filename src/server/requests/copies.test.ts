@@ -1,9 +1,10 @@
-/** Tests that manifests and request bodies agree on `copies` and `storage`. */
+/** Tests that manifests and request bodies agree on `copies`, `storage` and `syncEvery`. */
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
 import { deploymentSchema } from "../../manifest/schemas/deployment-schema.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { protocolOfSpec } from "../../model/fleet/protocol.ts";
 import { specSchema } from "./request-schemas.ts";
 
 const parse = (fields: object): DeploymentSpec =>
@@ -59,4 +60,26 @@ test("values outside the limits are refused", () => {
 test("storage is refused without copies", () => {
   expect(() => parse({ storage: "10Gi" })).toThrow("requires copies: 2");
   expect(() => v.parse(specSchema, { ...parse({}), storageBytes: 2 ** 30 })).toThrow("requires copies: 2");
+});
+
+test.each([
+  ["1s", 1_000],
+  ["1.5s", 1_500],
+  ["off", 0],
+  ["false", 0],
+])("syncEvery: %s survives the API and an export, and needs protocol 5", (syncEvery, syncEveryMs) => {
+  const spec = parse({ copies: "2", syncEvery });
+  expect(spec).toEqual({ ...parse({ copies: "2" }), syncEveryMs });
+  expect(v.parse(specSchema, spec)).toEqual(spec);
+  expect(parse(shortManifest(spec))).toEqual(spec);
+  expect([spec, parse({ copies: "2" })].map(protocolOfSpec)).toEqual([5, 4]);
+});
+
+test("syncEvery is refused outside its limits, and without copies", () => {
+  for (const syncEvery of ["0", "99ms", "31s", "on"])
+    expect(() => parse({ copies: "2", syncEvery })).toThrow("from 100ms to 30s, or off");
+  for (const syncEveryMs of [-1, 99, 30_001])
+    expect(v.is(specSchema, { ...parse({ copies: "2" }), syncEveryMs })).toBe(false);
+  expect(() => parse({ syncEvery: "1s" })).toThrow("requires copies: 2");
+  expect(() => v.parse(specSchema, { ...parse({}), syncEveryMs: 0 })).toThrow("requires copies: 2");
 });

@@ -32,6 +32,12 @@ import { warmConflict } from "../../manifest/validation/warm-conflicts.ts";
 import { sleepSchema, sleepValidationErrors } from "./sleep-body.ts";
 import { runtimeCheck } from "./runtime-check.ts";
 import { storageBytesMax, storageBytesMin } from "../../model/storage/replication.ts";
+import {
+  isSyncInterval,
+  syncEveryMsMax,
+  syncEveryMsMin,
+  syncOff,
+} from "../../model/storage/sync-interval.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import { copiesValidationErrors } from "./copies-body.ts";
@@ -101,6 +107,15 @@ export const storedSpecSchema = v.pipe(
     job: v.exactOptional(jobSchema),
     guarantee: v.exactOptional(choiceOf(guarantees)),
     storageBytes: v.exactOptional(integerInRange(storageBytesMin, storageBytesMax)),
+    syncEveryMs: v.exactOptional(
+      v.pipe(
+        integerInRange(syncOff, syncEveryMsMax),
+        v.check(
+          (ms) => ms === syncOff || isSyncInterval(ms),
+          `must be ${syncOff} (off) or at least ${syncEveryMsMin}`,
+        ),
+      ),
+    ),
   } satisfies FieldsOf<DeploymentSpec>),
   v.check((spec) => specBytesOf(spec) <= specBytesMax, `the spec is larger than ${specBytesMax / 1024} KiB`),
   v.rawCheck(({ dataset, addIssue }) => {

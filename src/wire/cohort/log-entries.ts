@@ -336,7 +336,11 @@ const rolloutSchema = v.object({
   hasRun: v.exactOptional(v.literal(true)),
   isPaused: v.exactOptional(v.literal(true)),
   aroundCopies: v.exactOptional(
-    v.object({ wasAvailable: v.exactOptional(v.literal(true)), storageBytes: v.exactOptional(countSchema) }),
+    v.object({
+      wasAvailable: v.exactOptional(v.literal(true)),
+      storageBytes: v.exactOptional(countSchema),
+      syncEveryMs: v.exactOptional(countSchema),
+    }),
   ),
   failure: v.exactOptional(
     v.object({

@@ -54,6 +54,7 @@ const storageResponseSchema = v.object({
   isHolder: v.boolean(),
   copies: v.exactOptional(slotCopiesSchema),
   storageBytes: countSchema,
+  syncEveryMs: v.exactOptional(countSchema),
 });
 
 export const storageMethod = {

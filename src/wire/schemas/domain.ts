@@ -67,6 +67,7 @@ export const specSchema = v.object({
   place: v.exactOptional(placeSchema),
   guarantee: v.exactOptional(v.literal("exclusive")),
   storageBytes: v.exactOptional(positiveSchema),
+  syncEveryMs: v.exactOptional(countSchema),
   job: v.exactOptional(jobSchema),
 } satisfies FieldsOf<DeploymentSpec>);
 

@@ -141,6 +141,10 @@ export class QemuDisks implements ReplicatedDisks {
     return this.#use("inspect", id, ({ primary }) => primary.usage());
   }
 
+  syncFileSystem(id: CopyId): Promise<void> {
+    return this.#useMount("sync", id, ({ sync }) => sync.runIfChanged());
+  }
+
   grow(id: CopyId): Promise<boolean> {
     return this.#use("grow", id, async ({ files, primary }) => primary.grow((await files.read()).sizeBytes));
   }

@@ -31,6 +31,7 @@ import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sl
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatCopies } from "../../../format/copies-status.ts";
 import { storageBytesDefault } from "../../../model/storage/replication.ts";
+import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync-interval.ts";
 import { formatReach } from "../../../model/network/reach.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
@@ -117,7 +118,10 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
   if (template.copies !== undefined)
-    facts.push(["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`]);
+    facts.push(
+      ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
+      ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
+    );
   for (const text of formatCopies(view, Date.now())) facts.push(["copies", text]);
   const { job } = view.spec;
   if (job !== undefined)

@@ -15,6 +15,7 @@ const replicated: DeploymentSpec = {
   ...plain,
   guarantee: "exclusive",
   storageBytes: 2 ** 35,
+  syncEveryMs: 500,
   template: { ...plain.template, copies: 2 },
 };
 const generation = (number: number) => ({ lineage: "x", number });

@@ -30,7 +30,7 @@ export function storageResponse(state: CohortState, change: StorageChange): Stor
   const slot = state.promises.get(change.promise)?.replica ?? -1;
   return {
     isHolder: holderOf(state, change) !== undefined,
-    ...omitUndefined({ copies: state.copies.get(slot) }),
+    ...omitUndefined({ copies: state.copies.get(slot), syncEveryMs: state.spec.syncEveryMs }),
     storageBytes: state.spec.storageBytes ?? storageBytesDefault,
   };
 }

@@ -39,19 +39,16 @@ export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec)
   if (spec.template.copies === declared.template.copies) return rollout?.aroundCopies;
   return spec.guarantee === undefined
     ? { wasAvailable: true }
-    : omitUndefined({ storageBytes: spec.storageBytes });
+    : omitUndefined({ storageBytes: spec.storageBytes, syncEveryMs: spec.syncEveryMs });
 }
 
-/** Returns the spec after a rollback to `template`, with the guarantee and the size that go with its `copies`. */
+/** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
 export function rolledBack({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
   if (spec.template.copies === template.copies) return withFormerTemplate(spec, template);
-  const { guarantee: _guarantee, storageBytes: _storageBytes, ...rest } = spec;
-  const { wasAvailable, storageBytes } = rollout?.aroundCopies ?? {};
+  const { guarantee: _guarantee, storageBytes: _storageBytes, syncEveryMs: _syncEveryMs, ...rest } = spec;
+  const { wasAvailable, ...settings } = rollout?.aroundCopies ?? {};
   const isExclusive = template.copies !== undefined || wasAvailable !== true;
-  return withFormerTemplate(
-    isExclusive ? { ...rest, guarantee: "exclusive", ...omitUndefined({ storageBytes }) } : rest,
-    template,
-  );
+  return withFormerTemplate(isExclusive ? { ...rest, guarantee: "exclusive", ...settings } : rest, template);
 }
 
 /** Refuses a replica count or a rollback that would give the deployment a spec that `apply` refuses. */

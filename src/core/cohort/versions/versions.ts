@@ -30,7 +30,11 @@ export interface VersionFailure {
 /** Rollout status of the desired template. */
 export interface Rollout extends Version {
   /** The settings from before `copies` was last added or removed, which a rollback restores. */
-  readonly aroundCopies?: { readonly wasAvailable?: true; readonly storageBytes?: number };
+  readonly aroundCopies?: {
+    readonly wasAvailable?: true;
+    readonly storageBytes?: number;
+    readonly syncEveryMs?: number;
+  };
   /** The rollout is in progress: the replicas of this version have not all run for long enough. */
   readonly isUnderWay: boolean;
   /** The version has run before and is being restored. */

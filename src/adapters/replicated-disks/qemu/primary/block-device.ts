@@ -97,7 +97,7 @@ export class BlockDevice {
   }
 }
 
-function readSysfs(path: string): string | undefined {
+export function readSysfs(path: string): string | undefined {
   try {
     return readFileSync(`/sys/${path}`, "utf8").trim();
   } catch (error) {

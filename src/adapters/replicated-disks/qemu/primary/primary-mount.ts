@@ -19,6 +19,7 @@ import { childPath } from "../image/volume-content.ts";
 import { RunDirectory } from "../run-directory.ts";
 import { isMountPoint, removeMountPoint, runTool, waitForRelease } from "../tools.ts";
 import { BlockDevice } from "./block-device.ts";
+import { FileSystemSync } from "./file-system-sync.ts";
 import { Link } from "./link.ts";
 import { StorageDaemon } from "./storage-daemon.ts";
 
@@ -35,6 +36,7 @@ export class PrimaryMount {
   readonly run: RunDirectory;
   readonly daemon: StorageDaemon;
   readonly link: Link;
+  readonly sync: FileSystemSync;
   readonly #device: BlockDevice;
   readonly #root: string;
   readonly #locks = new KeyedLock();
@@ -46,6 +48,7 @@ export class PrimaryMount {
     this.link = new Link(this.run, this.daemon);
     this.#device = new BlockDevice(this.run);
     this.#root = this.run.at("volumes");
+    this.sync = new FileSystemSync(this.#device, this.#root);
   }
 
   get status(): MountStatus | undefined {
@@ -163,6 +166,7 @@ export class PrimaryMount {
     await runTool("sync", "--file-system", this.#root);
     this.checkUsable();
     this.run.delete("mounted");
+    await this.sync.settled();
     await removeMountPoint(this.#root);
     if (!(await waitForRelease(() => this.#device.name === undefined))) return false;
     await this.#device.flush();
