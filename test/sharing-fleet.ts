@@ -23,7 +23,6 @@ export class SharingFleet {
   readonly network: MemoryNetwork;
   /** The methods of all calls and streams between nodes. */
   readonly messages: string[] = [];
-  protocol = 4;
   /** Makes each node know only itself and the next node. */
   isPartial = false;
   minRoundTripMs: (from: NodeId, to: NodeId) => number | undefined = () => 1;
@@ -66,7 +65,6 @@ export class SharingFleet {
       directory: {
         directoryNodesOf: (key, count = 3) => nearestIds(key, [...this.#nodes.keys()].toSorted(), count),
       },
-      isSupportedByAll: (protocol) => protocol <= this.protocol,
     };
     const sharing = new BlobSharing(ports, options);
     this.#nodes.get(self)?.close();

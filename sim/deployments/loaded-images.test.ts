@@ -258,7 +258,6 @@ test("a member of the image's architecture loads it, and a repeated load keeps t
 
 test.each([
   ["no member has the architecture", { architecture: "amd64" }, "no other running machine"],
-  ["a member is behind", { protocolVersions: [2, 3] }, "first upgrade n2"],
   [
     "the member refuses it",
     { policy: { refuseImages: ["web"], refuseNamespaces: [], refuseAccess: [] } },
@@ -326,17 +325,6 @@ test("a node that refuses the image gets no copy, and the load says so", async (
     nodes: ["n1", "n3"],
     warnings: ["n2 has no copy: its policy takes no image web"],
   });
-});
-
-test("a fleet with an older member loads locally", async () => {
-  await fleet(3, (node) => void (node.index === 3 && (node.protocolVersions = [2, 3])));
-  expect(await load(world.node(1), 1)).toEqual({
-    isLocal: true,
-    nodes: ["n1"],
-    warnings: [expect.stringContaining("upgrade n3")],
-  });
-  await world.run(30_000);
-  expect(newMethods()).toEqual([]);
 });
 
 test("a local load overrides the fleet's image on its node until the next load", async () => {

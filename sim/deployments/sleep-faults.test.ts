@@ -187,13 +187,3 @@ test("a reload during a wake is signalled again once the container is ready", as
   await world.run(20_000);
   expect(container().signals).toEqual([1, 1]);
 });
-
-test("a sleep policy is refused while a machine runs 0.2.0", async () => {
-  await boot();
-  const old = world.node(3);
-  world.killAgent(old);
-  old.protocolVersions = [2, 3];
-  await world.startAgent(old);
-  await world.run(5_000);
-  expect(await declare({ sleep: policyOf("stop") }).catch(String)).toContain("n3 runs an earlier release");
-});

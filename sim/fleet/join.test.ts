@@ -28,7 +28,7 @@ async function startNode(network: MemoryNetwork, letter: string): Promise<Member
       id,
       name: letter,
       addresses,
-      meta: { freeCpuMillis: 1, freeMemoryBytes: 1, protocolVersions: [2, 3] },
+      meta: { freeCpuMillis: 1, freeMemoryBytes: 1, protocolVersions: [4, 5] },
       seed: 1,
       membership: membershipDefaults,
     },

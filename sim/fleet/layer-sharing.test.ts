@@ -255,12 +255,11 @@ test("a machine does not wait for a download from another registry", async () =>
   expect(site.registryClients).toHaveLength(2);
 });
 
-test.each(["the layer is small", "a member is behind", "sharing is off"])(
+test.each(["the layer is small", "sharing is off"])(
   "machines send nothing to each other if %s",
   async (reason) => {
     const site = new Site(3, { mebibytes: reason === "the layer is small" ? 8 : 16 });
     await site.start(() => ({ layerSharing: reason === "sharing is off" ? "off" : "on" }));
-    if (reason === "a member is behind") site.fleet.protocol = 3;
     await site.pull().finish();
     expect(site.layersSent).toBe(3);
     expect(site.fleet.messages).toEqual([]);

@@ -190,23 +190,6 @@ test("pauses, long partitions and dying members do not make a reachable node out
   expect(world.live.filter(({ traffic }) => traffic.methods.has("relay.dial-back"))).toEqual([]);
 });
 
-test("a node behind NAT names the member of protocol 3, and uses relays after its upgrade", async () => {
-  create(3, [3]);
-  const old = world.node(2);
-  old.protocolVersions = [3, 3];
-  await world.boot();
-  await world.run(10_000);
-  expect(relaysOf(3)).toBeUndefined();
-  expect(logged(/n3 warn .*earlier release on n2 /)).toHaveLength(1);
-  expect(agent(3).fleet.status().relayProblem).toContain("earlier release on n2 ");
-  world.killAgent(old);
-  old.protocolVersions = world.node(1).protocolVersions;
-  await world.startAgent(old);
-  await world.run(20_000);
-  expect(relaysOf(3)).toHaveLength(2);
-  expect(agent(3).fleet.status().relayProblem).toBeUndefined();
-});
-
 test("relays are spread over the reachable members, and those members are the voters", async () => {
   await start(9, [6, 7, 8, 9]);
   expect(new Set([6, 7, 8, 9].flatMap((index) => relaysOf(index))).size).toBeGreaterThan(2);

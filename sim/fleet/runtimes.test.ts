@@ -3,13 +3,12 @@ import { afterEach, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import type { NodePolicy, RefusableRuntime } from "../../src/model/fleet/node-policy.ts";
-import { protocolVersions } from "../../src/model/fleet/protocol.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { RuntimeError, type ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
-type Setup = Partial<Pick<SimulatedNode, "runtimes" | "policy" | "protocolVersions">>;
+type Setup = Partial<Pick<SimulatedNode, "runtimes" | "policy">>;
 
 const key = { namespace: "default", name: "web" };
 const plain: Setup = { runtimes: ["runc"] };
@@ -115,8 +114,8 @@ test("an update to a missing runtime keeps the old replica, and continues after 
   expect((await inspect()).replicas).toMatchObject([{ nodeName: "n2", templateHash: waiting.templateHash }]);
 });
 
-test("a blocked update asks the other nodes again, even if their runtimes are not gossiped", async () => {
-  await boot(plain, plain, { ...plain, protocolVersions: [2, 3] });
+test("a blocked update asks the other nodes again when one gains the runtime", async () => {
+  await boot(plain, plain, plain);
   await apply("runc", { place: { prefer: ["node=n1"] } });
   await apply("crun");
   await change(2, { runtimes: ["runc", "crun"] });
@@ -190,20 +189,4 @@ test("a node neither advertises nor accepts a runtime that its policy refuses", 
   await change(2, kvm);
   await apply("vm");
   expect(await nodes()).toEqual(["n2"]);
-});
-
-test("a 0.2.0 node holds back the gossip and the new runtimes, and stays eligible for the old ones", async () => {
-  await boot(docker, docker, { protocolVersions: [2, 3] });
-  const advertised = () =>
-    agent()
-      .fleet.nodes()
-      .map(({ runtimes }) => runtimes);
-  expect(advertised()).toEqual([docker.runtimes, undefined, undefined]);
-  expect(await apply("docker")).toContain("n3 runs an earlier release");
-  await apply("crun");
-  expect(await nodes()).toEqual(["n3"]);
-  world.killAgent(world.node(3));
-  await world.startAgent(Object.assign(world.node(3), plain, { protocolVersions }));
-  await world.run(10_000);
-  expect(advertised()).toEqual([docker.runtimes, docker.runtimes, plain.runtimes]);
 });

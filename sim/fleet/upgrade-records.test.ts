@@ -4,7 +4,7 @@ import { recordSchema } from "../../src/core/directory/kinds/record-schema.ts";
 import { joinRows } from "../../src/core/directory/rows.ts";
 import { defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import { oldFormOf } from "../../src/node/fleet/directory/legacy/records.ts";
+import { oldFormOf } from "../../src/node/fleet/directory/testing/old-form.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import type { StoreWrite } from "../../src/ports/store.ts";
 import { decodeAs, encode } from "../../src/wire/encoding/codec.ts";

@@ -1,11 +1,7 @@
 import { afterEach, expect, test } from "bun:test";
 import { nextVersions, simulateNewHostnameField } from "../../src/core/cohort/testing/next-version.ts";
-import { parseManifests } from "../../src/applying/manifests.ts";
 import { assert, defined } from "../../src/model/assert.ts";
-import { deploymentsIn } from "../../src/model/deployment/declaration.ts";
-import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { protocolVersions } from "../../src/model/fleet/protocol.ts";
-import type { Quota } from "../../src/model/quota/quota.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
@@ -129,9 +125,9 @@ test("an outdated node counts as dead and blocks no features, and rejoins once i
       .find(({ id }) => id === old.id);
   expect(await holders()).toContain(old.id);
 
-  await restartAs(old, [1, 2]);
+  await restartAs(old, [2, 3]);
   await world.run(15_000);
-  expect(seen()).toMatchObject({ status: "dead", protocol: 2 });
+  expect(seen()).toMatchObject({ status: "dead", protocol: 3 });
   expect(await holders()).toHaveLength(4);
   expect(await holders()).not.toContain(old.id);
   expect(await declare({ ...newSpec, name: "new" })).toMatchObject({ ok: true });
@@ -145,77 +141,15 @@ test("an outdated node counts as dead and blocks no features, and rejoins once i
   expect(await holders()).toContain(old.id);
 });
 
-test("a quota's wildcards are refused while a machine runs 0.2.0, and its limits are not", async () => {
+test("a node that joins late gets no vote while a former version needs a newer protocol", async () => {
+  using _field = simulateNewHostnameField();
   await fleet(2);
-  await restartAs(world.node(2), [2, 3]);
-  await world.run(3_000);
-  const set = (quota: Quota) => world.settle(agentOf(world.node(1)).quotas.set("shop", quota), 10_000);
-  expect(await set({ wildcards: ["*.example.org"] })).toMatchObject({ error: { code: "unsupported" } });
-  expect(await set({ replicas: 3 })).toMatchObject({ ok: true });
-});
-
-test("binary content is refused while a machine runs 0.2.0, and text in base64 is not", async () => {
-  await fleet(2);
-  await restartAs(world.node(2), [2, 3]);
-  await world.run(3_000);
-  const set = (content: string) => {
-    const given = { content, binary: true, again: false } as const;
-    return world.settle(
-      agentOf(world.node(1)).configs.set({ ...key, kind: "secret" }, given, options()),
-      10_000,
-    );
-  };
-  const unsupported = { error: { code: "unsupported" } };
-  expect(await set("/u0A")).toMatchObject(unsupported);
-  expect(await set(btoa("text"))).toMatchObject({ ok: true });
-  const files = [{ path: "/a", mode: 0o444, content: "/u0A", binary: true } as const];
-  const containers = spec.template.containers.map((container) => ({ ...container, files }));
-  expect(await declare({ ...spec, template: { ...spec.template, containers } })).toMatchObject(unsupported);
-});
-
-function specWith(fields: object): DeploymentSpec {
-  const parsed = parseManifests([{ text: JSON.stringify({ ...key, image: "web", ...fields }) }], "default");
-  assert(parsed.ok, JSON.stringify(parsed));
-  return defined(deploymentsIn(parsed.value)[0], "a spec");
-}
-
-test("fields and values of version 4 are refused while a machine runs 0.2.0", async () => {
-  await fleet(2);
-  await restartAs(world.node(2), [2, 3]);
-  await world.run(3_000);
-  await declare(spec);
-  const config = { ...key, kind: "config" } as const;
-  await world.settle(
-    agentOf(world.node(1)).configs.set(config, { content: "a", again: false }, options()),
-    10_000,
-  );
-  for (const fields of [
-    { document: "" },
-    { configs: { a: { content: "a" } } },
-    { files: [{ path: "/a", from: "web", reload: "none" }] },
-    { mounts: [{ scratch: "a", target: "/a" }] },
-    { mounts: [{ volume: "a", target: "/a", bare: true }] },
-    { expand: true },
-    { aliases: [{ name: "a" }] },
-    { subdomain: "a" },
-    { allow: [{ from: "shop/api", ports: [80] }] },
-    { update: { onFailure: "wait" } },
-    { hosts: [{ host: "*", port: 80 }] },
-  ])
-    for (const name of ["web", "new"])
-      expect(await declare(specWith({ ...fields, name })), JSON.stringify(fields)).toMatchObject({
-        error: { code: "unsupported" },
-      });
-});
-
-test("a 0.2.0 machine that joins late gets no vote while a former version needs version 4", async () => {
-  await fleet(2);
-  for (const fields of [{ mounts: [{ scratch: "a", target: "/a" }] }, {}]) {
-    await declare(specWith(fields));
+  for (const version of [newSpec, spec]) {
+    await declare(version);
     await world.run(15_000);
   }
   const late = world.addNode();
-  await restartAs(late, [2, 3]);
+  await restartAs(late, protocolVersions);
   await world.run(30_000);
   expect(agentOf(late).cohorts()).toHaveLength(0);
 });

@@ -92,24 +92,10 @@ test("a recovery from the directory record starts a new chain", async () => {
   expect((await verify(head)).verdict).toBe("unverified");
 });
 
-test("the chain starts when the last machine is upgraded, and survives a downgrade of a voter", async () => {
-  await bootWorld({ seed: 6, nodes: 2 });
-  const old = world.addNode();
-  old.protocolVersions = [2, 3];
-  await world.startAgent(old);
-  await world.run(2_000);
-  await deploy("web", 3);
-  expect(await verify()).toMatchObject({ verdict: "unverified", findings: [{ nodeName: "n3" }] });
-  expect(agent().cohorts()[0]?.state?.history.at(-1)).not.toHaveProperty("hash");
-  old.protocolVersions = [3, 4];
-  await restartWith(old, {});
-  const kept = await checkpoint();
-  // Renaming the field makes the node drop it, as 0.2.0 does.
-  old.protocolVersions = [2, 3];
-  await restartWith(old, { chain: "other" });
-  await world.run(3_000);
-  await deploy("web", 4);
-  old.protocolVersions = [3, 4];
-  await restartWith(old, { chain: "other" });
-  expect(await verify(kept)).toMatchObject({ verdict: "intact", findings: [] });
+test("the leader starts a chain for a history that was stored without hashes", async () => {
+  await bootWorld({ seed: 6, nodes: 1 });
+  await deploy("web", 1);
+  // The node drops the renamed fields, which leaves the state that 0.2.0 stored.
+  await restartWith(world.node(1), { hash: "none", chain: "other" });
+  expect(await verify()).toMatchObject({ verdict: "intact", findings: [] });
 });

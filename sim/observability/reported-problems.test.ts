@@ -19,9 +19,8 @@ afterEach(async () => {
 const agentOf = ({ agent }: SimulatedNode) => defined(agent, "an agent");
 
 /** Boots three machines with one replica each. */
-async function boot({ hasOld = false } = {}): Promise<void> {
+async function boot(): Promise<void> {
   world = new World({ seed: 1, nodes: 3, link: lanLink, runtimeFailures: 0, log: logDefaults });
-  if (hasOld) world.node(2).protocolVersions = [2, 3];
   await world.boot();
   const spec = { ...key, replicas: 3, template: { ...templateOf("web", 0), api: "self" as const } };
   const options = { requestId: "r1", createOnly: true };
@@ -111,21 +110,4 @@ test("a problem survives an agent restart, and then expires without a renewal", 
   expect(await reported()).toEqual(before);
   await world.run(12_000);
   expect(await reported()).toEqual([]);
-});
-
-test("nothing is logged until every node supports reported problems", async () => {
-  await boot({ hasOld: true });
-  const { report } = await programOf(0);
-  const { index } = (await inspect()).freshness;
-  expect(report(disk)).toEqual({ isShown: false });
-  await world.run(1_000);
-  expect((await inspect()).freshness.index).toBe(index);
-
-  world.killAgent(world.node(2));
-  world.node(2).protocolVersions = [3, 4];
-  await world.startAgent(world.node(2));
-  await world.run(5_000);
-  expect(report(disk)).toEqual({ isShown: true });
-  await world.run(1_000);
-  expect(await reported()).toMatchObject([disk]);
 });

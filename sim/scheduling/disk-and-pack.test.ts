@@ -68,12 +68,3 @@ test("a replica whose own volume has filled the disk can be updated, stopped and
   await world.run(2_000);
   await deploy("db", 1, db);
 });
-
-test("both fields are refused, and no disk space is gossiped, while a machine runs 0.2.0", async () => {
-  await bootWorld({ seed: 4, nodes: 1, capacity });
-  await world.startAgent(Object.assign(world.addNode(), { protocolVersions: [2, 3] }));
-  await world.run(3_000);
-  for (const fields of [packed, { resources }])
-    expect(await deploy("web", 1, fields).catch(String)).toContain("n2 runs an earlier release");
-  expect(agent().fleet.nodes()[0]?.capacity.diskBytes).toBeUndefined();
-});

@@ -177,18 +177,6 @@ test("the log of a large document stays short, and a follower catches up from th
   }
 });
 
-test("documents are refused while an older agent is in the fleet", async () => {
-  await boot(2);
-  const older = world.addNode();
-  older.protocolVersions = [2, 3];
-  await world.startAgent(older);
-  await world.run(5_000);
-  expect(codeOf(await settled(startPut(world.node(1), "shop/a", "1")))).toBe("unsupported");
-  world.powerOff(older);
-  await world.run(20_000);
-  expect(codeOf(await settled(startPut(world.node(1), "shop/a", "1")))).toBe("unsupported");
-});
-
 test.if(isLong)("a new machine receives more directory records than fit in one message", async () => {
   await boot(1);
   for (let at = 0; at < 150; at++) await put(world.node(1), `shop/d${at}`, "x".repeat(120 * 1024));

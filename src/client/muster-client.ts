@@ -280,12 +280,9 @@ export class MusterClient {
     return this.#values("POST /v1/watch", { body: request }, signal);
   }
 
-  /**
-   * Acknowledges the route message with the sequence number `n`, and all earlier messages. Calls the alias
-   * `/v1/watch/took`, because the agent may run Muster 0.2.0, which has no `/v1/watch/ack`.
-   */
+  /** Acknowledges the route message with the sequence number `n`, and all earlier messages. */
   ack(n: number) {
-    return this.#json("POST /v1/watch/took", { body: { n } });
+    return this.#json("POST /v1/watch/ack", { body: { n } });
   }
 
   /**

@@ -74,8 +74,8 @@ export class ProblemReporter {
       this.#isRefused = false;
       return true;
     } catch (error) {
-      // Do not log connection errors, which are normal while the agent restarts. Log a refusal only once: a
-      // 0.2.0 agent refuses every report until it is upgraded.
+      // Do not log connection errors, which are normal while the agent restarts. Log a refusal only once,
+      // because the report is retried.
       if (!(error instanceof ProblemError) || problems.length === 0) return false;
       if (!this.#isRefused) this.#options.log?.(`the agent refuses problem reports: ${error.message}`);
       this.#isRefused = true;

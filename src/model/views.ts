@@ -98,7 +98,7 @@ export interface StatusView {
   readonly admittedBy?: Admitter;
   /** The names of the connected relays. Present only for an outbound-only node. */
   readonly relays?: readonly string[];
-  /** Why other members cannot reach this node through relays. */
+  /** Why other members cannot reach this node through relays. Only a 0.3.0 agent sets this field. */
   readonly relayProblem?: string;
   readonly promises: number;
   readonly groups: number;
@@ -274,7 +274,7 @@ export interface FormerVersionView {
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The resources that one replica counts towards a quota. */
   readonly limits?: ReplicaLimits;
-  /** The resources that one replica reserves. Absent if the leader runs release 0.2.0. */
+  /** The resources that one replica reserves. */
   readonly reserved?: Resources;
   /** The configs and secrets that this version uses. Absent if there are none. */
   readonly configNames?: readonly string[];

@@ -4,14 +4,12 @@
  */
 import { machineHosts } from "../model/fleet/websocket-address.ts";
 import type { FleetApi } from "../api/fleet.ts";
-import { fleetOf, outdatedNodeNames } from "../core/cohort/fleet.ts";
 import type { Members } from "../core/cohort/messages.ts";
 import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
 import type { Charter } from "../model/cohort/charter.ts";
-import { relaysSince, reportedProblemsSince } from "../model/fleet/protocol.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
@@ -233,17 +231,12 @@ export class Modules {
     return this.#snapshot();
   }
 
-  #isSupportedByAll(version: number): boolean {
-    return outdatedNodeNames(fleetOf(this.fleetSnapshot()), version).length === 0;
-  }
-
   #openFleet(ports: AgentPorts, seed: () => number): OpenedFleet {
-    const behind = (): readonly string[] => outdatedNodeNames(fleetOf(this.fleetSnapshot()), relaysSince);
     const changed = (): void => {
       this.network?.fleetChanged();
       this.#agent.scheduleFleetChanged();
     };
-    return openFleet({ ...ports, behind, changed }, this.#options, seed);
+    return openFleet({ ...ports, changed }, this.#options, seed);
   }
 
   #createTable(
@@ -272,7 +265,6 @@ export class Modules {
           return hosts.find((host) => !host.includes(":")) ?? hosts[0] ?? "127.0.0.1";
         },
         hasEditor: (namespace) => this.access.hasEditor(namespace),
-        mayReportProblems: () => this.#isSupportedByAll(reportedProblemsSince),
         runtimes: this.runtimes,
         isOutageExcused: () => availability.current === "draining" || this.#options.ignoresOutages === true,
         isClosed: () => availability.current !== "open",
@@ -341,7 +333,6 @@ export class Modules {
         promises: () => this.promiseTable.summary().lines.length,
         labelsAndTaints: () => this.condition.labelsAndTaints.current,
         outages: () => this.promiseTable.outages.current,
-        isSupportedByAll: (version) => this.#isSupportedByAll(version),
         hasLoadedImages: () => this.loadedImages.isAdvertised,
         runtimeBits: () => this.runtimes.current && runtimeBitsOf(this.runtimes.current),
         // Membership emits no event for this node's own metadata changes, so notify the agent explicitly: the
@@ -401,9 +392,8 @@ export class Modules {
 
   #createBlobSharing(ports: AgentPorts): BlobSharing {
     const { peers, directory, membership } = this;
-    const isSupportedByAll = (version: number): boolean => this.#isSupportedByAll(version);
     return new BlobSharing(
-      { ...ports, discovery: this.ports.discovery, peers, directory, membership, isSupportedByAll },
+      { ...ports, discovery: this.ports.discovery, peers, directory, membership },
       this.#options,
     );
   }

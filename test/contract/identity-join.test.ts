@@ -57,7 +57,7 @@ async function startMember(identity: Identity, refusals: string[] = []): Promise
       inviteStore,
       isTakenBack: async (id) => (await inviteStore.revoked()).some((one) => one.id === id),
       chain: () => identity.chain,
-      isInUse: (version) => version <= 4,
+      isInUse: (version) => version <= 5,
       refusal: () => refusals.shift(),
     },
     { identity },
@@ -116,6 +116,14 @@ test("an identity with mismatched files or loose permissions does not load", asy
   expect(await codeOf(loadIdentity(join(directory, "home")))).toBe("corrupt");
 });
 
+/** Returns a dialer whose join requests state this protocol version. */
+function dialWith(protocol: number | undefined): JoinDial {
+  return (address, options) => {
+    const request = JSON.stringify({ ...JSON.parse(Buffer.from(options.request).toString()), protocol });
+    return requestJoin(address, { ...options, request: Buffer.from(request) });
+  };
+}
+
 test("a joining machine gets the fleet's view size, and another size or an earlier release is refused", async () => {
   const start = async (
     name: string,
@@ -128,13 +136,7 @@ test("a joining machine gets the fleet's view size, and another size or an earli
   const addresses = (await startMember(first)).addresses();
   const { token: invite } = createInvite(first, { ttlMs, addresses, nowMs, isSingle: true });
   expect(await start("late", { invite, viewSize: 12 }).catch(String)).toContain("with the view size 10");
-  for (const protocol of [undefined, 3]) {
-    const earlier: JoinDial = (address, options) => {
-      const request = JSON.stringify({ ...JSON.parse(Buffer.from(options.request).toString()), protocol });
-      return requestJoin(address, { ...options, request: Buffer.from(request) });
-    };
-    expect(await start("late", { invite }, earlier).catch(String)).toContain("upgrade this machine");
-  }
+  expect(await start("late", { invite }, dialWith(4)).catch(String)).toContain("upgrade this machine");
   const webSocket = { isOnly: true, listen: "127.0.0.1:0", url: undefined };
   for (const more of [{ invite }, { viewSize: 10 }])
     expect(await start("late", { ...more, webSocket }).catch(String)).toContain("only the WebSocket");
@@ -159,18 +161,15 @@ test("a join that exceeds a limit of the fleet needs no new invite", async () =>
   expect(await codeOf(joining())).toBe("ok");
 });
 
-test("a machine running the first release is asked to upgrade, and the invite stays valid", async () => {
+test("an outdated machine is asked to upgrade, and the invite stays valid", async () => {
   const first = await createIdentity("home");
   const addresses = (await startMember(first)).addresses();
   const { token } = createInvite(first, { ttlMs, addresses: [], nowMs, isSingle: true });
   const options = { dataDirectory: join(directory, "late"), addresses, token };
-  const asFirstRelease: JoinDial = (address, asked) => {
-    const request = Buffer.from(asked.request).toString().replace(',"knowsKeyChanges":true', "");
-    return requestJoin(address, { ...asked, request: Buffer.from(request) });
-  };
-  await expect(joinFleet({ dial: asFirstRelease }, options)).rejects.toThrow(
-    "too old for this fleet: upgrade it",
-  );
+  for (const protocol of [undefined, 3])
+    await expect(joinFleet({ dial: dialWith(protocol) }, options)).rejects.toThrow(
+      "too old for this fleet: upgrade it",
+    );
   expect(await codeOf(joinFleet({ dial: requestJoin }, options))).toBe("ok");
 });
 

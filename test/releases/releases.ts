@@ -11,15 +11,14 @@ export interface Release {
   readonly protocol: number;
 }
 
-/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
-export const outdatedRelease: Release = {
+const firstRelease: Release = {
   version: "0.1.0",
   commit: "06ab7e343904ddb23bc612cb2a392a95df1d87f2",
   protocol: 2,
 };
 
-/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
-export const baseRelease: Release = {
+/** A release too old for a direct upgrade: its fleets must be upgraded through `baseRelease`. */
+export const outdatedRelease: Release = {
   version: "0.2.0",
   commit: "2bc311de063c9d72c16b3e633d248331ae8c6852",
   protocol: 3,
@@ -32,8 +31,11 @@ export const lastRelease: Release = {
   protocol: 4,
 };
 
+/** The oldest release that can share a fleet with the current build. The upgrade tests start from it. */
+export const baseRelease: Release = lastRelease;
+
 /** All releases, oldest first. */
-export const releases: readonly Release[] = [outdatedRelease, baseRelease, lastRelease];
+export const releases: readonly Release[] = [firstRelease, outdatedRelease, lastRelease];
 
 export function nameOf({ commit }: Release): string {
   return commit.slice(0, 8);

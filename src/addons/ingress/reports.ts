@@ -30,8 +30,7 @@ export async function keepReporting(
     if (sent !== undefined && atMs - sent.atMs < gaugeTtlMs / 4 && Bun.deepEquals(gauges, sent.gauges))
       continue;
     sent = { gauges, atMs };
-    // Errors are ignored. An agent that is restarting gets the next report, and agents of release 0.2.0 do
-    // not support gauges.
+    // Errors are ignored. An agent that is restarting gets the next report.
     await client.reportGauges(gauges).catch(() => {});
   }
 }

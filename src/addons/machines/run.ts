@@ -9,7 +9,6 @@ import { poll } from "../../client/waiting/wait.ts";
 import { defined } from "../../model/assert.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { remoteDownSince } from "../../model/fleet/protocol.ts";
 import { hasRoleIn } from "../../model/permissions/caller.ts";
 import type { RunContext } from "../addon.ts";
 import { nodesWithoutData } from "./capacity.ts";
@@ -101,11 +100,6 @@ export function portsOf(
       ).includes(node);
     },
     async invite(name) {
-      // An older agent would show the hook's log to viewers.
-      const old = (await client.nodes()).find(
-        ({ status, protocol = remoteDownSince }) => status !== "left" && protocol < remoteDownSince,
-      );
-      if (old !== undefined) throw new Error(`${old.name} runs an older release; upgrade all machines first`);
       const editor = (await client.access()).access.find(
         (one) => one.role === "editor" && hasRoleIn(one, "editor", self.namespace),
       );

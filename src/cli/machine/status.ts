@@ -23,7 +23,6 @@ export function registerStatus(program: Program, context: CliContext): void {
         ...(status.view === undefined ? [] : [["view", formatView(status.view)] as const]),
         ...(status.refusal === undefined ? [] : [["not admitted", status.refusal] as const]),
         ...(status.relays === undefined ? [] : [["network", formatRelays(status)] as const]),
-        ...(status.relayProblem === undefined ? [] : [["unreachable", status.relayProblem] as const]),
         ["promises", `${status.promises}`],
         ["cohorts", `${status.groups}`],
         ["memory", formatBytes(status.rssBytes)],
@@ -40,10 +39,9 @@ function formatView({ size, members, censusCoverage }: NonNullable<StatusView["v
  * Returns an output line that names the fleet that the node has just joined, because the invite token does
  * not show the user the fleet's name. Returns an empty string if the node has not just joined.
  */
-export function joinedLine({ fleet, admittedBy, relays, relayProblem }: StatusView): string {
+export function joinedLine({ fleet, admittedBy, relays }: StatusView): string {
   if (admittedBy === undefined) return "";
   const { name = "the member", address } = admittedBy;
-  const note =
-    relays === undefined ? relayProblem : "it is outbound-only: other machines reach it through relays";
-  return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n${note === undefined ? "" : `${note}\n`}`;
+  const note = relays === undefined ? "" : "it is outbound-only: other machines reach it through relays\n";
+  return `it joined the fleet ${fleet}, admitted by ${name} at ${address}\n${note}`;
 }

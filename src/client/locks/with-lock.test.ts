@@ -1,7 +1,6 @@
 import { expect, test } from "bun:test";
 import { waitFor } from "../../../test/wait-for.ts";
 import type { LockLine } from "../../model/storage/lock.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
 import { LockLost, withLock, type HeldLock, type LockSource } from "./with-lock.ts";
 
 const target = { store: { namespace: "shop", name: "web" }, lock: "leader" };
@@ -74,21 +73,6 @@ test("a holder confirms a renewal, and retries a confirmation that fails", async
     waitFor("two confirmations have arrived", () => confirmed.length >= 2),
   );
   expect(new Set(confirmed)).toEqual(new Set(["id"]));
-});
-
-test("the request is repeated without confirm if the agent refuses that option", async () => {
-  const source: LockSource = {
-    async *lock(_store, _lock, signal, { confirm }) {
-      if (confirm === true)
-        throw new ProblemError({ code: "invalid-request", message: "unknown field confirm" });
-      yield held(7, 0);
-      await aborted({ signal });
-    },
-    confirmLock: async () => {},
-    unlock: async () => {},
-  };
-  const options = { signal: new AbortController().signal, now: () => 0 };
-  expect(await withLock(source, target, options, async ({ fence }) => fence)).toBe(7);
 });
 
 test("a different fencing token means that the lock is lost", async () => {

@@ -20,7 +20,7 @@ export interface LockSource {
     store: Store,
     lock: string,
     signal: AbortSignal,
-    options: { keep: true; confirm?: true },
+    options: { keep: true; confirm: true },
   ): AsyncIterable<LockLine>;
   confirmLock(store: Store, lock: string, holder: string, signal: AbortSignal): Promise<unknown>;
   unlock(store: Store, holding: Holding, signal: AbortSignal): Promise<unknown>;
@@ -84,7 +84,7 @@ export async function withLock<T>(
     const reading = new AbortController();
     const stopWaiting = (): void => reading.abort();
     signal.addEventListener("abort", stopWaiting);
-    const lines = timed(requestLock(source, store, lock, reading.signal), now);
+    const lines = timed(source.lock(store, lock, reading.signal, { keep: true, confirm: true }), now);
     let fence: number | undefined;
     try {
       const first = await firstLease(lines, options).finally(() =>
@@ -111,24 +111,6 @@ export async function withLock<T>(
       reading.abort();
       if (fence !== undefined) await release(source, store, { lock, fence });
     }
-  }
-}
-
-/**
- * Requests the lock with `confirm`. Agents of Muster 0.2.0 reject that option, so the request is retried
- * without it. Such an agent renews the lease as long as the connection is open.
- */
-async function* requestLock(
-  source: LockSource,
-  store: Store,
-  lock: string,
-  signal: AbortSignal,
-): AsyncGenerator<LockLine> {
-  try {
-    yield* source.lock(store, lock, signal, { keep: true, confirm: true });
-  } catch (error) {
-    if (!(error instanceof ProblemError && error.problem.code === "invalid-request")) throw error;
-    yield* source.lock(store, lock, signal, { keep: true });
   }
 }
 

@@ -14,7 +14,7 @@ import type { Prerequisites } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
-import { protocolOfSpec, protocolOfTemplate, slotStorageSince } from "../../model/fleet/protocol.ts";
+import { protocolOfSpec, protocolOfTemplate } from "../../model/fleet/protocol.ts";
 import type { ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
@@ -179,13 +179,12 @@ export interface CohortState {
 
 /** Returns the protocol version that a Raft member must support to interpret this state correctly. */
 export function protocolOfState(state: CohortState): number {
-  const { spec, heldUpdate, templates, rollout, copies, hadCopies } = state;
+  const { spec, heldUpdate, templates, rollout } = state;
   return Math.max(
     protocolOfSpec(spec),
     heldUpdate === undefined ? 0 : protocolOfSpec(heldUpdate.spec),
     ...templates.values().map(protocolOfTemplate),
     ...(rollout?.former ?? []).map(({ template }) => protocolOfTemplate(template)),
-    copies.size === 0 && hadCopies !== true ? 0 : slotStorageSince,
   );
 }
 

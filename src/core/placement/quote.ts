@@ -196,7 +196,7 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
   const namespace = need.name?.split("/")[0] ?? "";
   const objection = table.policy && policyRefusal(table.policy, { ...need, namespace }, table.site.runtimes);
   if (objection !== undefined) return { node, reason: "policy", detail: objection };
-  // The reason is `policy` because a refused award enters the Raft log, where 0.2.0 cannot read a new reason.
+  // The reason is `policy` because a refused award enters the Raft log, where 0.3.0 cannot read a new reason.
   if (need.runtime !== undefined && lacksRuntime(table.site, need.runtime))
     return { node, reason: "policy", detail: formatMissingRuntime(need.runtime) };
   const unfit = placeRefusal(table, need);

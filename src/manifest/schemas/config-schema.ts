@@ -62,7 +62,7 @@ export const ownConfigsForm: Form<readonly OwnConfig[] | undefined> = {
     configs.length === 0 ? undefined : configs.map(canonicalConfig).toSorted((a, b) => order(a.name, b.name)),
 };
 
-/** Release 0.2.0 can drop a text's leading byte order mark. A secret keeps its mark, because it is sealed. */
+/** Text with a leading byte order mark is stored as base64, and template hashes depend on that form. */
 function needsBase64ForMark(config: OwnConfig): boolean {
   return config.secret !== true && Buffer.from("\ufeff").equals(bytesOfContent(config).subarray(0, 3));
 }

@@ -181,10 +181,7 @@ export interface InstanceReport {
   readonly sealedOutput?: string;
   /** The replica's network details. Reported only if every node supports the field. */
   readonly network?: ReplicaNetwork;
-  /**
-   * The problems that the replica reports through the API. Absent if there are none, or if any node's
-   * protocol version is below `reportedProblemsSince`.
-   */
+  /** The problems that the replica reports through the API. Absent if there are none. */
   readonly problems?: readonly ReportedProblem[];
   /** Absent while the replica is awake. */
   readonly sleep?: SleepStatus;

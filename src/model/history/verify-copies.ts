@@ -70,8 +70,7 @@ export function verifyCopies(
   else if (findings.length === 0)
     findings.push({
       kind: "unverified",
-      message:
-        "the history has no hashes yet: the chain starts once every machine runs a release after 0.2.0",
+      message: "the history has no hashes yet: the chain starts once the deployment has a leader",
     });
   const nodes = copies.map(({ nodeName }) => nodeName).toSorted();
   const events = Math.max(0, ...copies.map((copy) => copy.events.length));

@@ -55,8 +55,7 @@ export interface NameStatus {
   /** The number of replicas that get new requests from this node. */
   readonly ready: number;
   /**
-   * How many of the ready replicas fail the proxy's health check. Absent if there are no replicas, or if the
-   * controller runs release 0.2.0.
+   * How many of the ready replicas fail the proxy's health check. Absent if there are no replicas.
    */
   readonly down?: number;
   /** Up to 64 ready replicas, as the proxy sees them. Replicas that are down come first. */

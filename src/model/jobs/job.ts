@@ -221,7 +221,7 @@ export interface RunView extends Run {
 
 /** The job status in a deployment's view. */
 export interface JobView {
-  /** `schedule` and `timeZone` are absent if the job has no schedule, or if the leader runs version 0.2.0. */
+  /** `schedule` and `timeZone` are absent if the job has no schedule. */
   readonly schedule?: string;
   readonly timeZone?: string;
   /** Absent without a schedule, and while the job is stopped. */

@@ -27,10 +27,7 @@ export interface ProblemReport {
 }
 
 export interface ProblemReceipt {
-  /**
-   * Whether the reported problems are shown to users. False while any node runs a release that does not
-   * support reported problems.
-   */
+  /** Always true. The field remains because it is part of the released API. */
   readonly isShown: boolean;
 }
 

@@ -14,9 +14,9 @@ const specOf = (runtime: string) => ({
 });
 
 test.each([
-  ["runsc", 3, false],
-  ["youki", 3, true],
-  ["/usr/bin/docker", 3, true],
+  ["runsc", 4, false],
+  ["youki", 4, true],
+  ["/usr/bin/docker", 4, true],
   ["vm", 4, false],
   ["wasm", 4, false],
   ["docker", 4, false],

@@ -32,7 +32,7 @@ export interface PlacementRequest extends PortNeeds {
   readonly replicas?: readonly number[];
   /** `MachineAccess` values. Undefined if there are none. */
   readonly access?: readonly string[];
-  /** Undefined for the node's default runtime, and in a request from 0.2.0. */
+  /** Undefined for the node's default runtime. */
   readonly runtime?: RuntimeKind;
   /** The deployment's name. Undefined in a request from an earlier release. */
   readonly name?: DeploymentName;

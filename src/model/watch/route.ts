@@ -30,10 +30,7 @@ export interface Route {
   /** The receiving program's entry in the deployment's `programs`. */
   readonly settings: Json;
   readonly ports: readonly PortSpec[];
-  /**
-   * Set if the deployment has the field `api`, so an operator has declared it. A leader on release 0.2.0
-   * never sets this field.
-   */
+  /** Set if the deployment has the field `api`, so an operator has declared it. */
   readonly hasApi?: true;
   /**
    * Set if the replicas may sleep. A connection attempt wakes a replica, and may take this long. Health checks

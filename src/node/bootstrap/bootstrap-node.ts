@@ -4,7 +4,7 @@
  * snapshot, so it is durable on a majority without any log entry.
  */
 import type { WriteResponse } from "../../api/writes.ts";
-import { fleetOf, isUnknown, outdatedNodeNames } from "../../core/cohort/fleet.ts";
+import { fleetOf, isUnknown } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
 import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
@@ -17,7 +17,7 @@ import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { isUnreliable } from "../../model/fleet/outages.ts";
-import { historyChainSince, isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
+import { isBehind, protocolOfSpec } from "../../model/fleet/protocol.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
@@ -246,12 +246,7 @@ class BootstrapNode {
   #bootstrapCohort({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the initial placement");
-    const mayStartChain = outdatedNodeNames(fleetOf(this.#ports.fleet()), historyChainSince).length === 0;
-    this.#initialState ??= initialState(charter, this.#request, first, {
-      lead,
-      atMs: clock.wallMs(),
-      mayStartChain,
-    });
+    this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
     const request = { charter, snapshot: this.#initialState.snapshot, lead };
     const timeoutMs = bootstrapTimeoutMs + documentTransferMs(this.#request.spec.template);
     const calls = peers.callEach(nodes, methods.found, request, timeoutMs);

@@ -177,11 +177,7 @@ export function initialState(
     left,
   }: InitialSpec,
   { places, homes, hadCopies }: InitialPlacement,
-  {
-    lead,
-    atMs,
-    mayStartChain,
-  }: { readonly lead: NodeId; readonly atMs: number; readonly mayStartChain: boolean },
+  { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
 ): InitialState {
   const { group, epoch, founder, voters } = charter;
   const base =
@@ -194,24 +190,18 @@ export function initialState(
       : recoveredState(withHomes(left.state, homes), {
           ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
         });
-  const state = chained(
-    hadCopies ? { ...base, hadCopies } : base,
-    omitUndefined({ left, hasBegun }),
-    mayStartChain,
-  );
+  const state = chained(hadCopies ? { ...base, hadCopies } : base, omitUndefined({ left, hasBegun }));
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
   return { charter, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
 }
 
-/** Continues the hash chain of the surviving state, or else starts a chain if every node supports that. */
+/** Continues the hash chain of the surviving state, or else starts a chain. */
 function chained(
   state: CohortState,
   { left, hasBegun }: Pick<InitialSpec, "left" | "hasBegun">,
-  mayStart: boolean,
 ): CohortState {
   const head = left && chainHead(left.state);
   if (head !== undefined) return withChain(state, head, sha256Hex);
-  if (!mayStart) return state;
   const started = withChain(state, chainStart(state), sha256Hex);
   if (left === undefined) return hasBegun === true ? { ...started, historyOrigin: "backup" } : started;
   // Only a state that was rebuilt from the directory record has never had a leader.

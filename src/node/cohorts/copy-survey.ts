@@ -1,5 +1,4 @@
 /** Asks nodes which copies of a deployment's replicated volumes they have. */
-import { slotStorageSince } from "../../model/fleet/protocol.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -28,7 +27,6 @@ export async function surveyCopies(
 ): Promise<Outcome<readonly FoundCopy[], Problem>> {
   const silent: string[] = [];
   const responses = nodes.map(async (node): Promise<readonly FoundCopy[]> => {
-    if ((view.member(node)?.meta.protocolVersions[1] ?? slotStorageSince) < slotStorageSince) return [];
     const copies = await peers
       .call(node, methods.foundCopies, { deployment }, surveyTimeoutMs)
       .catch(() => undefined);

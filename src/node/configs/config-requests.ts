@@ -34,7 +34,6 @@ import {
 import { byField } from "../../model/cohort/event.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import { behindProblem, protocolOfCopies } from "../../model/fleet/protocol.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
 import { isKnown, unknownProblem, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -177,15 +176,7 @@ export class ConfigRequests implements ConfigsApi {
     again: boolean,
     options: ConfigWriteOptions,
   ): ConfigResult<ConfigWriteResponse> {
-    const { repository, clock, deployments, delivery, discovery } = this.#ports;
-    const behind = discovery.behind(protocolOfCopies([newContent]));
-    if (behind.length > 0) {
-      const problem = behindProblem(behind);
-      return refused({
-        ...problem,
-        message: `cannot store binary content in the ${formatKey(key)}: ${problem.message}`,
-      });
-    }
+    const { repository, clock, deployments, delivery } = this.#ports;
     const deliver = (version: StoredConfigVersion) =>
       delivery.deliver(key.namespace, { copy: copyFrom(version), by: options.by });
     const views = await deployments.listAwaitingLeaders(key.namespace);

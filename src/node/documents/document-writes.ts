@@ -31,7 +31,6 @@ import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from 
 import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
-import { behindProblem, documentsSince } from "../../model/fleet/protocol.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import { lookUp } from "../requests/deployments/look-up.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
@@ -54,8 +53,6 @@ export class DocumentWrites {
 
   async put(stored: DocumentSpec, options: DocumentWriteOptions): ReturnType<DocumentsApi["put"]> {
     const spec = cohortSpecOf(stored, documentCohortName(stored.name));
-    const behind = this.#ports.discovery.behind(documentsSince);
-    if (behind.length > 0) return refused(behindProblem(behind));
     const { ifMatch, createOnly = false } = options;
     const documentDigest = digestIn(ifMatch);
     const basis = documentDigest === undefined ? undefined : { templateHash, replicas: 0, documentDigest };

@@ -19,7 +19,7 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
 }
 
 export function openFleet(
-  given: AgentPorts & Pick<ReachabilityPorts, "behind" | "changed">,
+  given: AgentPorts & Pick<ReachabilityPorts, "changed">,
   options: AgentOptions,
   seed: () => number,
 ): OpenedFleet {
@@ -31,7 +31,6 @@ export function openFleet(
       isResponding: (id) =>
         (membership.record(id)?.status ?? outOfView) === "alive" && !membership.isCutOff(id),
       gateways: () => reachability.gateways,
-      isAnyBehind: () => reachability.isAnyBehind,
       received: (from) => reachability.received(from),
     },
     options.id,

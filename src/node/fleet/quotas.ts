@@ -4,7 +4,6 @@
  */
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import { behindProblem, wildcardQuotaSince } from "../../model/fleet/protocol.ts";
 import {
   isBounding,
   isEmptyQuota,
@@ -70,8 +69,6 @@ export class Quotas {
     const record = this.#record;
     const problem = record.unsettled();
     if (problem !== undefined) return refused(problem);
-    const behind = quota.wildcards === undefined ? [] : this.#ports.discovery.behind(wildcardQuotaSince);
-    if (behind.length > 0) return refused(behindProblem(behind));
     await record.read();
     const known = record.get(name);
     if (known === undefined && isEmptyQuota(quota)) return ok({ changed: false, unreachable: [] });

@@ -5,7 +5,7 @@
 import { X509Certificate } from "node:crypto";
 import * as v from "valibot";
 import { errorCode, errorMessage } from "../../model/error-message.ts";
-import { formatOutdated, oldestProtocol, protocolVersions } from "../../model/fleet/protocol.ts";
+import { formatOutdated, isOutdated, protocolVersions } from "../../model/fleet/protocol.ts";
 import { viewSizeConflict, webSocketOnlyRefusal } from "../../model/fleet/view-size.ts";
 import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import { commandName } from "../../model/problems/advice-text.ts";
@@ -72,15 +72,11 @@ const requestSchema = v.object({
    * for another's key.
    */
   proof: base64url,
-  /**
-   * Only builds before Muster 0.1.0 omit this field. Releases 0.1.0 and 0.2.0 send identical requests, so a
-   * 0.1.0 machine cannot be refused here: it gets a certificate, and the membership protocol then treats it
-   * as outdated.
-   */
+  /** Unused here, but a 0.3.0 member refuses a request without this field. */
   knowsKeyChanges: v.exactOptional(v.boolean()),
   isWebSocketOnly: v.exactOptional(v.boolean()),
-  /** The machine's newest protocol version. Releases without partial views omit this field. */
-  protocol: v.exactOptional(v.pipe(v.number(), v.safeInteger(), v.minValue(oldestProtocol))),
+  /** The machine's newest protocol version. Releases before 0.3.0 omit this field. */
+  protocol: v.exactOptional(v.pipe(v.number(), v.safeInteger(), v.minValue(1))),
   viewSize: v.exactOptional(viewSizeSchema),
 });
 const responseSchema = v.object({
@@ -334,8 +330,9 @@ export class JoinService {
 
   /** Handles a join request. Rejects with IdentityError, whose message is shown on the joining machine. */
   async admit(request: Uint8Array): Promise<Uint8Array> {
-    const { token, publicKey, proof, knowsKeyChanges, ...machine } = parseRequest(request);
-    if (knowsKeyChanges !== true) throw new IdentityError("refused", formatOutdated("the joining machine"));
+    const { token, publicKey, proof, protocol, ...machine } = parseRequest(request);
+    if (protocol === undefined || isOutdated(protocol))
+      throw new IdentityError("refused", formatOutdated("the joining machine"));
     const nowMs = this.#ports.wallMs();
     const chain = this.#ports.chain();
     const { rootPem, issuingKeyPem, datagramKey, fingerprint } = issuerOf(this.#identity, chain);
@@ -357,7 +354,7 @@ export class JoinService {
       );
     if (await this.#ports.isTakenBack(invite.id))
       throw invalidInviteError("refused", "the invite was revoked");
-    const refusal = this.#refusal(machine);
+    const refusal = this.#refusal(protocol, machine);
     if (refusal !== undefined) throw new IdentityError("unsupported", refusal, { isObjection: true });
     if (invite.admitter !== undefined) await this.#spend(invite, publicKey, nowMs);
     const response: v.InferOutput<typeof responseSchema> = {
@@ -380,10 +377,10 @@ export class JoinService {
     return new TextEncoder().encode(JSON.stringify(response));
   }
 
-  #refusal(machine: Partial<v.InferOutput<typeof requestSchema>>): string | undefined {
-    const { protocol, isWebSocketOnly = false } = machine;
+  #refusal(protocol: number, machine: Partial<v.InferOutput<typeof requestSchema>>): string | undefined {
+    const { isWebSocketOnly = false } = machine;
     const { viewSize } = this.#identity;
-    if (viewSize !== undefined && (protocol === undefined || this.#ports.isInUse?.(protocol + 1) === true))
+    if (viewSize !== undefined && this.#ports.isInUse?.(protocol + 1) === true)
       return "this machine runs an earlier release than the fleet, which a fleet with --view-size does not allow; upgrade this machine";
     if (viewSize !== undefined && isWebSocketOnly) return webSocketOnlyRefusal;
     return viewSizeConflict(machine.viewSize, viewSize) ?? this.#ports.refusal?.(isWebSocketOnly);

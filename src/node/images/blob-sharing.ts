@@ -1,7 +1,6 @@
 /** The connection between this node's image store and those of the other nodes. */
 import type { Layer } from "../../core/tracker/machine.ts";
 import type { MemberRecord } from "../../model/fleet/member.ts";
-import { layerSharingSince } from "../../model/fleet/protocol.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -23,7 +22,6 @@ export interface BlobSharingPorts {
   readonly membership: Members;
   readonly directory: Pick<Directory, "directoryNodesOf">;
   readonly discovery: Pick<Discovery, "isPartial" | "nearest" | "sample">;
-  readonly isSupportedByAll: (protocol: number) => boolean;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -75,13 +73,9 @@ export class BlobSharing implements BlobPeers {
   }
 
   async download(blob: PartialBlob, signal: AbortSignal): Promise<void> {
-    const { nearest, isSupportedByAll, discovery } = this.#ports;
+    const { nearest, discovery } = this.#ports;
     const onRegistryBytes = (bytes: number): void => void (this.#registryBytes += bytes);
-    const isShared =
-      this.#isEnabled &&
-      blob.size >= sharedBytesMin &&
-      nearest(blob, 2).length > 1 &&
-      isSupportedByAll(layerSharingSince);
+    const isShared = this.#isEnabled && blob.size >= sharedBytesMin && nearest(blob, 2).length > 1;
     if (!isShared) return blob.finishFromRegistry(onRegistryBytes);
     const ports = { ...this.#ports, streams: this.#streams, onRegistryBytes };
     if (discovery.isPartial) {

@@ -4,10 +4,9 @@
  */
 import type { Instant } from "../../core/machine.ts";
 import { isRelayed } from "../../model/fleet/relayed-address.ts";
-import { preferredAddresses } from "../../model/fleet/websocket-address.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Address, PeerAddress, ProbeOutcome, TransportHandlers } from "../../ports/transport.ts";
+import type { PeerAddress, ProbeOutcome, TransportHandlers } from "../../ports/transport.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { countSchema } from "../../wire/schemas/scalars.ts";
@@ -27,8 +26,6 @@ export interface NatTransportPorts extends Omit<RelayTransportPorts, "through"> 
   readonly isResponding: (id: NodeId) => boolean;
   /** Returns this node's relays if they carry all its outgoing traffic, as behind an HTTP proxy. */
   readonly gateways: () => readonly PeerAddress[];
-  /** Returns true if a member's release does not know WebSocket addresses. */
-  readonly isAnyBehind: () => boolean;
 }
 
 export class NatTransport extends RelayTransport {
@@ -60,13 +57,6 @@ export class NatTransport extends RelayTransport {
       call: (from, method, payload) =>
         method === methods.relayProbe.name ? this.#serveProbe(payload) : handlers.call(from, method, payload),
     });
-  }
-
-  /** Holds URLs back from members on an earlier release, which would look them up as host names. */
-  override addresses(): readonly Address[] {
-    const all = super.addresses();
-    const plain = preferredAddresses(all, ["tls"]);
-    return plain.length < all.length && this.#ports.isAnyBehind() ? plain : all;
   }
 
   override probe(to: PeerAddress, options: { readonly timeoutMs: number }): Promise<ProbeOutcome> {

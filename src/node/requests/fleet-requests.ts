@@ -60,7 +60,7 @@ export interface FleetRequestsPorts extends UsagePorts {
     Membership,
     "allKnownMembers" | "members" | "record" | "knownNodes" | "listen" | "refusal" | "former" | "deaths"
   >;
-  readonly reachability: Pick<Reachability, "lacksRelay" | "problem">;
+  readonly reachability: Pick<Reachability, "lacksRelay">;
   readonly discovery: Discovery;
   readonly peers: Peers;
   readonly clock: Clock;
@@ -143,7 +143,6 @@ export class FleetRequests implements FleetApi {
       members: { alive: counted.alive, suspect: counted.suspect, dead: counted.dead },
       ...(size && { view: { size, members: discovery.sample().length, censusCoverage: coverage } }),
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
-      ...omitUndefined({ relayProblem: this.#ports.reachability.problem }),
       promises: promiseTable.held().length,
       groups: groups.all().length,
       rssBytes: residentBytes(),

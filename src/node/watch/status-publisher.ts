@@ -19,7 +19,6 @@ import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
 import { Notifier } from "./notifier.ts";
 import { keptHistoryOf, statusUpdateOf } from "./cohort-status.ts";
-import { documentsSince } from "../../model/fleet/protocol.ts";
 
 /** Debounce delay: changes within this time share a frame. */
 const debounceMs = 50;
@@ -150,18 +149,15 @@ export class StatusPublisher {
     return new Set(groups.map(({ id }) => id));
   }
 
-  #nextUpdates({ node, due, sent, leaderless: leaderlessGroups }: Listener): Omit<Frame, "isWhole"> {
+  #nextUpdates({ due, sent, leaderless: leaderlessGroups }: Listener): Omit<Frame, "isWhole"> {
     const statusUpdates: StatusUpdate[] = [];
     const withdrawn: GroupId[] = [];
-    // An older release would show a document to its clients as a deployment.
-    const isOlder =
-      (this.#ports.view.member(node)?.meta.protocolVersions[1] ?? documentsSince) < documentsSince;
     let weight = 0;
     for (const id of due) {
       if (weight >= frameWeightMax) break;
       due.delete(id);
       const statusUpdate = this.#statusUpdateOn(id, leaderlessGroups.has(id));
-      if (statusUpdate === undefined || (isOlder && statusUpdate.document !== undefined)) {
+      if (statusUpdate === undefined) {
         if (sent.delete(id)) withdrawn.push(id);
       } else if (!isSame(statusUpdate, sent.get(id))) {
         sent.set(id, statusUpdate);

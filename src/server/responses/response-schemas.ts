@@ -185,7 +185,9 @@ export const responses = {
       view: exactOptional(strictObject({ size: count, members: count, censusCoverage: number() })),
       refusal: exactOptional(described(string(), "The reason why a machine of the fleet rejects this node.")),
       relays: exactOptional(described(array(string()), "The connected relays of an outbound-only node.")),
-      relayProblem: exactOptional(described(string(), "Why members cannot reach this node through relays.")),
+      relayProblem: exactOptional(
+        described(string(), "Only 0.3.0 sets this field: why members cannot reach this node through relays."),
+      ),
       admittedBy: exactOptional(
         described(
           strictObject({ address: string(), name: exactOptional(string()) }),
@@ -212,10 +214,7 @@ export const responses = {
   ),
   gaugeReceipt: strictObject({}),
   problemReceipt: strictObject({
-    isShown: described(
-      boolean(),
-      "False while a machine of the fleet runs 0.2.0, because reported problems are not displayed until all are upgraded.",
-    ),
+    isShown: described(boolean(), "Always true."),
   }),
   nodes: of<readonly NodeView[]>(array(node)),
   nodesPage: of<Awaited<ReturnType<FleetApi["listNodes"]>>>(

@@ -10,7 +10,7 @@ export const namespaceEntrySchema = v.object({
 
 /**
  * A node's list of the fleet's namespaces, as sent and stored. An entry is an object, or a legacy tuple of
- * name and version counter, which release 0.2.0 may still write.
+ * name and version counter, which releases up to 0.2.0 stored.
  */
 export const knownNamespacesSchema = v.pipe(
   v.array(v.union([namespaceEntrySchema, v.tuple([nameSchema, countSchema])])),

@@ -39,7 +39,7 @@ export const relayMethods = {
     }),
     response: v.object({ outcome: v.picklist([...probeOutcomes, "unknown"]) }),
   },
-  /** Asks a member to connect to the caller. `behind` names the members whose release has no relays. */
+  /** Asks a member to connect to the caller. `behind` is always empty, but 0.3.0 requires the field. */
   dialBack: {
     name: "relay.dial-back",
     request: v.object({ addresses: v.pipe(v.array(textSchema), v.maxLength(64)) }),

@@ -49,9 +49,6 @@ export function pastUsageOf(is: ViewRules): Checked<PastUsageView> {
     nodes: v.array(is.object({ node: text, nodeName: text, untilMs, stepMs: is.count, ...pastFieldsOf(is) })),
     unreachable: v.array(text),
     ...pageEntries,
-    lacking: v.pipe(
-      v.array(text),
-      v.description("Nodes that run 0.1.0 and keep no usage history. Only an agent of 0.2.0 lists any."),
-    ),
+    lacking: v.pipe(v.array(text), v.description("Always empty.")),
   });
 }

@@ -27,7 +27,6 @@ export interface RunRow {
 
 export function jobRow(job: JobView, nowMs: number): JobRow {
   const { schedule, timeZone = "UTC", nextDueMs, waiting, working, last } = job;
-  // A leader that runs release 0.2.0 sends only the last run, and no `recent`.
   const runs = [waiting, working, ...(job.recent ?? [last])].filter((run) => run !== undefined);
   return {
     state: stateOf(job),

@@ -203,8 +203,8 @@ class OneOffRunner {
       const { replica, state } = await this.#pollProgress(true);
       if (this.#session === undefined && replica?.phase !== "completed") {
         this.#session = await this.#attach();
-        // An agent kills the container's process when the input stream breaks. An agent of Muster 0.2.0 does
-        // not, so send SIGKILL here too.
+        // An agent kills the container's process when the input stream breaks, but it may not have noticed
+        // yet, so send SIGKILL here too.
         if (!input.isComplete) this.#session?.signal?.(signalNumbers.SIGKILL);
         if (this.#session !== undefined) joined = join(this.#session, false);
       }

@@ -6,7 +6,6 @@ import { singleContainer } from "../../../model/deployment/template.ts";
 import { applyCommand } from "../log/apply.ts";
 import { asLogged } from "../log/entry-flags.ts";
 import type { RequestStamp, UserChange } from "../log/commands.ts";
-import { fleetOf, type KnownFleet } from "../fleet.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import type { CohortState } from "../state.ts";
@@ -48,17 +47,12 @@ function recovered(left: CohortState, group = "new"): CohortState {
   });
 }
 
-/** Returns a fleet whose oldest machine knows the protocol up to this version. */
-function fleetWith(protocol: number): KnownFleet {
-  return fleetOf({ alive: [], suspect: [{ id: "b", name: "b", protocol }], dead: [] });
-}
-
 /** Applies the `met` entry that a member of `other` sends to the winning cohort. */
 function met(
   holding: CohortState,
   other: CohortState,
   held: readonly string[] = [],
-  fleet: KnownFleet = fleetWith(4),
+  { hasFlags = true } = {},
 ): CohortState {
   const { spec, templateHash } = other;
   const pins = other.pins.get(templateHash) ?? [];
@@ -75,7 +69,7 @@ function met(
       report: { promise: id, seq: 7, phase: "running", ready: true, restarts: 0, sinceMs: 1, containers },
     })),
   };
-  return after(holding, asLogged(change, holding, fleet));
+  return after(holding, hasFlags ? asLogged(change, holding) : change);
 }
 
 const conflicts = ({ history }: CohortState): readonly string[] =>
@@ -141,9 +135,9 @@ test.each<[string, Partial<DeploymentSpec>, Partial<DeploymentSpec>]>([
   expect(conflicts(reported)).toEqual([expect.stringContaining("with its manifest")]);
   expect(conflicts(met(withSettings(kept, settings), other))).toEqual([]);
 
-  const besideOlderRelease = met(kept, other, [], fleetWith(3));
-  expect(besideOlderRelease.spec).toEqual(kept.spec);
-  expect(conflicts(besideOlderRelease)).toEqual([]);
+  const withoutFlags = met(kept, other, [], { hasFlags: false });
+  expect(withoutFlags.spec).toEqual(kept.spec);
+  expect(conflicts(withoutFlags)).toEqual([]);
 });
 
 test("a conflict suggests applying the manifest if scaling would not restore the other settings", () => {
@@ -336,15 +330,14 @@ test.each<UserChange>([
   const kept = after(state(), { kind: "declare", spec, templateHash: "word", createOnly: false });
   const joined = met(kept, after(after(recovered(kept), { kind: "restart" }), { kind: "restart" }));
   expect(joined.templateHash).toBe(`word+${joined.specVersion + 1}`);
-  expect(after(joined, asLogged(change, joined, fleetWith(4))).templateHash).not.toBe(joined.templateHash);
-  expect(asLogged(change, joined, fleetWith(3))).toEqual(change);
+  expect(after(joined, asLogged(change, joined)).templateHash).not.toBe(joined.templateHash);
 });
 
 test.each([
-  ["adds the slot of an everywhere replica", 4, "web:1", 2],
-  ["adds no slot while a node runs protocol 3", 3, "web:1", 1],
-  ["adds no slot for a replica of another version", 4, "web:2", 1],
-])("a merge %s", (_name, protocol, templateHash, replicas) => {
+  ["adds the slot of an everywhere replica", true, "web:1", 2],
+  ["adds no slot for a stored entry without the flag", false, "web:1", 1],
+  ["adds no slot for a replica of another version", true, "web:2", 1],
+])("a merge %s", (_name, hasFlags, templateHash, replicas) => {
   const other = { ...state(), spec: { ...specOf(2), place: { everywhere: true } } } as const;
   const winner = {
     ...recovered(other),
@@ -352,6 +345,6 @@ test.each([
     spec: { ...other.spec, replicas: 1 },
     promises: new Map(),
   };
-  const merged = met(winner, other, ["old/2"], fleetWith(protocol));
+  const merged = met(winner, other, ["old/2"], { hasFlags });
   expect([merged.spec.replicas, merged.promises.has("old/2")]).toEqual([replicas, replicas === 2]);
 });

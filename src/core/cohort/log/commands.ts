@@ -15,7 +15,7 @@ import type { Prerequisites } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import { oldestProtocol, protocolOfCopies, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import { oldestProtocol, protocolOfSpec } from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
@@ -119,7 +119,6 @@ type RequestedChange =
 
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {
-  if (change.kind === "configs") return protocolOfCopies(change.copies);
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 

@@ -3,17 +3,9 @@
  * newer behavior. Entries from older releases lack the flags, so replaying those entries gives the same state
  * as before.
  */
-import {
-  addsSlotsSince,
-  checksEndsSince,
-  comparesSettingsSince,
-  keepsCopiesSince,
-  skipsUsedNumbersSince,
-} from "../../../model/fleet/protocol.ts";
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
-import { outdatedNodeNames, type KnownFleet } from "../fleet.ts";
 import { withoutRotation } from "../lineages/rotated-copies.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
 import { declaredHash } from "../versions/running-version.ts";
@@ -21,35 +13,26 @@ import { declaredHash } from "../versions/running-version.ts";
 /** Kinds of change that may put the next `specVersion` into a template hash. */
 const hashingKinds: ReadonlySet<UserChange["kind"]> = new Set(["configs", "declare", "restart", "undo"]);
 
-/**
- * Returns the change with its flags. A flag that needs a newer protocol version is added only when every node
- * supports that protocol version.
- */
+/** Returns the change with its flags. */
 export function asLogged(
   change: UserChange,
   state: CohortState | undefined,
-  fleet: KnownFleet | undefined,
 ): UserChange & Pick<RequestStamp, "checksEnds" | "skipsUsedNumbers"> {
-  const isKnown = (version: number): boolean =>
-    fleet !== undefined && outdatedNodeNames(fleet, version).length === 0;
   const hasUnknownEnds = state?.promises.values().some(hasUnknownEnd) === true;
   const mayReuseNumber =
     state !== undefined &&
     numberInHash(state.templateHash) > state.specVersion &&
     hashingKinds.has(change.kind);
   const flags = {
-    ...(hasUnknownEnds && isKnown(checksEndsSince) ? ({ checksEnds: true } as const) : {}),
-    ...(mayReuseNumber && isKnown(skipsUsedNumbersSince) ? ({ skipsUsedNumbers: true } as const) : {}),
+    ...(hasUnknownEnds ? ({ checksEnds: true } as const) : {}),
+    ...(mayReuseNumber ? ({ skipsUsedNumbers: true } as const) : {}),
   };
   if (change.kind === "met" && state !== undefined) {
-    const slots =
-      isEverywhere(state.spec.place) && isKnown(addsSlotsSince) ? ({ addsSlots: true } as const) : {};
+    const slots = isEverywhere(state.spec.place) ? ({ addsSlots: true } as const) : {};
     const met = { ...withoutRotation(change, state), ...flags, ...slots };
-    return met.declared !== undefined && isKnown(comparesSettingsSince)
-      ? { ...met, comparesSettings: true }
-      : met;
+    return met.declared !== undefined ? { ...met, comparesSettings: true } : met;
   }
-  if (change.kind === "undo" && isKnown(keepsCopiesSince)) return { ...change, ...flags, keepsCopies: true };
+  if (change.kind === "undo") return { ...change, ...flags, keepsCopies: true };
   if (change.kind !== "scale" && change.kind !== "declare") return { ...change, ...flags };
   const replicas = change.kind === "scale" ? change.replicas : change.spec.replicas;
   const smaller = replicas < (state?.spec.replicas ?? 0) ? ({ keepsRunning: true } as const) : {};

@@ -1,4 +1,4 @@
-/** Updates of a deployment with one replica that stops first: new secrets, early rollbacks, unknown exit codes and mixed fleets. */
+/** Updates of a deployment with one replica that stops first: new secrets, early rollbacks, unknown exit codes and old entries. */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import type { ConfigCopy } from "../../../model/storage/config.ts";
@@ -6,6 +6,7 @@ import type { InstancePhase, InstanceReport } from "../../../model/cohort/promis
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { readyWithinMsDefault, type UpdatePolicy } from "../../../model/deployment/update-policy.ts";
+import { applyCommand } from "../log/apply.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, specOf } from "../testing/harness.ts";
@@ -52,14 +53,10 @@ function updated(harness: Harness, change: UserChange): Harness {
   return report(harness.promiseAll(), "running", { ready: false });
 }
 
-function withOldNode(harness: Harness): Harness {
-  const alive = [{ id: "a", name: "a", free: { cpuMillis: 1000, memoryBytes: 1000 } }];
-  return harness.feed({
-    kind: "members",
-    alive,
-    suspect: [],
-    dead: [{ id: "old", name: "old", protocol: 3 }],
-  });
+/** Returns the state after a stored entry of an earlier release, which has no flags. */
+function replayed(harness: Harness, change: UserChange) {
+  const stamp = { requestId: "stored", atMs: 5, actor: "user", proposal: 1 } as const;
+  return applyCommand(stateOf(harness), { ...change, ...stamp }, stateOf(harness).index + 1).state;
 }
 
 const newSecret: UserChange = { kind: "configs", copies: [secret(2)] };
@@ -99,18 +96,18 @@ test("a new version fails if its replica completes with an unknown exit code", (
   expect(failureOf(harness)).toBe("shop/web/0 exited and will not restart: its exit code is unknown");
 });
 
-test("a new secret replaces a replica that ended with an unknown exit code, once all nodes support that rule", () => {
-  const hashAfter = (harness: Harness): string =>
-    stateOf(ask(report(harness, "completed", unknownEnd), newSecret)).templateHash;
-  expect([hashAfter(started()), hashAfter(withOldNode(started()))]).toEqual(["db:1+2", "db:1"]);
+test("a new secret replaces a replica that ended with an unknown exit code, unless the entry has no flag", () => {
+  const harness = report(started(), "completed", unknownEnd);
+  expect(replayed(harness, newSecret).templateHash).toBe("db:1");
+  expect(stateOf(ask(harness, newSecret)).templateHash).toBe("db:1+2");
 });
 
-test("undo keeps the current secret, once all nodes support that rule", () => {
-  const undone = (prepare: (harness: Harness) => Harness): readonly unknown[] => {
-    const harness = ask(ask(prepare(started()), newImage), newSecret);
-    const { templateHash, spec } = stateOf(ask(harness, { kind: "undo", to: 1 }));
-    return [templateHash, spec.template.configs];
-  };
-  expect(undone((harness) => harness)).toEqual(["db:1+4", [secret(2)]]);
-  expect(undone(withOldNode)).toEqual(["db:1", [secret(1)]]);
+test("undo keeps the current secret, unless the entry has no flag", () => {
+  const harness = ask(ask(started(), newImage), newSecret);
+  const undo: UserChange = { kind: "undo", to: 1 };
+  const states = [replayed(harness, undo), stateOf(ask(harness, undo))];
+  expect(states.map(({ templateHash, spec }) => [templateHash, spec.template.configs])).toEqual([
+    ["db:1", [secret(1)]],
+    ["db:1+4", [secret(2)]],
+  ]);
 });

@@ -1,7 +1,6 @@
 /** Fetches a deployment's history from every Raft member, and verifies the copies. Needs no leader. */
 import type { Charter } from "../../../model/cohort/charter.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import { historyChainSince } from "../../../model/fleet/protocol.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { Finding, Verification } from "../../../model/history/verification.ts";
 import { verifyCopies, type HistoryCopy } from "../../../model/history/verify-copies.ts";
@@ -52,8 +51,6 @@ async function fetchCopy(
   const nodeName = nodeNameOf(view, node);
   const absent = (text: string): Outcome<HistoryCopy, Finding> =>
     refused({ kind: "unverified", nodeName, message: `${nodeName} ${text}` });
-  if ((view.member(node)?.meta.protocolVersions[1] ?? Infinity) < historyChainSince)
-    return absent("runs an earlier release, which keeps no hashes; upgrade it");
   const response = await ports.peers
     .call(node, methods.history, { deployment }, timeoutMs)
     .catch(() => undefined);

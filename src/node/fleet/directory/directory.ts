@@ -11,7 +11,8 @@ import {
   type DirectoryInput,
 } from "../../../core/directory/protocol.ts";
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
-import type { Entries, RecordKind } from "../../../core/directory/kinds/table.ts";
+import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
+import { recordKinds, type Entries, type RecordKind } from "../../../core/directory/kinds/table.ts";
 import {
   entriesIn,
   entriesMax,
@@ -29,6 +30,7 @@ import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../../ports/store.ts";
+import { directoryMessageSchemaOf } from "../../../wire/cohort/directory.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import {
   documentIndexRefOf,
@@ -49,7 +51,6 @@ import {
   type ForwarderPorts,
 } from "./forwarder.ts";
 import { readIndexes } from "./read-indexes.ts";
-import { eitherMessageSchema, withNewRefs } from "./legacy/messages.ts";
 import { eitherRecordSchema } from "./legacy/records.ts";
 import { migrateRows } from "./legacy/rows.ts";
 import { MachineLane } from "../../turn/machine-lane.ts";
@@ -61,6 +62,7 @@ import { withTimeout } from "../../turn/with-timeout.ts";
 export type IndexCheck = (key: string, read: Witnessed) => void;
 
 export const directoryChannel = "directory";
+export const directoryMessageSchema = directoryMessageSchemaOf(recordKinds, recordSchema);
 
 export interface DirectoryPorts extends ForwarderPorts {
   readonly turn: Turn;
@@ -190,9 +192,8 @@ export class Directory {
   }
 
   receive(from: NodeId, payload: Uint8Array): void {
-    const message = decodeAs(eitherMessageSchema, payload);
-    const held = (ref: RecordRef): DirectoryRecord | undefined => this.#machine.held(ref);
-    this.#lane.feedWith(() => ({ kind: "message", from, message: withNewRefs(message, held) }));
+    const message = decodeAs(directoryMessageSchema, payload);
+    this.#lane.feed({ kind: "message", from, message });
   }
 
   /** Reads a record from its directory nodes. Rejects if the request cannot be forwarded to any. */

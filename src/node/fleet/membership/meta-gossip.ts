@@ -18,7 +18,6 @@ import type { Membership } from "./membership.ts";
 import type { AgentOptions } from "../../options.ts";
 import type { Outages } from "../../../model/fleet/outages.ts";
 import type { Store } from "../../../ports/store.ts";
-import { placementHintsSince, runtimeBitsSince } from "../../../model/fleet/protocol.ts";
 
 /** Free resources are gossiped at most this often. */
 const debounceMs = 1_000;
@@ -33,7 +32,6 @@ export interface MetaGossipPorts {
   readonly runtimeBits: () => number | undefined;
   readonly store: Pick<Store, "availableBytes">;
   readonly outages: () => Outages | undefined;
-  readonly isSupportedByAll: (version: number) => boolean;
   readonly hasLoadedImages: () => boolean;
   /** How many replicas are promised here. */
   readonly promises: () => number;
@@ -131,8 +129,7 @@ export class MetaGossip {
       ...(block === undefined || this.#wireguard === undefined ? {} : { wireguard: this.#wireguard }),
       ...omitUndefined({ keys: this.#keys }),
       ...this.#surroundings,
-      ...omitUndefined({ metricsListen }),
-      ...(runtimeBits !== undefined && this.#ports.isSupportedByAll(runtimeBitsSince) && { runtimeBits }),
+      ...omitUndefined({ metricsListen, runtimeBits }),
       ...(this.#ports.hasLoadedImages() ? { hasLoadedImages: true } : {}),
       ...this.#placementHints(),
       life: this.#bootId,
@@ -147,9 +144,9 @@ export class MetaGossip {
   }
 
   #placementHints(): Pick<MemberMeta, "disk" | "outages"> {
-    const { clock, free, store, isSupportedByAll } = this.#ports;
+    const { clock, free, store } = this.#ports;
     const [outages, capacity] = [this.#ports.outages(), this.#options.capacity.diskBytes];
-    if ((outages ?? capacity) === undefined || !isSupportedByAll(placementHintsSince)) return {};
+    if ((outages ?? capacity) === undefined) return {};
     this.#cancelPoll?.();
     this.#cancelPoll = clock.at(clock.now() + pollMs, () => this.#gossip());
     const freeBytes = Math.min(free().diskBytes ?? 0, roundedDown(store.availableBytes()));

@@ -1,5 +1,5 @@
 /** The dial-back, in which a node asks other members to open a connection to it. */
-import { TransportError, type Address, type PeerAddress, type Transport } from "../../../ports/transport.ts";
+import type { Address, PeerAddress, Transport } from "../../../ports/transport.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 
@@ -14,8 +14,6 @@ export interface DialBackResult {
   readonly connected: PeerAddress[];
   /** The members that responded that they could not connect. */
   readonly failed: PeerAddress[];
-  /** The names or addresses of members whose release has no relays. */
-  readonly behind: Set<string>;
 }
 
 /** Asks the first few of `members`. With `until: "connected"`, the first success ends the wait. */
@@ -25,24 +23,21 @@ export async function requestDialBack(
   addresses: readonly Address[],
   until: "connected" | "all",
 ): Promise<DialBackResult> {
-  const result: DialBackResult = { connected: [], failed: [], behind: new Set() };
+  const result: DialBackResult = { connected: [], failed: [] };
   const { name, response } = methods.dialBack;
   const request = encode({ addresses });
   const early = Promise.withResolvers<void>();
   const asked = members.slice(0, askedMax).map(async (member) => {
     try {
       const bytes = await transport.call(member, name, request, { timeoutMs: callTimeoutMs });
-      const { outcome, behind } = decodeAs(response, bytes);
-      for (const one of behind) result.behind.add(one);
+      const { outcome } = decodeAs(response, bytes);
       // The kernel accepts connections even for an overloaded agent, so `accepted` is no failure. A refusal
       // is one: this node is listening, so a firewall or another machine has refused.
       if (outcome === "timeout" || outcome === "refused") result.failed.push(member);
       else if (outcome === "answered" || until === "connected") result.connected.push(member);
       if (until === "connected" && result.connected.length > 0) early.resolve();
-    } catch (error) {
-      // The handler never throws, so an error response means that the member lacks the method.
-      if (error instanceof TransportError && error.info.code === "remote")
-        result.behind.add(`the member at ${member.addresses[0]}`);
+    } catch {
+      // The member stays out of both lists.
     }
   });
   await Promise.race([early.promise, Promise.all(asked)]);

@@ -6,7 +6,6 @@ import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { MembershipEvent } from "../../../core/membership/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { ProblemError } from "../../../model/problems/problem.ts";
 import { pause } from "../../../ports/clock.ts";
 import type { PeerAddress } from "../../../ports/transport.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -35,8 +34,6 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly membership: Pick<Membership, "record" | "listen" | "own" | "through">;
   readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  /** Returns the names of the members whose release has no relays. */
-  readonly behind: () => readonly string[];
   /** Called once this node's gossip record has changed. */
   readonly changed: () => void;
 }
@@ -54,7 +51,6 @@ export class Reachability {
   /** The IDs of the last relays. The record exists while the node is outbound-only. */
   readonly #record: PersistedRecord<readonly NodeId[]>;
   #reachedAt: Instant = -Infinity;
-  #problem: string | undefined;
   /** Set while a check is scheduled or running. */
   #cancel: (() => void) | undefined;
   #isClosed = false;
@@ -80,7 +76,7 @@ export class Reachability {
         addresses.length === 0
           ? "refused"
           : await transport.probe({ id, addresses }, { timeoutMs: dialBackTimeoutMs }),
-      behind: ports.behind(),
+      behind: [],
     }));
   }
 
@@ -94,29 +90,19 @@ export class Reachability {
     return this.#options.isWebSocketOnly === true && this.#relays.isRunning ? this.#relays.announced : [];
   }
 
-  /** True if a member's release has neither relays nor WebSocket addresses. */
-  get isAnyBehind(): boolean {
-    return this.#ports.behind().length > 0;
-  }
-
   /** Returns the reason why a machine cannot join a fleet of `size` live members, if any. */
   joinRefusal(size: number, isWebSocketOnly: boolean): string | undefined {
-    const { membership, behind } = this.#ports;
+    const { membership } = this.#ports;
     const reachable = () =>
       [this.#options, ...this.reachable.others()]
         .flatMap(({ id }) => membership.record(id) ?? [])
         .filter(({ status }) => status === "alive");
-    return webSocketRefusal({ size, behind: behind(), reachable }, isWebSocketOnly);
+    return webSocketRefusal({ size, reachable }, isWebSocketOnly);
   }
 
   /** Returns the member that relays around a broken link. A path through a gateway is already a detour. */
   detourTo(id: NodeId): PeerAddress | undefined {
     return this.gateways.length > 0 ? undefined : this.#ports.membership.through(id);
-  }
-
-  /** Why this node needs relays but cannot rely on them. */
-  get problem(): string | undefined {
-    return this.#relays.isRunning || !this.#wasReached() ? this.#problem : undefined;
   }
 
   /**
@@ -151,14 +137,8 @@ export class Reachability {
       const id = await this.#ports.transport.whoIsAt(address, { timeoutMs: dialBackTimeoutMs });
       if (id !== undefined) this.reachable.update({ id, addresses: [address] });
     }
-    // Without addresses, the dial-back only shows which members respond, and whether any is outdated.
-    const { failed, behind } = await requestDialBack(this.#ports.transport, this.#membersToAsk(), [], "all");
-    if (behind.size > 0)
-      throw new ProblemError({
-        code: "unsupported",
-        message: `cannot start with --outbound-only: the earlier release on ${[...behind].join(", ")} cannot reach a node through relays`,
-        next: "upgrade every member, then run the command again",
-      });
+    // Without addresses, the dial-back only shows which members respond.
+    const { failed } = await requestDialBack(this.#ports.transport, this.#membersToAsk(), [], "all");
     this.#relays.start(failed);
   }
 
@@ -187,7 +167,7 @@ export class Reachability {
 
   async #check(): Promise<void> {
     if (this.#relays.isRunning) await this.#recheck();
-    else if (!this.#wasReached() && !this.#warnOfOutdated(this.#ports.behind())) await this.#detect();
+    else if (!this.#wasReached()) await this.#detect();
     this.#cancel = undefined;
     if (this.#relays.isRunning) this.#checkIn(recheckMs);
   }
@@ -202,7 +182,6 @@ export class Reachability {
     await pause(clock, confirmPauseMs);
     const { failed } = await requestDialBack(transport, first.failed, addresses, "connected");
     if (failed.length < first.failed.length || this.#wasReached() || this.#isClosed) return;
-    if (this.#warnOfOutdated([...first.behind])) return;
     logger.info("other members cannot connect to this node, so it is now outbound-only and uses relays", {
       addresses: addresses.join(", "),
     });
@@ -211,8 +190,7 @@ export class Reachability {
 
   /** Stops using relays once every member that responds can connect, or no relay can ever return. */
   async #recheck(): Promise<void> {
-    const { transport, logger, behind } = this.#ports;
-    this.#warnOfOutdated(behind());
+    const { transport, logger } = this.#ports;
     if (this.#options.outboundOnly === true) return;
     const { connected, failed } = await requestDialBack(
       transport,
@@ -227,17 +205,6 @@ export class Reachability {
     });
     this.#relays.stop();
     this.#announce(undefined);
-  }
-
-  /** Returns true if there are outdated members. */
-  #warnOfOutdated(names: readonly string[]): boolean {
-    const problem =
-      names.length === 0
-        ? undefined
-        : `no member connects to this node directly, and the earlier release on ${names.join(", ")} cannot use relays; upgrade every member, or open this node's port`;
-    if (problem !== undefined && problem !== this.#problem) this.#ports.logger.warn(problem);
-    this.#problem = problem;
-    return problem !== undefined;
   }
 
   /** Returns live members. One that this node is known to reach is among the first three. */

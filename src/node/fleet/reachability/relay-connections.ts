@@ -1,6 +1,5 @@
 /** Chooses the relays of this outbound-only node, and keeps a reverse connection to each. */
 import type { Instant } from "../../../core/machine.ts";
-import { relaysSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -102,7 +101,7 @@ export class RelayConnections {
 
   /** Returns the members to dial now: those that would fill a vacancy, or replace a worse relay. */
   #candidates(): readonly PeerAddress[] {
-    const { reachable, membership, clock } = this.#ports;
+    const { reachable, clock } = this.#ports;
     const ranks = [...this.#open.keys()].map((id) => this.#rank(id));
     const rankToBeat = ranks.length === 0 ? 3 : ranks.length < relaysWanted ? 2 : Math.max(...ranks);
     if (rankToBeat === 0) return [];
@@ -112,10 +111,7 @@ export class RelayConnections {
       if (failure === undefined || !this.isConnected) return true;
       return clock.now() - failure.at >= Math.min(backoffMaxMs, heartbeatMs * 2 ** failure.count);
     };
-    const idle = reachable.others().filter(({ id }) => {
-      const version = membership.record(id)?.meta.protocolVersions[1] ?? relaysSince;
-      return version >= relaysSince && !this.#open.has(id) && !this.#dialing.has(id);
-    });
+    const idle = reachable.others().filter(({ id }) => !this.#open.has(id) && !this.#dialing.has(id));
     const isFormer = (id: NodeId): boolean =>
       !this.isConnected && this.#announced.some((one) => one.id === id);
     const dialing = [...this.#dialing].filter((id) => !isFormer(id) || !this.#failures.has(id));

@@ -1,7 +1,7 @@
 import { expect, test } from "bun:test";
 import { webSocketRefusal } from "./websocket-limits.ts";
 
-const full = { size: 200, behind: [], reachable: () => [{ name: "both", addresses: ["a:1", "ws://a:2"] }] };
+const full = { size: 200, reachable: () => [{ name: "both", addresses: ["a:1", "ws://a:2"] }] };
 
 test("member 201 is refused if it or another member has only the WebSocket transport", () => {
   expect(webSocketRefusal({ ...full, size: 199 }, true)).toBeUndefined();
@@ -9,10 +9,4 @@ test("member 201 is refused if it or another member has only the WebSocket trans
   expect(webSocketRefusal(full, true)).toContain("200 members");
   const reachable = () => [{ name: "n7", addresses: ["ws://a:1"] }];
   expect(webSocketRefusal({ ...full, reachable }, false)).toStartWith("n7 has only");
-});
-
-test("a member on an earlier release keeps out a machine with only the WebSocket transport", () => {
-  const mixed = { ...full, size: 2, behind: ["old"] };
-  expect(webSocketRefusal(mixed, true)).toContain("newer release on old");
-  expect(webSocketRefusal(mixed, false)).toBeUndefined();
 });

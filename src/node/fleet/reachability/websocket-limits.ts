@@ -5,19 +5,15 @@ import { isWebSocketAddress, webSocketMembersMax } from "../../../model/fleet/we
 interface FleetFacts {
   /** The number of alive and suspect members. */
   readonly size: number;
-  /** The names of the members whose release has no WebSocket transport. */
-  readonly behind: readonly string[];
   /** Returns the live members that are not outbound-only. */
   readonly reachable: () => readonly Pick<MemberRecord, "name" | "addresses">[];
 }
 
 /** Returns the reason why a machine cannot join, if any. */
 export function webSocketRefusal(
-  { size, behind, reachable }: FleetFacts,
+  { size, reachable }: FleetFacts,
   isWebSocketOnly: boolean,
 ): string | undefined {
-  if (isWebSocketOnly && behind.length > 0)
-    return `the WebSocket transport needs a newer release on ${behind.join(", ")}; upgrade first`;
   if (size < webSocketMembersMax) return undefined;
   const limited = isWebSocketOnly
     ? "this machine"

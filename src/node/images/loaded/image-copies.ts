@@ -4,7 +4,6 @@ import { compareText } from "../../../core/directory/kinds/kind.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { policyRefusal, type NodePolicy } from "../../../model/fleet/node-policy.ts";
-import { loadedImagesSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
 import { imageCopies } from "../../../model/images/loaded-image.ts";
@@ -194,10 +193,7 @@ export class ImageCopies {
   }
 
   #eligible(entry: LoadEntry, alive = this.#ports.fleet().alive): Members["alive"] {
-    return alive.filter(
-      ({ architecture, isLeaving, protocol = 0 }) =>
-        runsOn(entry, architecture) && isLeaving !== true && protocol >= loadedImagesSince,
-    );
+    return alive.filter(({ architecture, isLeaving }) => runsOn(entry, architecture) && isLeaving !== true);
   }
 
   /**

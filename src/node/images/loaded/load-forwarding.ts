@@ -17,7 +17,6 @@ export interface LoadForwardingPorts {
   readonly peers: Peers;
   readonly clock: Clock;
   readonly fleet: () => Members;
-  readonly nodesBehind: () => readonly string[];
   readonly refusal: (reference: string) => string | undefined;
   readonly publish: (image: Image, signal: AbortSignal) => Promise<ImageDistribution>;
 }
@@ -65,7 +64,7 @@ export class LoadForwarding {
 
   /** Resolves once a member has loaded the image. Rejects with ProblemError. */
   async forward(image: ForeignImage, signal: AbortSignal): Promise<Loaded> {
-    const { fleet, peers, nodesBehind, discovery } = this.#ports;
+    const { fleet, peers, discovery } = this.#ports;
     const refuse = (next: string): never => {
       throw new ProblemError({ code: "image-failed", message: image.reason, next });
     };
@@ -83,10 +82,6 @@ export class LoadForwarding {
     if (nodes.length === 0)
       refuse(
         `build the image for ${image.wanted}; no other running machine of the fleet has its architecture`,
-      );
-    if (nodesBehind().length > 0)
-      refuse(
-        `load the archive on each machine of that architecture, or first upgrade ${nodesBehind().join(", ")}`,
       );
     const failures: string[] = [];
     for (const { id, name } of nodes.slice(0, attemptsMax)) {

@@ -1,10 +1,8 @@
 /** The fleet-wide part of the image requests: publishing, listing and removing loaded images. */
-import { fleetOf, outdatedNodeNames } from "../../../core/cohort/fleet.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
 import { allKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { imagesOf } from "../../../model/deployment/template.ts";
-import { loadedImagesSince } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Image, PruneReport, StoredImage } from "../../../model/images/image.ts";
 import {
@@ -56,7 +54,6 @@ export class LoadedImages {
     this.copies = new ImageCopies({ ...ports, record, resolver }, options.policy);
     this.forwarding = new LoadForwarding({
       ...ports,
-      nodesBehind: () => this.#nodesBehind(),
       refusal: (reference) => this.copies.refusal({ reference }),
       publish: (image, signal) => this.publish(image, false, signal),
     });
@@ -68,7 +65,7 @@ export class LoadedImages {
 
   /** Whether this node gossips `hasLoadedImages`. */
   get isAdvertised(): boolean {
-    return this.record.index.entries.length > 0 && this.#nodesBehind().length === 0;
+    return this.record.index.entries.length > 0;
   }
 
   close(): void {
@@ -88,11 +85,6 @@ export class LoadedImages {
       ]);
     while (!membership.isSettled && !signal.aborted) await pause(clock, settlePollMs);
     signal.throwIfAborted();
-    const behind = this.#nodesBehind();
-    if (behind.length > 0)
-      return this.#keepLocal(reference, [
-        `other machines cannot fetch the image until you upgrade ${behind.join(", ")}; load it on each machine that may run it`,
-      ]);
     const architecture = image.config.isWasm === true ? wasmArchitecture : this.#options.architecture;
     const entry = await this.record.add({ reference, digest, architecture, sizeBytes }, () =>
       this.#pinnedImages(),
@@ -204,10 +196,6 @@ export class LoadedImages {
       (architecture) =>
         `${architecture} machines cannot run the image; to use them, load a build for ${architecture} under the same name`,
     );
-  }
-
-  #nodesBehind(): readonly string[] {
-    return outdatedNodeNames(fleetOf(this.#ports.fleet()), loadedImagesSince);
   }
 
   #namesOf(nodes: readonly NodeId[]): readonly string[] {

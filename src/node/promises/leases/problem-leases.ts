@@ -18,8 +18,6 @@ import type { Clock } from "../../../ports/clock.ts";
 
 export interface ProblemLeasePorts {
   readonly clock: Clock;
-  /** Returns whether every node in the fleet supports reported problems. */
-  readonly mayReportProblems: () => boolean;
 }
 
 interface PromiseTableAccess {
@@ -57,15 +55,14 @@ export class ProblemLeases {
 
   /** Replaces the replica's list of problems. Reports from a stopping replica are ignored. */
   report({ deployment, replica }: ProgramReplica, report: ProblemReport): ProblemReceipt {
-    const isShown = this.#ports.mayReportProblems();
     const held = this.#promiseTable
       .entries()
       .findLast(
         ({ terms, desired }) =>
           desired === "running" && terms.replica === replica && deploymentName(terms) === deployment,
       );
-    if (held !== undefined) this.#renew(held, isShown && report.problems.length > 0 ? report : noProblems);
-    return { isShown };
+    if (held !== undefined) this.#renew(held, report.problems.length > 0 ? report : noProblems);
+    return { isShown: true };
   }
 
   /**

@@ -6,7 +6,6 @@ import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { portsConflict, formatHostPort, type HostPort } from "../../../model/network/host-port.ts";
 import { claimedPlaces, type PortHolder } from "../../../model/network/port-claims.ts";
-import { isBehind, portHoldersSince } from "../../../model/fleet/protocol.ts";
 import { deploymentName, type PortSpec } from "../../../model/deployment/spec.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { PromiseTableSummary } from "../../../core/placement/promise-table.ts";
@@ -99,10 +98,7 @@ export class TakenPorts {
       node === peers.self
         ? this.#takenHere(ports)
         : (await peers.call(node, methods.portHolders, { ports }, queryTimeoutMs)).taken;
-    const members = discovery
-      .sample()
-      .filter(({ meta }) => !isBehind(meta.protocolVersions[1], portHoldersSince));
-    const { responses } = await queryMembers(members, async ({ id, name }) =>
+    const { responses } = await queryMembers(discovery.sample(), async ({ id, name }) =>
       (await takenAt(id))
         .filter(({ holder }) => holder.split(",")[0] !== deploymentName(key))
         .map((taken) => ({ ...taken, holder: `${taken.holder} on ${name}` })),

@@ -14,8 +14,6 @@ import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsP
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
-import { byteOrderMarksSince } from "../../../model/fleet/protocol.ts";
-import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -26,8 +24,7 @@ type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kin
  * which cannot change the deployment and therefore must not convert its volumes.
  */
 export async function prepareSpec(
-  ports: SharedDataPorts &
-    TagsPorts & { readonly seal: FileSeal; readonly discovery: Pick<Discovery, "behind"> },
+  ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
   options: DeclareOptions,
@@ -54,10 +51,7 @@ export async function prepareSpec(
       ? firstPins(spec, await withLoadedPins(ports, spec.template, options))
       : await nextPins(ports, spec, held, options);
   const prepared = { spec, templateHash: templateHashOf(spec.template), ...pins, ...orderOf(options) };
-  const restoresMark =
-    held !== undefined &&
-    hasLostMark(held, prepared) &&
-    ports.discovery.behind(byteOrderMarksSince).length === 0;
+  const restoresMark = held !== undefined && hasLostMark(held, prepared);
   return ok(restoresMark ? { ...prepared, runsAgain: true } : prepared);
 }
 

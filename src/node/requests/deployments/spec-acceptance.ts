@@ -1,17 +1,13 @@
 /** Checks of a spec that do not depend on existing deployments. */
 import type { Problem } from "../../../model/problems/problem.ts";
-import { anyHostSince, behindProblem, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import { behindProblem, protocolOfSpec } from "../../../model/fleet/protocol.ts";
 import { replicasMax, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { wildcardsOf } from "../../../model/ingress/claims.ts";
-import { anyHost } from "../../../model/ingress/site-values.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 /** Returns a problem if the replica count is invalid or a node's protocol version is too old for the spec. */
 export function specAcceptanceProblem(spec: DeploymentSpec, discovery: Discovery): Problem | undefined {
   if (!Number.isSafeInteger(spec.replicas) || spec.replicas < 0 || spec.replicas > replicasMax)
     return { code: "invalid-spec", message: `replicas: expected 0 to ${replicasMax}, got ${spec.replicas}` };
-  // An older agent could store this spec, but the ingress on its machine would not serve the host.
-  const ofHosts = wildcardsOf(spec).includes(anyHost) ? anyHostSince : 0;
-  const behind = discovery.behind(Math.max(protocolOfSpec(spec), ofHosts));
+  const behind = discovery.behind(protocolOfSpec(spec));
   return behind.length > 0 ? behindProblem(behind) : undefined;
 }

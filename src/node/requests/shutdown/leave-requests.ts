@@ -1,11 +1,9 @@
 /** Requests that make a given node leave the fleet. */
 import type { FleetApi, LeaveOptions } from "../../../api/fleet.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { remoteDownSince } from "../../../model/fleet/protocol.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import { membersBehind } from "../../fleet/membership/fleet-state.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import { findMember, type RunOnNodePorts } from "../../fleet/node-settings/run-on-node.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
@@ -47,12 +45,6 @@ export class LeaveRequests {
     if (!found.ok) throw new ProblemError(found.error);
     const { id, name } = found.value;
     if (id === peers.self) return this.#leaveHere(options);
-    if (membersBehind([found.value], remoteDownSince).length > 0)
-      throw new ProblemError({
-        code: "unsupported",
-        message: `${name} runs an older release, which cannot be made to leave from another node`,
-        next: `upgrade ${name}, or send the request to that node`,
-      });
     // A node that leaves closes its transport before it can respond. Success therefore shows in the member list.
     let failure: { readonly problem: Problem; readonly at: number } | undefined;
     const unconfirmed = (cause: string): void => {

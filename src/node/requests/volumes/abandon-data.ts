@@ -220,7 +220,6 @@ export class DataAbandonment {
  */
 function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;
-  // Keep the request ID format of Muster 0.2.0 if the ID fits, because a request may be retried at a machine
-  // that runs 0.2.0.
+  // Every release must derive the same ID, because a request may be retried at another node.
   return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };
 }

@@ -47,23 +47,6 @@ test("an invite whose response is lost is revoked", async () => {
   );
 });
 
-test("an agent that refuses the id chooses its own, and that invite is revoked after a failure", async () => {
-  invite.mockImplementationOnce(() =>
-    Promise.reject(new ProblemError({ code: "invalid-request", message: "unknown key id" })),
-  );
-  invite.mockImplementationOnce(async (wanted) => {
-    const id = newInviteId();
-    const body = JSON.stringify({ id, addresses: [], fingerprint: id + id, expiresAtMs: 0 });
-    return {
-      ...(await create({ ...wanted, id })),
-      token: `muster1.${Buffer.from(body).toString("base64url")}.`,
-    };
-  });
-  const join = () => Promise.reject(new Error("no route"));
-  expect(await connect().withInvite(newInviteId(), join).catch(String)).toContain("no route");
-  expect(invite).toHaveBeenLastCalledWith({ ttlMs: 600_000, isSingle: true });
-});
-
 test("an id cannot be used for a second invite, which would not be listed", async () => {
   const { client } = connect();
   const id = newInviteId();

@@ -2,8 +2,6 @@
 import { AgentUnreachable, CommandFailure } from "../../../../client/failures.ts";
 import { MusterClient } from "../../../../client/muster-client.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
-import { ProblemError } from "../../../../model/problems/problem.ts";
-import { parseInvite } from "../../../../node/identity/invite.ts";
 import { remoteFor } from "../../../remote/remote.ts";
 import { callersSocket, type AgentFlags } from "../../../root.ts";
 import type { CliContext, Remote } from "../../../terminal/console.ts";
@@ -52,17 +50,9 @@ export class FleetConnection {
    * Creates a single-use invite for `use`, and revokes it after any failure. The ID is known in advance, so
    * the revocation works even if the response is lost, or if the agent handles the request late.
    */
-  async withInvite<T>(chosenId: string, use: (invite: Invite) => Promise<T>): Promise<T> {
-    let id = chosenId;
+  async withInvite<T>(id: string, use: (invite: Invite) => Promise<T>): Promise<T> {
     try {
-      const invite = await this.client.invite(inviteTtlMs, true, id).catch(async (error: unknown) => {
-        if (!(error instanceof ProblemError) || error.problem.code !== "invalid-request") throw error;
-        // Muster 0.2.0 does not accept an ID.
-        const created = await this.client.invite(inviteTtlMs, true);
-        id = parseInvite(created.token).id;
-        return created;
-      });
-      return await use(invite);
+      return await use(await this.client.invite(inviteTtlMs, true, id));
     } catch (error) {
       await this.#revokeInvite(id).catch((cause: unknown) => {
         const message = `the invite could not be revoked, and expires within ${inviteTtlMs / 60_000} minutes: ${errorMessage(cause)}`;

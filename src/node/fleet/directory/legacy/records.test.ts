@@ -1,25 +1,17 @@
 import { expect, test } from "bun:test";
 import fc from "fast-check";
-import * as v from "valibot";
 import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
 import { compareText } from "../../../../core/directory/kinds/kind.ts";
-import {
-  mergeRecords,
-  recordHash,
-  refText,
-  type DirectoryRecord,
-  type RecordRef,
-} from "../../../../core/directory/record.ts";
+import { mergeRecords, type DirectoryRecord, type RecordRef } from "../../../../core/directory/record.ts";
 import { anyRecord } from "../../../../core/directory/testing/any-records.ts";
 import { defined } from "../../../../model/assert.ts";
 import type { Charter } from "../../../../model/cohort/charter.ts";
 import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/encoding/digest.ts";
 import { namespacesRef } from "../charter-records.ts";
-import { eitherMessageSchema, withNewRefs } from "./messages.ts";
-import { newFormOf, oldFormOf, type OldRecord } from "./records.ts";
+import { newFormOf, type OldRecord } from "./records.ts";
+import { oldFormOf } from "../testing/old-form.ts";
 
-// The merge and hash rules of 0.1.0. They are released, so do not update them when the production code
-// changes.
+// The merge rules of 0.1.0. They are released, so do not update them when the production code changes.
 
 function charterText(charter: Charter): string {
   return JSON.stringify(Object.entries(charter).sort(([a], [b]) => compareText(a, b)));
@@ -57,38 +49,7 @@ function mergeOld(a: OldRecord, b: OldRecord): OldRecord {
   };
 }
 
-function hashOld(record: OldRecord): string {
-  const text =
-    record.kind === "charter"
-      ? charterText(record.charter)
-      : record.entries
-          .map(({ name, id, epoch, version, lineage, isPresent }) =>
-            JSON.stringify([name, id, epoch, version, lineage, isPresent]),
-          )
-          .join("\n");
-  const fnv = (basis: number): number =>
-    Buffer.from(text).reduce((hash, code) => Math.imul(hash ^ code, 0x01000193), basis);
-  return [0x811c9dc5, 0x050c5d1f].map((basis) => (fnv(basis) >>> 0).toString(16).padStart(8, "0")).join("");
-}
-
 const old = (record: DirectoryRecord): OldRecord => defined(oldFormOf(record), "an old form");
-
-/** Returns one message of each kind about a record. `claimed` is the field that has the record in a claim. */
-function messagesOf(record: object, ref: RecordRef, hash: string, claimed: object): readonly object[] {
-  const digests = [{ ...ref, hash }];
-  const copy = { record, gone: [{ name: "", forMs: 5 }] };
-  return [
-    { kind: "store", sequence: 1, copies: [copy] },
-    { kind: "stored", sequence: 1, digests, newer: [copy] },
-    { kind: "fetch", sequence: 1, ref },
-    { kind: "found", sequence: 1, copy },
-    { kind: "compare", digests, range: { after: "", through: "~" } },
-    { kind: "compared", same: digests, wanted: [ref], copies: [copy] },
-    { kind: "claim", sequence: 1, ...claimed },
-    { kind: "claimed", sequence: 1, ...claimed, isPublished: true },
-    { kind: "unclaim", ...claimed },
-  ];
-}
 
 const refs: readonly RecordRef[] = [
   { kind: "charter", key: deploymentIdOf("shop", "web") },
@@ -111,25 +72,6 @@ for (const ref of refs) {
         expect(mergeRecords(newFormOf(old(b)), a)).toEqual(mergeRecords(a, b));
       }),
       { seed: 3, numRuns: 500 },
-    );
-  });
-
-  test(`${ref.kind}: a legacy message of 0.2.0 decodes to the same message as the current form`, () => {
-    fc.assert(
-      fc.property(record, (one) => {
-        const held = (asked: RecordRef) => (refText(asked) === refText(ref) ? one : undefined);
-        const legacy = old(one);
-        const current = messagesOf(one, ref, recordHash(one), { record: one });
-        const claimed = legacy.kind === "charter" ? { charter: legacy.charter } : { record: one };
-        for (const sent of [
-          current,
-          messagesOf(legacy, { ...ref, kind: legacy.kind }, hashOld(legacy), claimed),
-        ])
-          expect<readonly object[]>(
-            sent.map((message) => withNewRefs(v.parse(eitherMessageSchema, message), held)),
-          ).toEqual(current);
-      }),
-      { seed: 3, numRuns: 20 },
     );
   });
 }
