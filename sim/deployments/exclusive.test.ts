@@ -2,7 +2,7 @@
  * `guarantee: exclusive`: at most one instance of a replica runs under any fault, provided that clock rates
  * are off by at most 10%.
  */
-import { describe, expect, test } from "bun:test";
+import { describe, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { leaseMs, leaseWaitMs } from "../../src/model/cohort/lease.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
@@ -49,6 +49,14 @@ function one(world: World): Running {
 const right = [1, 1, 1];
 
 describe("an exclusive replica", () => {
+  test("moves away from a node that cannot record its lease", async () => {
+    const violations = await withReplica(right, async (world, holder) => {
+      spyOn(holder.guard, "hold").mockRejectedValue(new Error("ENOSPC"));
+      expect(await world.until(() => world.running().some(({ node }) => node !== holder), 15_000)).toBe(true);
+    });
+    expect(violations).toEqual([]);
+  });
+
   test("starts on another node once the failed node's lease has expired", async () => {
     const violations = await withReplica(right, async (world, holder) => {
       const from = world.clock.now();

@@ -246,7 +246,8 @@ function compose(options: NodeOptions, parts: Parts): Agent {
       guard: new ProcessGuard(
         { log: logger },
         {
-          directory: join(dataDirectory, "leases"),
+          pathPrefix: `/run/muster-${shortId(identity.id)}.`,
+          legacyDirectory: join(dataDirectory, "leases"),
           command: [...options.selfCommand, "internal-guard"],
           cgroupParent,
         },

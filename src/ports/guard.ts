@@ -8,10 +8,10 @@ export interface Guard {
   /**
    * Sets the deadline of an instance, replacing any earlier one. From `until` on, the guard kills all of the
    * instance's containers: running, created but not started, or created later. Resolves once the guard has
-   * the deadline. Rejects if no guard is available.
+   * the deadline. Needs no disk space. Rejects if no guard is available.
    */
   hold(instance: string, until: number): Promise<void>;
-  /** Stops guarding an instance. Call this once all of its containers have been removed. */
+  /** Stops guarding an instance. Call this once all of its containers have been removed. Never throws. */
   release(instance: string): void;
   /** Disconnects at agent shutdown. Existing deadlines stay in effect. */
   close(): Promise<void>;

@@ -1,7 +1,8 @@
-import { readFileSync } from "node:fs";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
 import { ProcessGuard } from "../../src/adapters/runtimes/guard/process-guard.ts";
+import { readLeases, writeLeases } from "../../src/adapters/runtimes/guard/lease-file.ts";
 import { pidExists } from "../../src/linux/processes.ts";
 import { canRun } from "../integration/machine-needs.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
@@ -13,7 +14,8 @@ import { runGuardSuite } from "./guard-suite.ts";
 
 async function setup() {
   const rig = makeProcessRig();
-  const directory = join(rig.directory, "leases");
+  const legacyDirectory = join(rig.directory, "leases");
+  const pathPrefix = join(rig.directory, "run.");
   const { cgroupParent } = rig.options;
   const command = [...musterCommand, "internal-guard"];
   const opened: ProcessGuard[] = [];
@@ -21,7 +23,10 @@ async function setup() {
     for (const one of opened) await one.close();
   };
   const open = (): ProcessGuard => {
-    const guard = new ProcessGuard({ log: silentLogger }, { directory, command, cgroupParent });
+    const guard = new ProcessGuard(
+      { log: silentLogger },
+      { pathPrefix, legacyDirectory, command, cgroupParent },
+    );
     opened.push(guard);
     return guard;
   };
@@ -29,7 +34,15 @@ async function setup() {
   return {
     ...{ guard: open(), runtime, args: shellArgs({ kind: "ignore-term" }), layers: [] },
     /** Returns the PID of the guard process. */
-    pid: () => Number(readFileSync(join(directory, "guard"), "utf8")),
+    pid: () => Number(readFileSync(`${pathPrefix}guard`, "utf8")),
+    ...{ legacyDirectory, pathPrefix },
+    /** Starts a guard as an agent of release 0.3.0 does. */
+    startLegacyGuard: async () => {
+      const paths = ["leases", "guard"].map((name) => join(legacyDirectory, name));
+      const child = Bun.spawn([...command, ...paths, cgroupParent]);
+      await child.stdout.getReader().read();
+      return child;
+    },
     reopen: async () => {
       await closeAll();
       return open();
@@ -56,6 +69,53 @@ if (canRun("guard contract: process", processPrograms)) {
       await guard.hold("web-0-a", guard.now() + 3_600_000);
       const next = await waitFor("a new guard runs", async () => (pid() === first ? undefined : pid()));
       expect(pidExists(next)).toBe(true);
+    } finally {
+      await dispose();
+    }
+  });
+
+  test.each(["nr_inodes=1", "ro"])("a lease is held although the disk is mounted with %s", async (option) => {
+    const { guard, legacyDirectory, pathPrefix, dispose } = await setup();
+    mkdirSync(legacyDirectory);
+    await Bun.$`mount -t tmpfs -o ${option} tmpfs ${legacyDirectory}`;
+    try {
+      const until = guard.now() + 10_000;
+      await guard.hold("web-0-a", until);
+      expect(readLeases(`${pathPrefix}leases`).get("web-0-a")).toBe(until);
+    } finally {
+      await Bun.$`umount ${legacyDirectory}`;
+      await dispose();
+    }
+  });
+
+  test("if the lease file cannot be written, hold rejects and release does not throw", async () => {
+    const { guard, pathPrefix, dispose } = await setup();
+    try {
+      mkdirSync(`${pathPrefix}leases.new`);
+      await expect(guard.hold("web-0-a", guard.now() + 10_000)).rejects.toThrow("EISDIR");
+      expect(() => guard.release("web-0-a")).not.toThrow();
+    } finally {
+      await dispose();
+    }
+  });
+
+  test("leases pass from a guard of release 0.3.0 to a new guard, and back", async () => {
+    const { guard, legacyDirectory, pid, reopen, startLegacyGuard, dispose } = await setup();
+    try {
+      const path = join(legacyDirectory, "leases");
+      const until = guard.now() + 3_600_000;
+      mkdirSync(legacyDirectory);
+      writeLeases(path, new Map([["web-0-a", until]]));
+      const legacy = await startLegacyGuard();
+      const upgraded = await reopen();
+      await legacy.exited;
+      expect(readLeases(path).get("web-0-a")).toBe(until);
+      await upgraded.hold("web-0-a", until + 1);
+      await upgraded.close();
+      expect(readLeases(path).get("web-0-a")).toBe(until + 1);
+      const newer = pid();
+      await startLegacyGuard();
+      await waitFor("the new guard has exited", () => !pidExists(newer));
     } finally {
       await dispose();
     }

@@ -370,7 +370,12 @@ describe.skipIf(!canRun("the VM runtime", [...vmPrograms, "catatonit"]))("the VM
       const command = [...musterCommand, "internal-guard"];
       const guard = new ProcessGuard(
         { log: silentLogger },
-        { directory: onHost("leases"), command, cgroupParent: rig.options.cgroupParent },
+        {
+          pathPrefix: onHost("run."),
+          legacyDirectory: onHost("leases"),
+          command,
+          cgroupParent: rig.options.cgroupParent,
+        },
       );
       await runWriter("leased-0");
       await guard.hold("leased", guard.now() + 1_000);

@@ -26,7 +26,7 @@ import {
   setProblems,
   type Instance,
 } from "./promises/instance.ts";
-import { stopIfLeaseExpiring, applyGrant } from "./promises/lease.ts";
+import { stopIfLeaseExpiring, applyGrant, applyLeaseFailure } from "./promises/lease.ts";
 import type {
   PromiseEntryView,
   HeldPromise,
@@ -188,6 +188,8 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
         return this.#probed(input, now);
       case "leased":
         return this.#leased(input);
+      case "lease-failed":
+        return this.#leaseFailed(input, now);
       case "sleep-step-done":
       case "sleep-step-failed":
       case "session":
@@ -376,6 +378,13 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     if (instance === undefined) return;
     applyGrant(instance, requestedAt, this.#options);
     instance.needsVisit = true;
+  }
+
+  #leaseFailed({ promise, message }: Input<"lease-failed">, now: Instant): void {
+    const instance = this.#table.instances.get(promise);
+    if (instance === undefined) return;
+    const reason = applyLeaseFailure(instance, message, now, this.#options);
+    if (reason !== undefined) this.#giveUp(instance, reason, now);
   }
 
   #familiesSeen({ promise, families }: Input<"families-seen">): void {

@@ -303,6 +303,8 @@ export type SupervisorInput =
     }
   /** The leader has granted a lease, which counts from `requestedAt`. */
   | { readonly kind: "leased"; readonly promise: PromiseId; readonly requestedAt: Instant }
+  /** The leader has granted a lease, but the node cannot pass it to the guard process. */
+  | { readonly kind: "lease-failed"; readonly promise: PromiseId; readonly message: string }
   /** A client has attached to this container of a one-off run, so the container may start. */
   | { readonly kind: "attended"; readonly promise: PromiseId; readonly containerId: string }
   /** The result of a `probe` effect. Ignored if the container is gone. */

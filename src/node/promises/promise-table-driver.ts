@@ -107,9 +107,7 @@ export class PromiseTableDriver {
       options,
     );
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
-    this.#leases = new InstanceLeases(ports, (promise, requestedAt) =>
-      feed({ kind: "leased", promise, requestedAt }),
-    );
+    this.#leases = new InstanceLeases(ports, feed);
     this.#lane = new MachineLane(ports, {
       machine: this.#machine,
       timeout: { kind: "timeout" },

@@ -26,7 +26,7 @@ export async function guardMain([
   writeFileSync("/proc/self/comm", "muster-guard");
   disableOomKill();
   const own = String(process.pid);
-  writeFileSync(recordPath, own);
+  writeFileSync(recordPath, own, { mode: 0o600 });
   writeFileSync(1, "ready\n");
   for (;;) {
     // Exit if another guard has taken over or there is nothing left to guard.

@@ -39,7 +39,7 @@ export function readLeases(path: string): LeaseTimes {
 /** Replaces the file atomically. No fsync is needed, because no instance survives a power loss. */
 export function writeLeases(path: string, leases: LeaseTimes): void {
   const lines = Array.from(leases, ([instance, until]) => `${instance} ${until}`);
-  writeFileSync(`${path}.new`, [bootId(), ...lines, ""].join("\n"));
+  writeFileSync(`${path}.new`, [bootId(), ...lines, ""].join("\n"), { mode: 0o600 });
   renameSync(`${path}.new`, path);
 }
 

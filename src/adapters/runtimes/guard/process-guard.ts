@@ -1,8 +1,9 @@
 /**
  * The agent's side of the guard, the process that kills instances whose lease has expired. This class starts
- * the guard, restarts it if it exits, and writes the lease file.
+ * the guard, restarts it if it exits, and writes the lease file. The lease file and the guard's pid file are
+ * on a tmpfs, so that a lease does not depend on the disk.
  */
-import { mkdirSync } from "node:fs";
+import { mkdirSync, renameSync, rmSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import type { Guard } from "../../../ports/guard.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -10,8 +11,13 @@ import { sinceBootMs } from "../../../linux/since-boot.ts";
 import { isGuarded, readLeases, writeLeases } from "./lease-file.ts";
 
 export interface ProcessGuardOptions {
-  /** Directory for the lease file and the guard's pid file. */
-  readonly directory: string;
+  /**
+   * The start of the paths of the lease file and the pid file. Their directory must exist after a reboot,
+   * because release 0.3.0 creates the pid file through its link.
+   */
+  readonly pathPrefix: string;
+  /** The directory on disk in which release 0.3.0 and its guard expect both files. */
+  readonly legacyDirectory: string;
   /** Command line that runs `guardMain`. */
   readonly command: readonly string[];
   /** The parent cgroup of the containers. */
@@ -32,9 +38,12 @@ export class ProcessGuard implements Guard {
   constructor({ log }: { readonly log: Logger }, options: ProcessGuardOptions) {
     this.#log = log;
     this.#options = options;
-    mkdirSync(options.directory, { recursive: true, mode: 0o700 });
-    this.#leasesPath = join(options.directory, "leases");
-    this.#leases = new Map(readLeases(this.#leasesPath));
+    this.#leasesPath = `${options.pathPrefix}leases`;
+    const known = [this.#leasesPath, join(options.legacyDirectory, "leases")].flatMap((path) => [
+      ...readLeases(path),
+    ]);
+    // The later expiry of an instance wins.
+    this.#leases = new Map(known.toSorted(([, a], [, b]) => a - b));
     // The previous agent's guard may have died with that agent.
     if (this.#isNeeded) void this.#ensure().catch(() => undefined);
   }
@@ -50,7 +59,12 @@ export class ProcessGuard implements Guard {
   }
 
   release(instance: string): void {
-    if (this.#leases.delete(instance)) this.#write();
+    try {
+      if (this.#leases.delete(instance)) this.#write();
+    } catch (error) {
+      // The entry has no containers left, and times out.
+      this.#log.warn("cannot remove a lease from the lease file", { instance, error: String(error) });
+    }
   }
 
   async close(): Promise<void> {
@@ -75,8 +89,9 @@ export class ProcessGuard implements Guard {
    * exits. The guard is detached, so it outlives the agent. An older guard exits once the new one starts.
    */
   async #start(): Promise<void> {
-    const { command, directory, cgroupParent } = this.#options;
-    const child = Bun.spawn([...command, this.#leasesPath, join(directory, "guard"), cgroupParent], {
+    const { command, pathPrefix, cgroupParent } = this.#options;
+    this.#write();
+    const child = Bun.spawn([...command, this.#leasesPath, `${pathPrefix}guard`, cgroupParent], {
       ...{ cwd: "/", stdin: "ignore", stdout: "pipe", stderr: "ignore", detached: true },
     });
     child.unref();
@@ -91,6 +106,27 @@ export class ProcessGuard implements Guard {
       this.#guard = undefined;
       if (this.#isNeeded) this.#restart(child.signalCode ?? child.exitCode);
     });
+    try {
+      this.#linkLegacyPaths();
+    } catch (error) {
+      this.#log.warn("cannot link the lease file into the data directory; only a downgrade needs the link", {
+        error: String(error),
+      });
+    }
+  }
+
+  /** Ends a guard of release 0.3.0, and lets an agent of that release take over after a downgrade. */
+  #linkLegacyPaths(): void {
+    const { pathPrefix, legacyDirectory } = this.#options;
+    const link = join(legacyDirectory, "link");
+    // The old guard exits without its pid file. Unlike a link, the removal needs no disk space.
+    rmSync(join(legacyDirectory, "guard"), { force: true });
+    rmSync(link, { force: true });
+    mkdirSync(legacyDirectory, { recursive: true, mode: 0o700 });
+    for (const name of ["leases", "guard"]) {
+      symlinkSync(pathPrefix + name, link);
+      renameSync(link, join(legacyDirectory, name));
+    }
   }
 
   get #isNeeded(): boolean {

@@ -61,6 +61,25 @@ describe("K12: an exclusive instance", () => {
     expect(harness.requested).toEqual(["create main", "start main"]);
   });
 
+  test("is given up when its lease runs out because the node cannot record the renewals", () => {
+    const failed = { kind: "lease-failed", promise: "g/1", message: "ENOSPC" } as const;
+    const harness = running().at(leaseAskMs).feed(failed).settle();
+    expect(harness.phases).toEqual(["main running ready"]);
+    harness
+      .at(leaseMs - leaseEndMs)
+      .settle()
+      .ended("main", 0);
+    expect(harness.report.message).toContain("the node cannot record the lease: ENOSPC");
+    harness.feed(failed).settle();
+    expect(harness.report.message).toStartWith("this machine cannot run it: the node cannot record");
+  });
+
+  test("does not blame the voters if the agent never asked them", () => {
+    const harness = running().at(leaseMs).settle();
+    harness.ended("main", 137);
+    expect(harness.report.message).toContain("the agent could not ask for a renewal");
+  });
+
   test("keeps running after an agent restart for as long as the previous agent's lease could last", () => {
     const harness = running();
     harness.at(1_000).restart([harness.observed("main", "running")]);

@@ -21,6 +21,8 @@ export interface Lease {
   readonly requestAt: Instant;
   /** The time of the first request since the last grant. */
   readonly requestingSince: Instant | undefined;
+  /** Why the node could not use the last grant. */
+  readonly failure?: string;
 }
 
 /**
@@ -31,7 +33,12 @@ export function initialLease(now: Instant): Lease {
   return { until: undefined, endsAt: now + leaseMs, requestAt: now, requestingSince: undefined };
 }
 
-const cause = "its lease ended: no majority of its deployment's voters could be asked whether it may run on";
+function whyNotRenewed({ failure, requestAt }: Lease, now: Instant, options: SupervisorOptions): string {
+  if (failure !== undefined) return failure;
+  return now > requestAt + options.leaseRenewMs
+    ? "the agent could not ask for a renewal, because it was paused or could not write to its disk"
+    : "no majority of its deployment's voters could be asked whether it may run on";
+}
 
 /** Returns true if the instance needs no lease, or has enough lease time left to start a container. */
 export function mayStart(
@@ -56,6 +63,23 @@ export function applyGrant(instance: Instance, requestedAt: Instant, options: Su
     requestAt: requestedAt + options.leaseRenewMs,
     requestingSince: undefined,
   };
+}
+
+/**
+ * Notes a grant that the node could not record. Once the previous lease has run out, returns the reason to
+ * give up the promise, because further grants would only keep the slot from other nodes.
+ */
+export function applyLeaseFailure(
+  instance: Instance,
+  message: string,
+  now: Instant,
+  { leaseStopMarginMs }: SupervisorOptions,
+): string | undefined {
+  const { lease } = instance;
+  if (lease === undefined || !isNeeded(instance)) return undefined;
+  const failure = `the node cannot record the lease: ${message}`;
+  instance.lease = { ...lease, failure };
+  return now < lease.endsAt - leaseStopMarginMs ? undefined : failure;
 }
 
 /** Returns true if a lease request is due, and schedules a retry in case the leader does not respond. */
@@ -99,6 +123,7 @@ export function stopIfLeaseExpiring(
 ): string | undefined {
   const { lease } = instance;
   if (lease === undefined || now < lease.endsAt - options.leaseStopMarginMs) return undefined;
+  const cause = `its lease ended: ${whyNotRenewed(lease, now, options)}`;
   let hasBegun = false;
   for (const part of instance.parts) {
     if (part.state.kind !== "running") continue;
@@ -117,6 +142,7 @@ export function noteWaiting(instance: Instance, now: Instant, options: Superviso
   if (!isNeeded(instance)) return;
   const since = instance.lease?.requestingSince;
   const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
+  const reason = instance.lease?.failure ?? "no majority of its deployment's voters has answered";
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
-    setMessage(instance, "waits for its lease: no majority of its deployment's voters has answered");
+    setMessage(instance, `waits for its lease: ${reason}`);
 }

@@ -4,8 +4,8 @@
  * guard's clock, which keeps running while the machine is suspended.
  */
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
-import type { SupervisorEffect } from "../../../core/supervisor/protocol.ts";
-import type { Instant } from "../../../core/machine.ts";
+import type { SupervisorEffect, SupervisorInput } from "../../../core/supervisor/protocol.ts";
+import { errorMessage } from "../../../model/error-message.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
 import { leaseMs } from "../../../model/cohort/lease.ts";
 import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -26,15 +26,15 @@ type LeaseRequest = Extract<SupervisorEffect, { readonly kind: "ask-lease" }>;
 
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;
-  readonly #leased: (promise: PromiseId, requestedAt: Instant) => void;
+  readonly #feed: (input: SupervisorInput) => void;
   /** The lease requests of this turn, batched by cohort. */
   readonly #requests = new Map<GroupId, LeaseRequest[]>();
   /** The lease deadline of each promise, as passed to the guard process. */
   readonly #until = new Map<PromiseId, number>();
 
-  constructor(ports: InstanceLeasePorts, leased: (promise: PromiseId, requestedAt: Instant) => void) {
+  constructor(ports: InstanceLeasePorts, feed: (input: SupervisorInput) => void) {
     this.#ports = ports;
-    this.#leased = leased;
+    this.#feed = feed;
   }
 
   request(leaseRequest: LeaseRequest): void {
@@ -70,14 +70,22 @@ export class InstanceLeases {
     try {
       const ids = requests.map(({ terms }) => terms.id);
       const granted = new Set(await requestLeases(cohort, ids));
-      for (const { terms, requestedAt } of requests) {
-        if (!granted.has(terms.id) || guard.now() >= until) continue;
-        await guard.hold(endpointIdOf(terms), until);
-        this.#until.set(terms.id, until);
-        this.#leased(terms.id, requestedAt);
-      }
+      for (const request of requests)
+        if (granted.has(request.terms.id) && guard.now() < until) await this.#record(request, until);
     } catch (error) {
       logger.warn("failed to renew leases", { group: cohort.group, error: String(error) });
+    }
+  }
+
+  async #record({ terms, requestedAt }: LeaseRequest, until: number): Promise<void> {
+    const { guard, logger } = this.#ports;
+    try {
+      await guard.hold(endpointIdOf(terms), until);
+      this.#until.set(terms.id, until);
+      this.#feed({ kind: "leased", promise: terms.id, requestedAt });
+    } catch (error) {
+      logger.warn("cannot record a lease", { promise: terms.id, error: String(error) });
+      this.#feed({ kind: "lease-failed", promise: terms.id, message: errorMessage(error) });
     }
   }
 }
