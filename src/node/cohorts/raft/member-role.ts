@@ -53,7 +53,6 @@ export class MemberRole {
     const { consensus, member, confirm } = this.#ports;
     this.#leader = leader;
     this.#isLeading = role === "leader";
-    if (!this.#isLeading) this.#progress.clear();
     const notifyCohort = (): void => {
       member.feed({
         kind: "role",
@@ -61,6 +60,8 @@ export class MemberRole {
         ...omitUndefined({ steward: leader }),
         term,
       });
+      // The cohort discards the progress that it receives before it leads, so report every member again.
+      this.#progress.clear();
       this.trackProgress();
     };
     if (!this.#isLeading || term === bootstrapTerm || isConfirmed(member.standing)) return notifyCohort();
