@@ -67,6 +67,15 @@ test("a drain in a two-machine fleet waits for the vote to move, and every affec
   expect((await node.muster("store get web pass")).out).toBe("hunter2");
 });
 
+test("a drain without a spare machine names the votes that stay, and finishes", async () => {
+  const client = await withStore(3);
+  expect(await node.muster("node drain n3")).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining("n3 stays a voter of the store default/web; keep the other machines up"),
+  });
+  expect((await client.stores.list())[0]?.voters).toEqual(["n1", "n2", "n3"]);
+});
+
 test("a secret is printed to a terminal only with --reveal, and too many writes get a 429", async () => {
   await withStore(1);
   const onTerminal = async (text: string): Promise<string> => {

@@ -1,18 +1,22 @@
 /** Finds the stores that would lose their quorum without a given node. */
 import { ProblemError } from "../../model/problems/problem.ts";
-import { storeName } from "../../model/storage/store.ts";
+import { storeName, type StoreView } from "../../model/storage/store.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { shortList } from "../../model/short-list.ts";
+
+/** Ignores API errors, so that a node whose disk is failing can still be drained or leave the fleet. */
+export async function listStores(client: MusterClient): Promise<readonly StoreView[]> {
+  return client.stores.list().catch((error: unknown) => {
+    if (error instanceof ProblemError) return [];
+    throw error;
+  });
+}
 
 /**
  * Returns the names of the stores in which the node is a voter and the other live voters are not a majority.
  */
 export async function storesNeeding(client: MusterClient, machine: string): Promise<readonly string[]> {
-  const stores = await client.stores.list().catch((error: unknown) => {
-    // Ignore API errors, so that a node whose disk is failing can still leave the fleet.
-    if (error instanceof ProblemError) return [];
-    throw error;
-  });
+  const stores = await listStores(client);
   if (stores.length === 0) return [];
   const up = (await client.nodes({})).filter(({ name, status }) => name !== machine && status === "alive");
   return stores

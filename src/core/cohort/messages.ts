@@ -60,6 +60,8 @@ export interface Candidate extends NamedNode {
    * groups.
    */
   readonly isLeaving?: boolean;
+  /** Set with `isLeaving` if the node stays in the fleet, and so can vote while no node can replace it. */
+  readonly isDraining?: boolean;
   /** The node is cordoned and accepts no new replicas. */
   readonly isClosed?: boolean;
   /** Boot ID, which changes each time the agent starts. Undefined while unknown. */

@@ -3,7 +3,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { fleetOf } from "./fleet.ts";
 import { initialCohortState } from "./bootstrap.ts";
 import type { CohortState } from "./state.ts";
-import { planVoters, toleranceNotes, votersTarget } from "./voters.ts";
+import { planVoters, successorsOf, toleranceNotes, votersTarget } from "./voters.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
@@ -15,6 +15,7 @@ interface Situation {
   readonly left?: string;
   /** Live nodes that are leaving. */
   readonly leaving?: string;
+  readonly drained?: string;
   readonly voters: string;
   /** Voters that lost part of their log. */
   readonly forgetful?: string;
@@ -29,10 +30,15 @@ interface Situation {
 const letters = (word = ""): NodeId[] => [...word];
 const named = (word = "") => letters(word).map((id) => ({ id, name: id }));
 
-function fleetIn({ alive, suspect, dead, left, leaving }: Situation) {
+function fleetIn({ alive, suspect, dead, left, leaving = "", drained = "" }: Situation) {
   const free = { cpuMillis: 0, memoryBytes: 0 };
   return fleetOf({
-    alive: named(alive).map((node) => ({ ...node, free, isLeaving: leaving?.includes(node.id) === true })),
+    alive: named(alive).map((node) => ({
+      ...node,
+      free,
+      isLeaving: (leaving + drained).includes(node.id),
+      isDraining: drained.includes(node.id),
+    })),
     suspect: named(suspect),
     dead: [...named(dead), ...named(left).map((node) => ({ ...node, hasLeft: true }))],
   });
@@ -261,6 +267,16 @@ describe("H9: voters are added and replaced one change at a time", () => {
       "promote c",
     ],
     [
+      "a demoted fifth voter is promoted after a scale-down too",
+      { alive: "abcde", voters: "abcd", learners: "e", caughtUp: "e" },
+      "promote e",
+    ],
+    [
+      "a leaving learner is not promoted",
+      { alive: "abd", dead: "c", leaving: "d", voters: "abc", learners: "d", caughtUp: "d" },
+      "remove d",
+    ],
+    [
       "without a replacement, fewer voters remain",
       { alive: "abc", leaving: "a", voters: "abc" },
       "remove ac",
@@ -273,4 +289,66 @@ describe("H9: voters are added and replaced one change at a time", () => {
 test("a cohort with one voter in a larger fleet gets a note about that voter's loss", () => {
   const notes = toleranceNotes(letters("a"), fleetIn({ alive: "abc", voters: "a" }), {});
   expect(notes).toEqual(["one voter of 3 nodes so far: losing a stops changes for some seconds"]);
+});
+
+describe("a drained node", () => {
+  const learner = (node: string) => ({ learners: node, caughtUp: node });
+  test.each<[string, Situation, string | undefined]>([
+    ["votes without a replacement", { alive: "abc", drained: "c", voters: "abc" }, undefined],
+    ["votes beside a dead voter", { alive: "ac", dead: "b", drained: "c", voters: "abc" }, undefined],
+    [
+      "is replaced by a spare node",
+      { alive: "abcd", drained: "bc", voters: "abc", ...learner("d") },
+      "promote d, remove b",
+    ],
+    [
+      "is replaced after a dead voter",
+      { alive: "abd", dead: "c", drained: "b", voters: "abc", ...learner("d") },
+      "promote d, remove c",
+    ],
+    ["does not replace a drained voter", { alive: "abcd", drained: "cd", voters: "abc" }, undefined],
+    ["replaces a dead voter", { alive: "abd", dead: "c", drained: "d", voters: "abc" }, "learn d"],
+    ["replaces a leaving voter", { alive: "abcd", leaving: "c", drained: "d", voters: "abc" }, "learn d"],
+    ["is the last choice", { alive: "abde", dead: "c", drained: "d", voters: "abc" }, "learn e"],
+    ["helps a sole voter to grow to three", { alive: "abc", drained: "c", voters: "a" }, "learn bc"],
+    [
+      "keeps its vote as the cohort grows",
+      { alive: "abc", drained: "a", voters: "a", ...learner("bc") },
+      "promote bc",
+    ],
+    [
+      "is not needed among five voters",
+      { alive: "abcde", drained: "b", voters: "abcde", replicas: 5 },
+      "remove be",
+    ],
+    [
+      "is not added to reach five voters",
+      { alive: "abcde", drained: "b", voters: "acd", replicas: 5 },
+      undefined,
+    ],
+    [
+      "hands the only vote to the other of two nodes",
+      { alive: "ab", drained: "a", voters: "a", ...learner("b") },
+      "promote b, remove a",
+    ],
+    ["keeps the second copy of the log", { alive: "ab", drained: "a", voters: "b" }, "learn a"],
+    [
+      "keeps the only vote if both nodes are drained",
+      { alive: "ab", drained: "ab", voters: "a", ...learner("b") },
+      undefined,
+    ],
+    [
+      "takes the only vote from a leaving node",
+      { alive: "ab", leaving: "a", drained: "b", voters: "a", ...learner("b") },
+      "promote b, remove a",
+    ],
+  ])("%s", (_why, situation, expected) => {
+    expect(plan(situation)).toBe(expected);
+  });
+
+  test("succeeds only a leaving leader that has no other successor", () => {
+    const successors = (leaving: string, drained: string): string =>
+      successorsOf("a", letters("abc"), fleetIn({ alive: "abc", voters: "abc", leaving, drained })).join("");
+    expect([successors("a", "b"), successors("a", "bc"), successors("", "abc")]).toEqual(["c", "bc", ""]);
+  });
 });

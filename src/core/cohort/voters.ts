@@ -37,6 +37,8 @@ export interface VoterSituation {
  * New Raft members join as learners first. A dead or leaving voter is removed only in the change that
  * promotes its replacement, and the group grows by two at a time. The voter count therefore stays odd and the
  * quorum never shrinks, unless nodes have left permanently and cannot be replaced.
+ *
+ * A drained node is the last choice, but it votes if the cohort would otherwise have fewer than three voters.
  */
 export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const { state, voters, learners, fleet, isLost, forgetful } = situation;
@@ -48,25 +50,56 @@ export function planVoters(situation: VoterSituation): VoterChange | undefined {
   const toDemote = voters.find((node) => forgetful.has(node));
   if (toDemote !== undefined) return { addLearners: [toDemote], promote: [], remove: [] };
   if (state.status !== "active") return undefined;
-  const leaving = [...fleet.alive.values()].filter(({ isLeaving }) => isLeaving === true).map(({ id }) => id);
-  const going = [...dead, ...leaving.filter((node) => voters.includes(node))];
-  const nodeCount = fleet.alive.size + fleet.suspect.size - leaving.length;
-  const target = Math.max(votersTarget(nodeCount, state.spec.replicas), voters.length);
-  const wantedVoters = target - (voters.length - going.length);
+  const gone = [...dead, ...voters.filter((node) => isLeavingFleet(fleet, node))];
+  const nodes = [...fleet.alive.keys(), ...fleet.suspect.keys()].filter((id) => !isLeavingFleet(fleet, id));
+  const undrainedCount = nodes.filter((node) => !isDrained(fleet, node)).length;
+  const target = Math.max(votersTarget(undrainedCount, state.spec.replicas), votersTarget(nodes.length, 1));
+  // The count is even after a demotion.
+  const oddCount = voters.length % 2 === 0 ? voters.length + 1 : voters.length;
+  const vacancies = Math.max(target, oddCount) - (voters.length - gone.length);
+  const drained = voters.filter((node) => isDrained(fleet, node));
   // With two nodes, the second keeps a copy of the log as a learner.
-  const wantedLearners = wantedVoters === 0 && nodeCount === 2 && voters.length === 1 ? 1 : wantedVoters;
+  const required = Math.max(vacancies, nodes.length === 2 && voters.length === 1 ? 1 : 0);
+  const wanted = chooseLearners(situation, required, vacancies + drained.length);
   const lostLearners = learners.filter(isLost);
-  const liveLearners = learners.filter((node) => !isLost(node));
-  const missing = wantedLearners - liveLearners.length;
-  const newcomers = missing > 0 ? candidatesOf(situation).slice(0, missing) : [];
+  const newcomers = wanted.filter((node) => !learners.includes(node));
   if (newcomers.length > 0) return { addLearners: newcomers, promote: [], remove: lostLearners };
-  const idle = liveLearners.slice(wantedLearners);
+  const idle = learners.filter((node) => !isLost(node) && !wanted.includes(node));
   if (idle.length > 0) return { addLearners: [], promote: [], remove: [...lostLearners, ...idle] };
-  const primary = nodeCount === 2 && going.length === 0 ? primaryToFollow(situation) : undefined;
+  const spareCount = wanted.filter((node) => !isDrained(fleet, node)).length - vacancies;
+  const replaced = drained.slice(0, Math.max(0, spareCount));
+  const going = [...gone, ...replaced];
+  const primary = nodes.length === 2 && going.length === 0 ? primaryToFollow(situation) : undefined;
   if (primary !== undefined) return { addLearners: [], promote: [primary], remove: voters };
-  const refill = promotion(situation, going, wantedVoters);
-  if (refill !== undefined || liveLearners.length > 0) return refill;
-  return shrinking(situation, votersTarget(nodeCount, state.spec.replicas));
+  if (wanted.length > 0) return promotion(situation, going, vacancies + replaced.length);
+  const hasLeft = (node: NodeId): boolean =>
+    fleet.dead.get(node)?.hasLeft === true || isLeavingFleet(fleet, node);
+  if (voters.some(hasLeft)) return shrinking(situation, target);
+  return drained.length > 0 ? shrinking(situation, Math.max(target, 3)) : undefined;
+}
+
+function isDrained(fleet: KnownFleet, node: NodeId): boolean {
+  return fleet.alive.get(node)?.isDraining === true;
+}
+
+function isLeavingFleet(fleet: KnownFleet, node: NodeId): boolean {
+  return fleet.alive.get(node)?.isLeaving === true && !isDrained(fleet, node);
+}
+
+/**
+ * Returns up to `desired` nodes that should be learners, and prefers those that already are. Drained nodes
+ * are chosen only to reach the `required` number.
+ */
+function chooseLearners(situation: VoterSituation, required: number, desired: number): readonly NodeId[] {
+  const { learners, fleet, isLost } = situation;
+  const count = Math.max(required, desired);
+  if (count === 0) return [];
+  const nodes = [...learners, ...candidatesOf(situation)].filter(
+    (node) => !isLost(node) && !isLeavingFleet(fleet, node),
+  );
+  const undrained = nodes.filter((node) => !isDrained(fleet, node)).slice(0, count);
+  const drained = nodes.filter((node) => isDrained(fleet, node));
+  return [...undrained, ...drained.slice(0, Math.max(0, required - undrained.length))];
 }
 
 /**
@@ -89,36 +122,41 @@ function primaryToFollow({ state, voters, learners, fleet, caughtUp }: VoterSitu
 }
 
 /**
- * Reduces the number of voters after the fleet was shrunk on purpose. A voter that will never return must not
- * count toward the quorum, or the next failure would stop the group. If no node has left, dead voters keep
- * their votes, because they may return. Only caught-up voters stay, so that no log entry exists only on the
- * removed voters.
+ * Reduces the number of voters after the fleet was shrunk on purpose, or from five to three during a drain. A
+ * voter that will never return must not count toward the quorum, or the next failure would stop the group.
+ * Only caught-up voters stay, so that no log entry exists only on the removed voters.
  */
 function shrinking(
   { state, voters, fleet, caughtUp }: VoterSituation,
   target: number,
 ): VoterChange | undefined {
-  const hasGone = (node: NodeId): boolean =>
-    fleet.dead.get(node)?.hasLeft === true || fleet.alive.get(node)?.isLeaving === true;
-  if (!voters.some(hasGone) || target >= voters.length) return undefined;
+  if (target >= voters.length) return undefined;
   const staying = voters
-    .filter((node) => fleet.alive.has(node) && !hasGone(node) && caughtUp.has(node))
-    .toSorted((a, b) => Number(b === state.steward) - Number(a === state.steward) || (a < b ? -1 : 1))
+    .filter((node) => fleet.alive.has(node) && !isLeavingFleet(fleet, node) && caughtUp.has(node))
+    .toSorted(
+      (a, b) =>
+        Number(isDrained(fleet, a)) - Number(isDrained(fleet, b)) ||
+        Number(b === state.steward) - Number(a === state.steward) ||
+        (a < b ? -1 : 1),
+    )
     .slice(0, target);
   if (staying.length < target) return undefined;
   return { addLearners: [], promote: [], remove: voters.filter((node) => !staying.includes(node)) };
 }
 
-/** Returns the voters that can succeed a leaving leader, sorted by ID. Empty if the leader is staying. */
+/**
+ * Returns the voters that can succeed a leaving or drained leader, sorted by ID. Empty for any other leader.
+ * A drained voter succeeds only a leaving leader that has no other successor.
+ */
 export function successorsOf(
   steward: NodeId,
   voters: readonly NodeId[],
   fleet: KnownFleet,
 ): readonly NodeId[] {
   if (fleet.alive.get(steward)?.isLeaving !== true) return [];
-  return voters
-    .filter((node) => node !== steward && fleet.alive.has(node) && fleet.alive.get(node)?.isLeaving !== true)
-    .toSorted();
+  const staying = voters.filter((node) => fleet.alive.has(node) && !isLeavingFleet(fleet, node)).toSorted();
+  const undrained = staying.filter((node) => !isDrained(fleet, node));
+  return undrained.length > 0 || isDrained(fleet, steward) ? undrained : staying;
 }
 
 function promotion(
@@ -149,7 +187,7 @@ function candidatesOf({ state, voters, learners, fleet }: VoterSituation): NodeI
   const inGroup = new Set([...voters, ...learners]);
   const protocol = protocolOfState(state);
   return [...fleet.alive.values()]
-    .filter((node) => !inGroup.has(node.id) && node.isLeaving !== true && supportsProtocol(node, protocol))
+    .filter((node) => !inGroup.has(node.id) && supportsProtocol(node, protocol))
     .sort(
       (a, b) =>
         Number(a.isOutboundOnly === true) - Number(b.isOutboundOnly === true) ||

@@ -105,9 +105,8 @@ export class StoreMembers {
       if (voters.length !== 1) return false;
       if ([...match].some(([node, matched]) => node !== peers.self && matched >= index)) return false;
       const { alive, suspect } = fleet();
-      return [...alive.filter(({ isLeaving }) => isLeaving !== true), ...suspect].some(
-        (node) => node.id !== peers.self,
-      );
+      const staying = alive.filter(({ isLeaving, isDraining }) => isLeaving !== true || isDraining === true);
+      return [...staying, ...suspect].some((node) => node.id !== peers.self);
     };
     while (isAwaited()) {
       if (clock.now() >= end) return false;

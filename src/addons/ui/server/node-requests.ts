@@ -1,6 +1,7 @@
 /** The requests of a node's page. They use the same queries and checks as `muster volume ls` and `muster node drain`. */
 import { refuseUnnamedData } from "../../../client/queries/drain-data-check.ts";
-import { formatStores, storesNeeding } from "../../../client/queries/store-quorum.ts";
+import { drainWarnings } from "../../../client/queries/drain-preview.ts";
+import { listStores } from "../../../client/queries/store-quorum.ts";
 import { heldOn } from "../../../client/waiting/drained.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { NodeView } from "../../../model/views.ts";
@@ -27,15 +28,15 @@ export async function readNodeData({ client, namespace }: PageAccess, node: stri
 
 export async function readDrainStatus(access: PageAccess, node: string): Promise<DrainStatus> {
   const { client, namespace } = access;
-  const [{ id }, deployments, { promises }, stores] = await Promise.all([
+  const [found, nodes, deployments, { promises }, stores] = await Promise.all([
     findNode(access, node),
+    client.nodes({}),
     client.deployments(namespace),
     client.promises("fleet", { node }),
-    namespace === undefined ? storesNeeding(client, node) : [],
+    namespace === undefined ? listStores(client) : [],
   ]);
-  const notes =
-    stores.length === 0 ? [] : [`while ${node} is off there is no quorum for ${formatStores(stores)}`];
-  return { ...heldOn(id, deployments, promises), notes };
+  const notes = drainWarnings(found, { nodes, deployments, stores });
+  return { ...heldOn(found.id, deployments, promises), notes };
 }
 
 export async function drain({ client }: PageAccess, node: string): Promise<readonly string[]> {

@@ -15,7 +15,7 @@ import { parseDuration } from "../../../manifest/values/quantity.ts";
 import { connect, show, type AgentFlags, type Program } from "../../root.ts";
 import { registerAdd } from "./add/command.ts";
 import { registerForget } from "./forget-node.ts";
-import { awaitStores } from "./drain-stores.ts";
+import { awaitStores, warnBeforeDrain } from "./drain-notes.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { flag, flags as several } from "../../terminal/flags.ts";
 import { formatLabels } from "./nodes.ts";
@@ -52,6 +52,7 @@ export function registerNode(program: Program, context: CliContext): void {
       if (options.moveData !== true && options.within !== undefined)
         throw usageFailure("--within applies only when data is moved", "add --move-data");
       if (options.discardUnnamed !== true) await refuseUnnamedData(client, wanted, options.moveData === true);
+      await warnBeforeDrain(client, context, wanted);
       const mover = new Mover(client, context, options);
       const drained = await client.setAvailability(wanted, "draining");
       if (options.moveData === true) await mover.reportCompletedOnFailure(mover.moveAllOf(drained));

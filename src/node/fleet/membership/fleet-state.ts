@@ -81,6 +81,7 @@ export function fleetSnapshot(members: readonly MemberRecord[], own: OwnState): 
           ? {}
           : { labelsAndTaints: { labels: labelsAndTaints.labels, taints: labelsAndTaints.taints ?? [] } }),
         ...(condition === "leaving" || condition === "draining" ? { isLeaving: true } : {}),
+        ...(condition === "draining" ? { isDraining: true } : {}),
         ...(condition === "cordoned" || condition === "draining" ? { isClosed: true } : {}),
         ...(meta.relays === undefined ? {} : { isOutboundOnly: true }),
         ...omitUndefined({ life: meta.life }),

@@ -60,6 +60,7 @@ function DrainDialog({ node, onClose }: { readonly node: string; readonly onClos
           ` Muster will try to move ${counted(answer.going.length, "replica")} off it.`}
       </p>
       {answer !== undefined && <Staying node={node} status={answer} />}
+      {answer !== undefined && <Notes status={answer} />}
       <ReadFailure problem={problem} />
     </Confirm>
   );
@@ -85,15 +86,23 @@ export function DrainProgress({ node, revision, isPartial }: ProgressProps) {
           </p>
           <HeldReplicas replicas={answer.going} />
           <Staying node={node} status={answer} />
-          {answer.notes.map((note) => (
-            <p key={note} class="bad">
-              {sentence(note)}
-            </p>
-          ))}
+          <Notes status={answer} />
         </>
       )}
       <ReadFailure problem={problem} />
     </section>
+  );
+}
+
+function Notes({ status: { notes } }: { readonly status: DrainStatus }) {
+  return (
+    <>
+      {notes.map((note) => (
+        <p key={note} class="bad">
+          {sentence(note)}
+        </p>
+      ))}
+    </>
   );
 }
 

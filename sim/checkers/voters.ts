@@ -1,0 +1,16 @@
+/** Checks that the cohorts of deployments, stores and documents have enough voters after the faults end. */
+import { votersTarget } from "../../src/core/cohort/voters.ts";
+import { formatCohortName } from "../../src/model/storage/store.ts";
+import type { World } from "../world/world.ts";
+
+/** Describes a cohort that has fewer live voters than the fleet allows, if there is one. */
+export function missingVoters(world: World): string | undefined {
+  const wanted = votersTarget(world.live.length, 1);
+  for (const member of world.live.flatMap(({ agent }) => agent?.cohorts() ?? [])) {
+    if (!member.isSteward || member.state?.status !== "active") continue;
+    const { voters } = member.status();
+    const live = world.live.filter(({ id }) => voters.includes(id)).length;
+    if (live < wanted) return `${formatCohortName(member.charter)} has ${live} of ${wanted} voters`;
+  }
+  return undefined;
+}
