@@ -33,6 +33,9 @@ export const oldestProtocol = 4;
  */
 export const protocolVersions: readonly [min: number, max: number] = [oldestProtocol, 5];
 
+/** The protocol version that added the verification of copies, their warnings, and `keepsCurrent` and `staysCurrent`. */
+export const copyChecksSince = 5;
+
 /**
  * Returns whether a node whose newest protocol version is `protocol` is too old to take part in the fleet at
  * all.

@@ -5,6 +5,7 @@
 import type { DeploymentId, NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import type { CopiesDifference, Verification } from "./verification.ts";
 
 export const storageBytesDefault = 10 * 1024 ** 3;
 export const storageBytesMin = 64 * 1024 ** 2;
@@ -12,7 +13,7 @@ export const storageBytesMax = 4 * 1024 ** 4;
 /** Every size is a multiple of this. */
 export const storageBytesStep = 1024 ** 2;
 
-/** A period with one primary and at most one completed resync. Only the Raft log issues one for a mount. */
+/** A period with one primary, in which no complete copy loses its link. Only the Raft log issues one for a mount. */
 export interface Generation {
   /**
    * Identifies one unbroken history of writes. A new lineage starts with a new volume, and whenever a user
@@ -25,6 +26,14 @@ export interface Generation {
 
 export function isSameGeneration(a: Generation | undefined, b: Generation | undefined): boolean {
   return a?.lineage === b?.lineage && a?.number === b?.number;
+}
+
+/** A problem of a mounted copy that does not stop the replica. */
+export interface VolumeWarning {
+  /** `slow`: requests take long. `full`: no block or inode is free. `disk`: the primary's disk or image is at risk. */
+  readonly kind: OpenEnum<"slow" | "full" | "disk">;
+  /** Says what is wrong, where, and what to do. */
+  readonly message: string;
 }
 
 /** The Raft log's record of one slot's copies. */
@@ -44,8 +53,8 @@ export interface SlotCopies {
   /** The copies that were current until `sinceMs`. */
   readonly outdated: readonly { readonly node: NodeId; readonly sinceMs: number }[];
   /**
-   * Set by `recover` and `volume forget`. The next `begin` accepts any consistent copy on a node in
-   * `current`, and starts a new lineage.
+   * Set by `recover`, `volume forget` and `volume verify --keep`. The next `begin` accepts any consistent copy
+   * on a node in `current`, and starts a new lineage.
    */
   readonly isForced?: true;
   /** Why the second copy is not current, according to the primary. */
@@ -58,6 +67,14 @@ export interface SlotCopies {
   readonly failure?: string;
   /** The node that becomes the primary once its copy is current. Set by `volume move` and by a drain. */
   readonly moveTo?: NodeId;
+  /** The second current copy may still have the generation `stored`. The next `synced` or `begin` clears this. */
+  readonly isPending?: true;
+  /** The node that could not use its current copy, and so gets the slot last. The next `begin` clears it. */
+  readonly failedOn?: NodeId;
+  /** According to the primary. */
+  readonly warnings?: readonly VolumeWarning[];
+  readonly verification?: Verification;
+  readonly difference?: CopiesDifference;
 }
 
 /**
@@ -65,20 +82,43 @@ export interface SlotCopies {
  * its slot and `basis` is still the slot's generation. The node reads the outcome from `CopiesResponse`.
  */
 export type CopiesRequest =
-  /** Changes at most the record's `problem`. The primary polls with this request. */
-  | { readonly kind: "status"; readonly problem?: string }
+  /** Changes at most the record's `problem` and `warnings`. The primary polls with this request. */
+  | { readonly kind: "status"; readonly problem?: string; readonly warnings?: readonly VolumeWarning[] }
   /**
    * Starts the next generation, in which only the caller's copy is current. That copy must be current
    * already, and `stored` is the generation on its disk. Without `basis`, creates the slot's record.
    */
-  | { readonly kind: "begin"; readonly basis?: Generation; readonly stored: Generation }
+  | {
+      readonly kind: "begin";
+      readonly basis?: Generation;
+      readonly stored: Generation;
+      /** The other current copy stays current, because the caller acknowledges no write without it. */
+      readonly keepsCurrent?: true;
+      /** With `keepsCurrent`: the secondary, whose resync has ended, takes the place of that copy. */
+      readonly replacement?: NodeId;
+    }
   /** Records that the copy on `node`, the secondary, is current too, and that both disks have `basis`. */
   | { readonly kind: "synced"; readonly basis: Generation; readonly node: NodeId }
   /**
    * Records that the caller's own copy is missing or has failed, and releases the promise if another copy is
    * current. The last current copy stays current.
    */
-  | { readonly kind: "unusable"; readonly basis: Generation; readonly cause: string }
+  | {
+      readonly kind: "unusable";
+      readonly basis: Generation;
+      readonly cause: string;
+      /** The caller's copy may work again, so it stays current until the other one has proved that it works. */
+      readonly staysCurrent?: true;
+    }
+  /** Records the result of a comparison with the copy on `node`. */
+  | {
+      readonly kind: "verified";
+      readonly basis: Generation;
+      readonly node: NodeId;
+      readonly round: number;
+      readonly difference?: CopiesDifference;
+      readonly error?: string;
+    }
   /** For a slot without a record: releases the promise, and binds the slot to `node`, which has later data. */
   | { readonly kind: "redirect"; readonly node: NodeId }
   /** Deletes the record, because the caller's copy has a later generation. The voters have lost entries. */
@@ -93,8 +133,9 @@ export interface CopiesResponse {
   readonly copies?: SlotCopies;
   /** The size that the spec asks for. */
   readonly storageBytes: number;
-  /** The spec's field, if it is set. */
+  /** The spec's fields, if they are set. */
   readonly syncEveryMs?: number;
+  readonly verifyEveryMs?: number;
 }
 
 /** The record that is stored beside each copy. */

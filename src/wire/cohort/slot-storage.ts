@@ -1,5 +1,6 @@
 /** Schemas of the Raft log's records of a slot's storage, and of the RPC that reads and changes them. */
 import * as v from "valibot";
+import { differingFilesMax } from "../../model/storage/verification.ts";
 import {
   countSchema,
   groupIdSchema,
@@ -14,6 +15,23 @@ export const generationSchema = v.object({
   number: countSchema,
 });
 
+const warningsSchema = v.pipe(
+  v.array(v.object({ kind: textSchema, message: textSchema })),
+  v.maxLength(8),
+  v.readonly(),
+);
+
+const nodes = v.pipe(v.tuple([idSchema, idSchema]), v.readonly());
+const differenceSchema = v.variant("kind", [
+  v.object({
+    kind: v.literal("blocks"),
+    nodes,
+    bytes: countSchema,
+    files: v.pipe(v.array(textSchema), v.maxLength(differingFilesMax), v.readonly()),
+  }),
+  v.object({ kind: v.literal("history"), nodes, restoredMs: millisSchema, laterMs: millisSchema }),
+]);
+
 export const slotCopiesSchema = v.object({
   generation: generationSchema,
   stored: generationSchema,
@@ -27,6 +45,18 @@ export const slotCopiesSchema = v.object({
   refusal: v.exactOptional(textSchema),
   failure: v.exactOptional(textSchema),
   moveTo: v.exactOptional(idSchema),
+  isPending: v.exactOptional(v.literal(true)),
+  failedOn: v.exactOptional(idSchema),
+  warnings: v.exactOptional(warningsSchema),
+  verification: v.exactOptional(
+    v.object({
+      round: countSchema,
+      isRequested: v.exactOptional(v.literal(true)),
+      endedMs: v.exactOptional(millisSchema),
+      error: v.exactOptional(textSchema),
+    }),
+  ),
+  difference: v.exactOptional(differenceSchema),
 });
 
 export const secondaryStepSchema = v.variant("kind", [
@@ -41,10 +71,33 @@ export const secondaryStepSchema = v.variant("kind", [
 ]);
 
 export const storageRequestSchema = v.variant("kind", [
-  v.object({ kind: v.literal("status"), problem: v.exactOptional(textSchema) }),
-  v.object({ kind: v.literal("begin"), basis: v.exactOptional(generationSchema), stored: generationSchema }),
+  v.object({
+    kind: v.literal("status"),
+    problem: v.exactOptional(textSchema),
+    warnings: v.exactOptional(warningsSchema),
+  }),
+  v.object({
+    kind: v.literal("begin"),
+    basis: v.exactOptional(generationSchema),
+    stored: generationSchema,
+    keepsCurrent: v.exactOptional(v.literal(true)),
+    replacement: v.exactOptional(idSchema),
+  }),
   v.object({ kind: v.literal("synced"), basis: generationSchema, node: idSchema }),
-  v.object({ kind: v.literal("unusable"), basis: generationSchema, cause: textSchema }),
+  v.object({
+    kind: v.literal("unusable"),
+    basis: generationSchema,
+    cause: textSchema,
+    staysCurrent: v.exactOptional(v.literal(true)),
+  }),
+  v.object({
+    kind: v.literal("verified"),
+    basis: generationSchema,
+    node: idSchema,
+    round: countSchema,
+    difference: v.exactOptional(differenceSchema),
+    error: v.exactOptional(textSchema),
+  }),
   v.object({ kind: v.literal("redirect"), node: idSchema }),
   v.object({ kind: v.literal("stale"), basis: generationSchema }),
   v.object({ kind: v.literal("exported"), basis: generationSchema }),
@@ -55,6 +108,7 @@ const storageResponseSchema = v.object({
   copies: v.exactOptional(slotCopiesSchema),
   storageBytes: countSchema,
   syncEveryMs: v.exactOptional(countSchema),
+  verifyEveryMs: v.exactOptional(countSchema),
 });
 
 export const storageMethod = {

@@ -10,7 +10,10 @@ import {
 import { applyRelease } from "../log/release.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
+import { applyVerified } from "./apply-verification.ts";
 import { deleteCopies, setCopies, withCurrent } from "./records.ts";
+
+type Request<Kind> = Extract<CopiesRequest, { kind: Kind }>;
 
 /** Returns whether anything changed. */
 export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request: CopiesRequest): boolean {
@@ -21,18 +24,22 @@ export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request:
   }
   if (request.kind === "redirect" || !record.current.includes(holder.node)) return false;
   if (request.kind === "status") {
-    if (request.problem === record.problem) return false;
-    setCopies(draft, holder.replica, { ...record, problem: request.problem });
+    const { problem, warnings } = request;
+    if (problem === record.problem && JSON.stringify(warnings) === JSON.stringify(record.warnings))
+      return false;
+    setCopies(draft, holder.replica, { ...record, problem, warnings });
     return true;
   }
   if (!isSameGeneration(request.basis, record.generation)) return false;
   switch (request.kind) {
     case "begin":
-      return begin(draft, holder, record, request.stored);
+      return begin(draft, holder, record, request);
     case "synced":
       return synced(draft, holder, record, request.node);
     case "unusable":
-      return unusable(draft, holder, record, request.cause);
+      return unusable(draft, holder, record, request);
+    case "verified":
+      return applyVerified(draft, holder, record, request);
     case "exported":
       return drop(draft, holder, "its volumes are no longer replicated");
     case "stale":
@@ -66,13 +73,15 @@ function create(draft: Draft, holder: PromiseRecord, stored: Generation): boolea
   return true;
 }
 
-function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, stored: Generation): boolean {
+function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, request: Request<"begin">): boolean {
+  const { stored } = request;
   const { node, replica } = holder;
   const { generation, primary, secondary, moveTo, isForced = false } = record;
   const isExpected = isSameGeneration(stored, generation) || isSameGeneration(stored, record.stored);
   if (!isExpected && !isForced) return false;
+  const kept = keptCopy(record, node, request);
   setCopies(draft, replica, {
-    ...withCurrent(record, [node], draft.atMs),
+    ...withCurrent(record, kept === undefined ? [node] : [node, kept], draft.atMs),
     generation: {
       lineage: isForced ? newLineage(draft) : generation.lineage,
       number: Math.max(generation.number, stored.number) + 1,
@@ -84,12 +93,24 @@ function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, stored: 
     isForced: undefined,
     ...(primary === node ? {} : { problem: undefined, placementProblem: undefined, refusal: undefined }),
     failure: undefined,
+    failedOn: undefined,
+    isPending: kept === undefined ? undefined : true,
   });
   if (primary !== node) note(draft, { kind: "copies", cause: "its copy is now the primary" }, holder);
   for (const other of record.current)
-    if (other !== node)
+    if (other !== node && other !== kept)
       note(draft, { kind: "copies", node: other, cause: `its copy of replica ${replica} is outdated` });
   return true;
+}
+
+/** Returns the node of the second current copy after a `begin`. A pending copy would be two generations behind. */
+function keptCopy(record: SlotCopies, holder: NodeId, request: Request<"begin">): NodeId | undefined {
+  if (request.keepsCurrent !== true || record.isPending === true || record.isForced === true)
+    return undefined;
+  const { replacement } = request;
+  return replacement !== undefined && replacement === record.secondary
+    ? replacement
+    : record.current.find((node) => node !== holder);
 }
 
 /** The time distinguishes the entries of a fleet that was restored from a backup. */
@@ -98,24 +119,34 @@ function newLineage({ base, index, atMs }: Draft): string {
 }
 
 function synced(draft: Draft, holder: PromiseRecord, record: SlotCopies, node: NodeId): boolean {
-  const isAlone = record.primary === holder.node && record.current.length === 1;
-  if (!isAlone || node !== record.secondary || record.isForced === true) return false;
+  const { primary, secondary, current, isPending, isForced } = record;
+  const isAwaited = current.length === 1 ? node === secondary : isPending === true && current.includes(node);
+  if (primary !== holder.node || !isAwaited || isForced === true) return false;
   setCopies(draft, holder.replica, {
     ...withCurrent(record, [holder.node, node], draft.atMs),
     stored: record.generation,
+    isPending: undefined,
     problem: undefined,
   });
   note(draft, { kind: "copies", node, cause: `its copy of replica ${holder.replica} is current` });
   return true;
 }
 
-function unusable(draft: Draft, holder: PromiseRecord, record: SlotCopies, cause: string): boolean {
+function unusable(
+  draft: Draft,
+  holder: PromiseRecord,
+  record: SlotCopies,
+  { cause, staysCurrent }: Request<"unusable">,
+): boolean {
   const others = record.current.filter((node) => node !== holder.node);
   if (others.length === 0 && record.failure === cause) return false;
+  if (staysCurrent === true && !isServing(holder)) return false;
   note(draft, { kind: "copies", cause: `its copy is unusable: ${cause}` }, holder);
   if (others.length === 0) setCopies(draft, holder.replica, { ...record, failure: cause });
   else {
-    setCopies(draft, holder.replica, { ...withCurrent(record, others, draft.atMs), moveTo: undefined });
+    const after =
+      staysCurrent === true ? { ...record, failedOn: holder.node } : withCurrent(record, others, draft.atMs);
+    setCopies(draft, holder.replica, { ...after, moveTo: undefined });
     applyRelease(draft, { promises: [holder.id], reason: "the other copy takes over" });
   }
   return true;

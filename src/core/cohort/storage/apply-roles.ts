@@ -55,7 +55,7 @@ export function applySecondary(draft: Draft, { replica, basis, step }: Secondary
   }
 }
 
-/** The former secondary's copy stays current until the primary begins the next generation. */
+/** The former secondary's copy stays current until the primary has resynced the new one. */
 function choose(draft: Draft, replica: number, record: SlotCopies, node: NodeId): void {
   setCopies(draft, replica, {
     ...record,

@@ -10,6 +10,7 @@ export function dataNodesOf({ state, fleet }: StewardStep, slot: BoundSlot): rea
   const record = state.copies.get(slot.replica);
   if (record === undefined) return [slot];
   const rankOf = (node: NodeId): number =>
+    (node === record.failedOn ? 4 : 0) +
     (fleet.alive.get(node)?.isLeaving === true ? 2 : 0) +
     (node === (record.moveTo ?? record.primary) ? 0 : 1);
   return record.current.toSorted((a, b) => rankOf(a) - rankOf(b)).map((node) => ({ ...slot, node }));

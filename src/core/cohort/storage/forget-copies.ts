@@ -47,6 +47,7 @@ export function forgetCopies(draft: Draft, lost: NodeId, fallbacks: readonly Cop
       current: record.current.filter((node) => node !== lost),
       outdated: record.outdated.filter(({ node }) => node !== lost),
       ...(record.secondary === lost ? { secondary: undefined, moveTo: undefined, refusal: undefined } : {}),
+      ...(record.difference?.nodes.includes(lost) === true ? { difference: undefined } : {}),
     });
     note(draft, {
       kind: "copies",

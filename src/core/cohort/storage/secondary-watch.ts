@@ -51,7 +51,8 @@ export class SecondaryWatch {
     const { holder, record, moveReason } = slot;
     const { secondary, current, moveTo } = record;
     this.#deadline = undefined;
-    const maySwap = moveReason !== undefined && current.some((node) => node === secondary);
+    const maySwap =
+      moveReason !== undefined && record.isPending !== true && current.some((node) => node === secondary);
     this.#prepare(step, slot, maySwap);
     const refusal = this.#refusal(record);
     const isReplaced = secondary === undefined || this.#isReplacementDue(step, slot, secondary);
