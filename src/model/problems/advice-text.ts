@@ -61,6 +61,7 @@ export const adviceCommands: Readonly<Record<Advice["kind"], string>> = {
   undo: "rollout undo",
   "forget-data": "volume forget",
   "move-data": "volume move",
+  "keep-copy": "volume verify",
 };
 
 /** Returns the command without its target, such as `muster rollout undo`. */
@@ -153,6 +154,10 @@ function argumentsOf(advice: Advice): readonly string[] {
         ...(to === undefined ? [] : ["--to", to]),
         ...namespace,
       ];
+    }
+    case "keep-copy": {
+      const { deployment, replica, nodeName } = advice;
+      return [replica === undefined ? deployment : `${deployment}/${replica}`, "--keep", nodeName];
     }
     case "read-logs": {
       const { deployment, replica, container } = advice;

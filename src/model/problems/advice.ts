@@ -86,6 +86,13 @@ export type Advice =
       readonly replica?: number;
       readonly to?: string;
     }
+  /** Keeps the copy of a replicated volume on `nodeName`, and replaces the other copy. */
+  | {
+      readonly kind: "keep-copy";
+      readonly deployment: DeploymentName;
+      readonly replica?: number;
+      readonly nodeName: string;
+    }
   | { readonly kind: "forget-data"; readonly deployment: DeploymentName; readonly nodeName: string };
 
 /** A hint for the user, and the commands in it in structured form. */

@@ -49,6 +49,12 @@ export function adviceOf(object: TemplateRules["object"]): Checked<Advice> {
       to: optional(textSchema),
     }),
     object({ kind: v.literal("forget-data"), deployment, nodeName: textSchema }),
+    object({
+      kind: v.literal("keep-copy"),
+      deployment,
+      replica: optional(countSchema),
+      nodeName: textSchema,
+    }),
   ]);
 }
 
