@@ -1,12 +1,20 @@
 /**
  * Muster's extension keys (`x-muster-*`) in a Compose file. Docker ignores every key that begins with `x-`,
- * so this module warns about misspelled ones.
+ * so this module warns about misspelled and misplaced ones.
  */
 import { describe } from "../../validation/check.ts";
 import { nearest } from "../../validation/nearest.ts";
 import { writtenOf } from "../services/programs.ts";
 import type { Report } from "./report.ts";
-import { isExtension, memberOf, withMember, type MapTree, type Tree } from "./tree.ts";
+import {
+  isExtension,
+  memberOf,
+  withMember,
+  type MapTree,
+  type Origin,
+  type Tree,
+  type Entry,
+} from "./tree.ts";
 
 const prefix = "x-muster-";
 /** Names that work both as `x-muster-NAME` and as `x-NAME`. New keys get only the long form. */
@@ -49,45 +57,94 @@ export function suggestExtensionKey(key: string): string | undefined {
   return name === undefined ? undefined : `${prefix}${name}`;
 }
 
-/** Warns about each `x-` key that looks like one of Muster's but has no effect. */
-export function noteIgnoredExtensions(file: MapTree, report: Report): void {
-  const services = memberOf(file, "services");
-  for (const [key, { key: at, value }] of file.entries)
-    if (key.startsWith(prefix) && !isMergedInto(services, value)) report.note(at, misplaced(key));
-  for (const { value: service } of entriesOf(services).values()) noteInService(service, report);
+/** Maps whose keys the user chooses. Only the exact name of one of Muster's keys is a mistake there. */
+const freeFormKeys = ["annotations", "args", "driver_opts", "environment", "labels", "options", ...ownKeys];
+
+/**
+ * Warns about each `x-` key of one YAML document that looks like one of Muster's but has no effect. A top-level
+ * extension may hold anchors, whose keys are checked where they are used.
+ */
+export function noteIgnoredExtensions(file: Tree, report: Report): void {
+  const sections = [...entriesOf(file)].filter(([key]) => !isExtension(key));
+  const used = new Set(sections.flatMap(([, { value }]) => offsetsOf(value)));
+  noteUnusedAnchors(
+    [...entriesOf(file)].filter(([key]) => isExtension(key)),
+    used,
+    report,
+  );
+  for (const [section, { value }] of sections) {
+    if (section === "services")
+      for (const { value: service } of entriesOf(value).values()) noteInService(service, report);
+    else noteMisplaced(value, false, report);
+  }
+}
+
+/** `used` has the offsets of all keys and values outside the top-level extensions. */
+function noteUnusedAnchors(
+  entries: Iterable<readonly [string, Entry]>,
+  used: ReadonlySet<number>,
+  report: Report,
+): void {
+  for (const [key, { key: at, value }] of entries) {
+    if (used.has(at.offset)) continue;
+    // An alias of a string has its own position, so the use of such an anchor is not visible.
+    const mayBeUsed =
+      (value.kind === "text" && !longKeys.includes(key)) || offsetsOf(value).some((one) => used.has(one));
+    if (hasPrefix(key) && !mayBeUsed) noteIgnored(at, key, report);
+    else
+      for (const part of value.kind === "list" ? value.items : [value])
+        noteUnusedAnchors(entriesOf(part), used, report);
+  }
 }
 
 function noteInService(service: Tree, report: Report): void {
-  for (const [key, { key: at }] of entriesOf(service)) {
+  for (const [key, { key: at, value }] of entriesOf(service)) {
+    noteMisplaced(value, freeFormKeys.includes(key), report);
     if (!isExtension(key) || ownKeys.includes(key)) continue;
     const suggestion = suggestExtensionKey(key);
-    if (suggestion !== undefined) report.note(at, `${describe(key)} is ignored; did you mean ${suggestion}?`);
-    else if (/^x-muster(?![a-z])/i.test(key))
-      report.note(at, `${describe(key)} is ignored: Muster's keys are ${longKeys.join(", ")}`);
+    if (suggestion !== undefined)
+      report.noteEach(at, `${describe(key)} is ignored; did you mean ${suggestion}?`);
+    else if (hasPrefix(key))
+      report.noteEach(at, `${describe(key)} is ignored: Muster's keys are ${longKeys.join(", ")}`);
   }
-  for (const [key, { key: at }] of entriesOf(memberOf(service, "deploy")))
-    if (isExtension(key) && suggestExtensionKey(key) !== undefined) report.note(at, misplaced(key));
 }
 
-function entriesOf(tree: Tree | undefined): MapTree["entries"] {
-  return tree?.kind === "map" ? tree.entries : new Map();
+function noteMisplaced(tree: Tree, isFreeForm: boolean, report: Report): void {
+  if (tree.kind === "list")
+    for (const item of tree.items) {
+      const [name = ""] = isFreeForm && item.kind === "text" ? item.value.split("=") : [];
+      if (longKeys.includes(name)) noteIgnored(item.at, name, report);
+      noteMisplaced(item, isFreeForm, report);
+    }
+  for (const [key, { key: at, value }] of entriesOf(tree)) {
+    const isOwn = isFreeForm
+      ? longKeys.includes(key)
+      : hasPrefix(key) || (isExtension(key) && suggestExtensionKey(key) !== undefined);
+    if (isOwn) noteIgnored(at, key, report);
+    else noteMisplaced(value, isFreeForm || freeFormKeys.includes(key), report);
+  }
 }
 
-function misplaced(key: string): string {
-  return `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service`;
+function noteIgnored(at: Origin, key: string, report: Report): void {
+  const effect =
+    key === `${prefix}copies` ? "; to replicate a volume, set the key on the service that mounts it" : "";
+  report.noteEach(
+    at,
+    `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service${effect}`,
+  );
 }
 
-/**
- * Returns whether the top-level value `anchored` may be a YAML anchor that services use: it is a string, or
- * one of its values appears in a service.
- */
-function isMergedInto(services: Tree | undefined, anchored: Tree): boolean {
-  const used = new Set(leavesOf(services));
-  return anchored.kind === "text" || leavesOf(anchored).some((leaf) => used.has(leaf));
+function hasPrefix(key: string): boolean {
+  return /^x-muster(?![a-z])/i.test(key);
 }
 
-function leavesOf(tree: Tree | undefined): readonly string[] {
-  if (tree?.kind === "list") return tree.items.flatMap(leavesOf);
-  if (tree?.kind === "map") return [...tree.entries.values()].flatMap(({ value }) => leavesOf(value));
-  return tree === undefined ? [] : [`${tree.at.offset} ${tree.at.source.name}`];
+function entriesOf(tree: Tree): MapTree["entries"] {
+  return tree.kind === "map" ? tree.entries : new Map();
+}
+
+/** Returns the offsets of a tree's keys and scalars. */
+function offsetsOf(tree: Tree): readonly number[] {
+  if (tree.kind === "list") return tree.items.flatMap(offsetsOf);
+  if (tree.kind !== "map") return [tree.at.offset];
+  return [...tree.entries.values()].flatMap(({ key, value }) => [key.offset, ...offsetsOf(value)]);
 }

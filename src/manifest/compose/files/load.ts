@@ -22,6 +22,7 @@ import {
   type TextTree,
   type Tree,
 } from "./tree.ts";
+import { noteIgnoredExtensions } from "./extension-keys.ts";
 
 /** Maximum number of files in a project, including referenced ones. */
 const filesMax = 200;
@@ -65,6 +66,7 @@ export class Loader {
         this.#report.refuse(filled.at, `expected a map with services, found ${formatKind(filled)}`);
         continue;
       }
+      noteIgnoredExtensions(document, this.#report);
       const own = this.#withIncluded(this.#withBases(filled), chain);
       merged = merged === undefined ? own : mergedMaps(merged, own, [], this.#report);
     }
@@ -233,6 +235,7 @@ class Bases {
     const services = mapOf(
       file.at,
       documents.flatMap((document) => {
+        noteIgnoredExtensions(document, this.#report);
         const filled = memberOf(interpolateTree(document, this.#report), "services");
         return filled?.kind === "map" ? [...filled.entries] : [];
       }),

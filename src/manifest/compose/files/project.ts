@@ -3,7 +3,7 @@ import { basename, dirname, resolve } from "node:path";
 import { describe } from "../../validation/check.ts";
 import { envOfFiles } from "./env-files.ts";
 import { expectTexts } from "./expect.ts";
-import { noteIgnoredExtensions, withShortKeys } from "./extension-keys.ts";
+import { withShortKeys } from "./extension-keys.ts";
 import { Loader } from "./load.ts";
 import { withoutResets } from "./merge.ts";
 import { budgetOfProject, readTrees } from "./read-tree.ts";
@@ -64,7 +64,6 @@ export function readProject(
   const tree = withoutResets(merged);
   if (tree.kind !== "map") return undefined;
   checkKeys(tree, report);
-  noteIgnoredExtensions(tree, report);
   const services = memberOf(tree, "services");
   if (services?.kind !== "map" || services.entries.size === 0) {
     report.refuse(

@@ -53,6 +53,13 @@ export class Report {
     if (!this.#notes.has(note.message)) this.#notes.set(note.message, note);
   }
 
+  /** Adds a warning that is reported at each of its positions. `message` must not contain a variable's value. */
+  noteEach(at: Origin, message: string): void {
+    const key = `${keyOf(at)} ${message}`;
+    if (this.#notes.size < faultsMax && !this.#notes.has(key))
+      this.#notes.set(key, { ...placeOf(at), message });
+  }
+
   /**
    * Reports a variable that has neither a value nor a default. With `refusesUnset` this is an error.
    * Otherwise it is a warning, and only if `effect` says what happens instead.
