@@ -11,6 +11,7 @@ import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";
 import { specBytesMax } from "./values/fields.ts";
 import type { Fault, SourceDocument } from "./yaml/source.ts";
 import { specBytesOf } from "./schemas/document-schema.ts";
+import type { CopiesWording } from "../model/storage/copies-conflicts.ts";
 
 /** Maximum number of validation errors that a `Problem` lists. Further errors are only counted. */
 const faultsShownMax = 50;
@@ -19,8 +20,9 @@ const faultsShownMax = 50;
 export function specOf(
   document: SourceDocument,
   namespace: string,
+  wording?: CopiesWording,
 ): Outcome<DeploymentSpec, readonly Fault[]> {
-  const spec = checkInPasses(deploymentSchema(namespace), document, withoutInvalidFields);
+  const spec = checkInPasses(deploymentSchema(namespace, wording), document, withoutInvalidFields);
   if (spec.ok && specBytesOf(spec.value) > specBytesMax)
     return refused([
       { ...document.place([], "value"), message: `the spec is larger than ${specBytesMax / 1024} KiB` },

@@ -30,7 +30,7 @@ import { placeOf } from "../yaml/tree.ts";
 import { memberOf, textOf, type MapTree } from "./files/tree.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
-import { checkReplicatedVolumes, withGuests } from "./volumes/replicated-volumes.ts";
+import { checkReplicatedVolumes, withGuests, composeCopiesWording } from "./volumes/replicated-volumes.ts";
 
 export interface ComposeOptions extends ProjectOptions {
   /** Overrides the project's name as the namespace. */
@@ -135,7 +135,7 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
     const { allow = [], apart } = reach.get(service) ?? {};
     draft.setList("allow", allow);
     if (apart !== undefined) draft.set("private", "true", apart);
-    const spec = specOf(draft.document(), namespace);
+    const spec = specOf(draft.document(), namespace, composeCopiesWording);
     // Store the project's name in the spec, because several projects may share a namespace through `-n`.
     if (spec.ok)
       specs.set(service, {

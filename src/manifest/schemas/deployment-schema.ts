@@ -29,6 +29,7 @@ import {
   copiesConflict,
   storageWithoutCopies,
   syncEveryWithoutCopies,
+  type CopiesWording,
 } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
@@ -223,18 +224,19 @@ function jobCheck(written: unknown) {
 }
 
 /** `written` is the manifest before defaults are applied, which shows whether the user set a guarantee. */
-function copiesCheck(written: unknown) {
+function copiesCheck(written: unknown, wording: CopiesWording | undefined) {
   return v.rawCheck<ReturnType<typeof specOf>>(({ dataset, addIssue }) => {
     if (!dataset.typed) return;
     const spec = dataset.value;
     const refuse = (name: string, message: string): void =>
       addIssue({ message, ...omitUndefined({ path: issuePath(spec, [name]) }) });
     if (spec.template.copies === undefined) {
-      if (spec.storageBytes !== undefined) refuse("storage", storageWithoutCopies);
-      if (spec.syncEveryMs !== undefined) refuse("syncEvery", syncEveryWithoutCopies);
+      if (spec.storageBytes !== undefined) refuse("storage", storageWithoutCopies(wording));
+      if (spec.syncEveryMs !== undefined) refuse("syncEvery", syncEveryWithoutCopies(wording));
     }
     const conflict = copiesConflict(
       hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec,
+      wording,
     );
     if (conflict !== undefined) refuse("copies", conflict);
   });
@@ -250,14 +252,14 @@ function csiCheck(written: unknown) {
 }
 
 /** Returns the deployment schema. `namespace` is the default for manifests that do not set one. */
-export const deploymentSchema = (namespace: string) =>
+export const deploymentSchema = (namespace: string, wording?: CopiesWording) =>
   v.pipe(
     v.lazy((input: unknown) =>
       v.pipe(
         hasFields(input, "containers") ? longSchema : shortSchema,
         scaleCheck(input),
         jobCheck(input),
-        copiesCheck(input),
+        copiesCheck(input, wording),
         csiCheck(input),
       ),
     ),

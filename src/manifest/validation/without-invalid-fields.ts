@@ -22,6 +22,20 @@ const itemStandIns: Readonly<Record<string, (index: number, container: number) =
 const looseMaps: ReadonlySet<string> = new Set(["env", "labels", "probes", "resources"]);
 
 /**
+ * The top-level fields that require another field. They are removed with it, because the next pass would
+ * otherwise report that the required field is missing.
+ */
+export const dependentFields: ReadonlyMap<PathKey | undefined, readonly string[]> = new Map([
+  ["copies", ["storage", "syncEvery"]],
+  ["mounts", ["copies", "storage", "syncEvery"]],
+  ["runtime", ["vm", "warm"]],
+  ["ports", ["warm"]],
+  ["probes", ["warm"]],
+  ["network", ["floatingIp"]],
+  ["restart", ["oneOff"]],
+]);
+
+/**
  * Returns a copy without the given paths. Returns undefined if the root or the container list itself is
  * invalid.
  */
@@ -31,6 +45,8 @@ export function withoutInvalidFields(value: unknown, paths: readonly (readonly P
   for (const [first, ...rest] of paths) {
     const [second, third, fourth] = rest;
     if (typeof first !== "string") return undefined;
+    for (const field of dependentFields.get(first === "containers" ? third : first) ?? [])
+      Reflect.deleteProperty(copy, field);
     if (first !== "containers" && first !== "initContainers") {
       removeField(copy, [first, second], { name: placeholder, container: 0 });
       continue;

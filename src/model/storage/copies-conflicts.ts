@@ -7,17 +7,39 @@ import { growthProblemPrefix, storageBytesDefault } from "./replication.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
 
-export const syncEveryWithoutCopies =
-  "requires copies: 2, because Muster syncs only replicated volumes; add copies: 2, or remove this field";
+/** The parts of the messages that depend on the file format. */
+export interface CopiesWording {
+  readonly key: string;
+  readonly job: string;
+  readonly everywhere: string;
+  /** The alternative to running one replica. */
+  readonly severalReplicas: string;
+}
 
-export const storageWithoutCopies =
-  "requires copies: 2, because a plain volume has no fixed size; add copies: 2, or remove this field";
+/** Cohorts store refusals with these texts, so the texts must not change. */
+const manifestWording: CopiesWording = {
+  key: "copies",
+  job: "job",
+  everywhere: "place.everywhere",
+  severalReplicas: "give each its own volume (perReplica: true)",
+};
+
+export function syncEveryWithoutCopies({ key }: CopiesWording = manifestWording): string {
+  return `requires ${key}: 2, because Muster syncs only replicated volumes; add ${key}: 2, or remove this field`;
+}
+
+export function storageWithoutCopies({ key }: CopiesWording = manifestWording): string {
+  return `requires ${key}: 2, because a plain volume has no fixed size; add ${key}: 2, or remove this field`;
+}
 
 /**
  * Returns the reason why the spec cannot have `copies`, as the rest of a sentence about that field. An absent
  * `guarantee` is no conflict, because `copies` implies one.
  */
-export function copiesConflict(spec: CopiesFields): string | undefined {
+export function copiesConflict(
+  spec: CopiesFields,
+  wording: CopiesWording = manifestWording,
+): string | undefined {
   const { template } = spec;
   if (template.copies === undefined) return undefined;
   const conflict = (other: string, why: string, next = "remove one of the two settings"): string =>
@@ -30,12 +52,12 @@ export function copiesConflict(spec: CopiesFields): string | undefined {
     );
   if (spec.job !== undefined || template.oneOff !== undefined)
     return conflict(
-      spec.job === undefined ? "a one-off run" : "job",
+      spec.job === undefined ? "a one-off run" : wording.job,
       "only a running service keeps its copies current",
-      "set copies on the service that owns the data",
+      `set ${wording.key} on the service that owns the data`,
     );
   if (spec.place?.everywhere === true)
-    return conflict("place.everywhere", "such a replica never moves to another node");
+    return conflict(wording.everywhere, "such a replica never moves to another node");
   if (spec.sleep !== undefined)
     return conflict("scale to zero (min: 0)", "an exclusive replica cannot sleep");
   const shared = allVolumeMountsOf(template).find((mount) => mount.shared === true);
@@ -52,7 +74,7 @@ export function copiesConflict(spec: CopiesFields): string | undefined {
   return conflict(
     `several replicas that mount the same volume ${common}`,
     "a replicated volume has only one writer",
-    "run one replica, or give each its own volume (perReplica: true)",
+    `run one replica, or ${wording.severalReplicas}`,
   );
 }
 

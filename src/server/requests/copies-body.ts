@@ -10,9 +10,9 @@ export function copiesValidationErrors(
   spec: CopiesFields & { readonly storageBytes?: number; readonly syncEveryMs?: number },
 ): readonly string[] {
   if (spec.template.copies === undefined && spec.storageBytes !== undefined)
-    return [`storageBytes ${storageWithoutCopies}`];
+    return [`storageBytes ${storageWithoutCopies()}`];
   if (spec.template.copies === undefined && spec.syncEveryMs !== undefined)
-    return [`syncEveryMs ${syncEveryWithoutCopies}`];
+    return [`syncEveryMs ${syncEveryWithoutCopies()}`];
   const conflict = copiesConflict(spec);
   return conflict === undefined ? [] : [`template.copies ${conflict}`];
 }

@@ -30,6 +30,10 @@ export class Draft {
     this.#origins.set(keyOf([field]), from);
   }
 
+  delete(field: string): void {
+    Reflect.deleteProperty(this.#fields, field);
+  }
+
   setList(field: string, items: readonly DraftValue[]): void {
     const [first] = items;
     if (first === undefined) return;

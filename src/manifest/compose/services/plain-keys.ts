@@ -7,8 +7,10 @@ import { expectFlag, expectNamed, expectText, expectTexts } from "../files/expec
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree } from "../files/tree.ts";
 import type { Draft } from "./draft.ts";
+import { dependentFields } from "../../validation/without-invalid-fields.ts";
 
 export function setPlainKeys(service: MapTree, draft: Draft, report: Report): void {
+  const invalid: string[] = [];
   for (const { name, compose } of allRows) {
     const tree = compose === undefined ? undefined : memberOf(service, compose.key);
     if (compose === undefined || tree === undefined) continue;
@@ -19,6 +21,7 @@ export function setPlainKeys(service: MapTree, draft: Draft, report: Report): vo
       case "text": {
         const text = expectText(tree, "a string", report);
         if (text !== undefined) draft.set(name, text.value, text);
+        else if (tree.kind !== "nothing") invalid.push(name);
         break;
       }
       case "texts": {
@@ -38,4 +41,5 @@ export function setPlainKeys(service: MapTree, draft: Draft, report: Report): vo
       }
     }
   }
+  for (const name of invalid.flatMap((one) => dependentFields.get(one) ?? [])) draft.delete(name);
 }

@@ -6,6 +6,14 @@ import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import { asGuest, guestConflict } from "../../../model/storage/guest.ts";
+import type { CopiesWording } from "../../../model/storage/copies-conflicts.ts";
+
+export const composeCopiesWording: CopiesWording = {
+  key: "x-muster-copies",
+  job: "x-muster-job or x-muster-schedule",
+  everywhere: "deploy.mode: global",
+  severalReplicas: "remove x-muster-copies",
+};
 
 export function hasCopies(service: Tree): boolean {
   return textOf(memberOf(service, "x-muster-copies")) === "2";
