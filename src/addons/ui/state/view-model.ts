@@ -19,8 +19,8 @@ import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-
 import type { DashboardState } from "./dashboard-state.ts";
 import { formatRelays } from "../../../format/relays.ts";
 import { formatNodeRuntimes } from "../../../format/runtimes.ts";
-import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
 import { formatOutages } from "../../../format/outages.ts";
+import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 
 export interface FleetViewModel {
   readonly isSynced: boolean;
@@ -177,9 +177,7 @@ export function nodeRow(
     memoryBytes: Math.max(0, capacity.memoryBytes - free.memoryBytes),
   };
   const cells = rows.filter((row) => row.cells[at]?.words !== "").flatMap((row) => row.cells[at] ?? []);
-  const dependent = rows.filter(
-    (row) => row.is?.copies !== undefined && criticalNodes(row.is).includes(name),
-  );
+  const dependent = rows.filter((row) => row.is !== undefined && stopsWithout(row.is).includes(name));
   return {
     id,
     name: sanitize(name),

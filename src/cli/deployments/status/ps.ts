@@ -13,7 +13,7 @@ import { formatDeclinedCopies } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatBriefCopies } from "../../../format/copies-status.ts";
-import { criticalNodes } from "../../../model/problems/copies-diagnosis.ts";
+import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
   program
@@ -71,8 +71,9 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const hasVms = vms.some((text) => text !== "");
   const copies = views.map((view) => formatBriefCopies(view.copies ?? []));
   const hasCopies = copies.some((text) => text !== "");
-  const critical = views.map((view) => criticalNodes(view).join());
-  const hasCritical = critical.some((text) => text !== "");
+  const critical = views.map((view) => stopsWithout(view).join());
+  // Without replicated volumes, the column would only repeat NODES.
+  const hasCritical = hasCopies && critical.some((text) => text !== "");
   return formatTable(
     [
       "NAMESPACE",
