@@ -55,6 +55,11 @@ for (const event of ["returns", "is forgotten"])
     expect(await forget()).toMatchObject({ error: { code: "conflict" } });
     fleet.powerOff(first);
     await fleet.world.run(25_000);
+    expect(
+      await fleet.call((agent, options) =>
+        agent.deployments.forgetData(db, first.name, { ...options, isDryRun: true }),
+      ),
+    ).toMatchObject({ value: { notes: [expect.stringContaining("keep their data")] } });
     expect(await fleet.status()).toContain(`muster volume forget default/db ${first.name}`);
     await deleteDb(fleet);
     expect(await remove(fleet)).toContain(`attached to ${first.name}, which is down`);

@@ -100,7 +100,7 @@ export interface DeploymentsApi {
   forgetData(
     key: DeploymentKey,
     node: string,
-    options: WriteOptions,
+    options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>>;
   /**
    * Returns the runs in a job's history, each with the tail of its output. Fails with `invalid-request` for a
@@ -127,6 +127,11 @@ export interface DeploymentsApi {
   events(key: DeploymentKey, query: HistoryQuery): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>>;
   /** Verifies the history's hash chain on every Raft member, and optionally against a checkpoint. */
   verifyEvents(key: DeploymentKey, against?: Checkpoint): Promise<Outcome<Verification, Problem>>;
+}
+
+export interface ForgetDataOptions extends WriteOptions {
+  /** Changes nothing. The response then has `notes` for every kind of volume. */
+  readonly isDryRun?: boolean;
 }
 
 export interface AbandonedView {

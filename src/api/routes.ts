@@ -242,6 +242,7 @@ interface DeploymentRoutes {
   "POST /v1/deployments/:namespace/:name/dry-run": WithBody<DeploymentSpec, Empty>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
   "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, AbandonedView>;
+  "POST /v1/deployments/:namespace/:name/data/dry-run": WithQuery<{ node: string }, AbandonedView>;
   "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteResponse | Empty>;
   "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteResponse>;
   "POST /v1/deployments/:namespace/:name/recovery": WithBody<{ mayRunTwice: boolean }, WriteResponse>;

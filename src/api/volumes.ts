@@ -13,7 +13,7 @@ export interface VolumesApi {
   list(): Promise<readonly VolumeView[]>;
   /** Lists the volumes of every node that responds. */
   listAll(selection?: NodeSelection): Promise<VolumesView>;
-  /** Deletes a volume on this node, with its data. Fails with `conflict` if a replica uses it. */
+  /** Deletes a volume on this node, with its data. Fails with `conflict` if a replica uses it or may mount it again. */
   remove(key: VolumeKey, volume: string): Promise<void>;
   /**
    * Deletes the outdated copies of a volume that remained on this node after it was moved. Never deletes the

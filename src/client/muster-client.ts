@@ -418,6 +418,11 @@ export class MusterClient {
     return this.#json("DELETE /v1/deployments/:namespace/:name/data", { key, query: { node } });
   }
 
+  /** Returns the consequences of `forgetData`, and changes nothing. */
+  previewForgetData(key: DeploymentKey, node: string) {
+    return this.#json("POST /v1/deployments/:namespace/:name/data/dry-run", { key, query: { node } });
+  }
+
   /**
    * Starts moving volume data to another node. Ignores the client's interrupt signal, because an interrupted
    * caller needs the response in order to cancel the move.

@@ -2,6 +2,7 @@
 import { untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { Console } from "./console.ts";
+import { sanitize } from "../../model/sanitize.ts";
 
 const answerLengthMax = 100;
 
@@ -23,4 +24,21 @@ export async function confirm(console: Console, warning: string, skipFlag = "--y
     message: "not confirmed; nothing was changed",
     next: `answer y, or add ${skipFlag} to skip the prompt`,
   });
+}
+
+/**
+ * Announces a loss of data before it happens. With `skipFlag`, asks for confirmation on a terminal. With `--json`,
+ * prints no note, because scripts then parse standard error.
+ */
+export async function announceLoss(
+  console: Console,
+  { json }: { readonly json?: true },
+  warnings: readonly string[],
+  skipFlag?: string,
+): Promise<void> {
+  if (warnings.length === 0) return;
+  const lines = warnings.map((warning) => sanitize(warning));
+  if (skipFlag !== undefined && console.terminal !== undefined)
+    await confirm(console, lines.join("\n"), skipFlag);
+  else if (json !== true) await console.writeError(lines.map((line) => `note: ${line}\n`).join(""));
 }

@@ -265,6 +265,6 @@ export const otherOptions: ReadonlyMap<string, string> = new Map([
   ["volume ls --quiet", jsonHint("volume ls")],
   ["volume ls --filter", jsonHint("volume ls")],
   ["volume ls --format", jsonHint("volume ls")],
-  ["volume rm -f", noPromptHint],
-  ["volume rm --force", noPromptHint],
+  ["volume rm -f", "--yes"],
+  ["volume rm --force", "--yes"],
 ]);

@@ -2,11 +2,11 @@
 import type { VolumeKey } from "../../api/volumes.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { VolumeView } from "../../model/views.ts";
+import type { VolumeView, VolumesView } from "../../model/views.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { volumeNameOf } from "../../manifest/compose/volumes/mount-lists.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { confirm } from "../terminal/confirm.ts";
+import { confirm, announceLoss } from "../terminal/confirm.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { formatSize } from "../images/image-format.ts";
 import { connect, type Program, show } from "../root.ts";
@@ -17,6 +17,13 @@ import { registerMove } from "./volume-move.ts";
 import type { CsiVolumeView } from "../../model/storage/csi.ts";
 import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
 import { afterOption, limitOption, noteNextPage, pageFrom } from "../terminal/page-flags.ts";
+import type { AbandonedView } from "../../api/deployments.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
+import { sanitize } from "../../model/sanitize.ts";
+import { formatDeclaration } from "../../model/storage/volume-users.ts";
+import { formatVolumeName, removalLoss, type RemovalTarget } from "./removal-loss.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -44,11 +51,7 @@ export function registerVolume(program: Program, context: CliContext): void {
       const { nodes, csi = [], unreachable } = all;
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
-      const plain = nodes.flatMap((one) =>
-        one.volumes.flatMap(({ copy, ...each }) =>
-          copy === undefined ? { ...each, node: one.nodeName } : [],
-        ),
-      );
+      const plain = await plainRows(client, all, isListed);
       const volumes = [...plain, ...(await copyRows(client, all))].filter(isListed);
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
         oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
@@ -65,6 +68,11 @@ export function registerVolume(program: Program, context: CliContext): void {
         );
     });
   registerMove(volume, context);
+  registerForget(volume, context);
+  registerRemove(volume, context);
+}
+
+function registerForget(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("forget")
     .description(
@@ -73,16 +81,28 @@ export function registerVolume(program: Program, context: CliContext): void {
     .argument("<deployment>", "NAME or NAMESPACE/NAME")
     .argument("<node>", "the lost machine")
     .option("--yes", "skip the confirmation prompt")
+    .option("--dry-run", "only show what would be lost, and from which data each replica would continue")
     .action(async (name, node, options, command) => {
       const flags = command.optsWithGlobals();
       const key = deploymentTarget(name, flags.namespace);
       const deployment = deploymentName(key);
-      if (options.yes !== true)
+      const client = connect(flags, context);
+      const formatPreview = ({ notes = [] }: AbandonedView): string =>
+        [`This abandons the data of ${deployment} on ${node}:`, ...notes]
+          .map((line) => sanitize(line))
+          .join("\n  ");
+      if (options.dryRun === true) {
+        const preview = { ...key, node, forgotten: false, ...(await client.previewForgetData(key, node)) };
+        return show(context, flags, preview, () => `${formatPreview(preview)}\nNothing was changed.\n`);
+      }
+      if (options.yes !== true && context.console.terminal !== undefined) {
+        const preview = await client.previewForgetData(key, node).catch(generalPreview);
         await confirm(
           context.console,
-          `This abandons the data of ${deployment} on ${node}. ${emptyStart}.\nA replicated volume continues from its latest other copy, even if that copy is outdated.\nA CSI volume keeps its data, but is corrupted if the machine still writes to it.\nTo restore a backup before they start, first run: ${commandOf({ kind: "stop", deployment })}`,
+          `${formatPreview(preview)}\nTo restore a backup before the replicas start, first run: ${commandOf({ kind: "stop", deployment })}`,
         );
-      const abandoned = await connect(flags, context).forgetData(key, node);
+      }
+      const abandoned = await client.forgetData(key, node);
       const outcome = abandoned.notes?.map((note) => `\n  ${note}`).join("") ?? ` ${emptyStart}.`;
       await show(
         context,
@@ -91,6 +111,21 @@ export function registerVolume(program: Program, context: CliContext): void {
         () => `${deployment}: the data on ${node} is abandoned.${outcome}\n`,
       );
     });
+}
+
+/** Returns the preview for an agent of 0.3.0, which has no dry run. Throws any other error. */
+function generalPreview(error: unknown): AbandonedView {
+  if (!(error instanceof ProblemError) || error.problem.isUnknownRoute !== true) throw error;
+  return {
+    notes: [
+      `${emptyStart}.`,
+      "A replicated volume continues from its latest other copy, even if that copy is outdated.",
+      "A CSI volume keeps its data, but is corrupted if the machine still writes to it.",
+    ],
+  };
+}
+
+function registerRemove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("rm")
     .description("remove unused volumes on this node or of a CSI driver, including all their data")
@@ -99,28 +134,33 @@ export function registerVolume(program: Program, context: CliContext): void {
       "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs, and a CSI volume with its driver, as in db/data@disks",
     )
     .option("--old", "remove only the old copies of these volumes on this node")
+    .option("--yes", "skip the confirmation prompt")
     .action(async (names, options, command) => {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
       const targets = names.map((text) => volumeTarget(text, flags.namespace));
       const client = connect(flags, context);
+      const losses = (await Promise.all(targets.map((one) => removalLoss(client, one, isOld)))).flat();
+      const notes = losses.map(({ text }) => text);
+      const asks = options.yes !== true && losses.some(({ needsConfirmation }) => needsConfirmation);
+      await announceLoss(context.console, flags, notes, asks ? "--yes" : undefined);
       const removed: string[] = [];
       const failures: unknown[] = [];
       for (const { key, volume: name } of targets)
         await client.removeVolume(key, name, { isOld }).then(
-          () => removed.push([key.namespace, ...(key.name === undefined ? [] : [key.name]), name].join("/")),
+          () => removed.push(formatVolumeName({ ...key, volume: name })),
           (error: unknown) => failures.push(error),
         );
       // Print the successful removals before reporting the first failure.
       if (removed.length > 0)
-        await show(context, flags, { removed }, () =>
+        await show(context, flags, { removed, notes }, () =>
           removed.map((name) => `${name}: ${isOld ? "old copy " : ""}removed\n`).join(""),
         );
       if (failures.length > 0) throw failures[0];
     });
 }
 
-function volumeTarget(text: string, namespace: string): { readonly key: VolumeKey; readonly volume: string } {
+function volumeTarget(text: string, namespace: string): RemovalTarget {
   const at = text.lastIndexOf("/");
   if (at === -1 && text !== "")
     return { key: { namespace }, volume: /^[a-z0-9][\w.-]*$/i.test(text) ? volumeNameOf(text) : text };
@@ -132,8 +172,37 @@ function volumeTarget(text: string, namespace: string): { readonly key: VolumeKe
   return { key: deploymentTarget(text.slice(0, at), namespace), volume: text.slice(at + 1) };
 }
 
+interface PlainRow extends Omit<VolumeView, "copy"> {
+  readonly node: string;
+  /** Set for a volume that is not in use, but not left over either. */
+  readonly note?: string;
+}
+
+async function plainRows(
+  client: MusterClient,
+  { nodes }: VolumesView,
+  isListed: (key: VolumeKey) => boolean,
+): Promise<readonly PlainRow[]> {
+  const rows = nodes.flatMap(({ node, nodeName, volumes }) =>
+    volumes
+      .filter((one) => one.copy === undefined && isListed(one))
+      .map((one) => ({ ...one, node, nodeName })),
+  );
+  const namespaces = new Set(rows.flatMap(({ isInUse, namespace }) => (isInUse ? [] : namespace)));
+  const lists = new Map(
+    await Promise.all(
+      [...namespaces].map(async (one) => [one, await client.deployments(one).catch(ignoreRefusal)] as const),
+    ),
+  );
+  return rows.map(({ nodeName, ...row }) => {
+    const deployments = lists.get(row.namespace);
+    const note = deployments === undefined ? "not in use" : formatDeclaration(row, deployments);
+    return { ...row, node: nodeName, ...(row.isInUse ? {} : omitUndefined({ note })) };
+  });
+}
+
 function formatVolumes(
-  volumes: readonly ((Omit<VolumeView, "copy"> | OldCopyView | CopyRow) & { readonly node: string })[],
+  volumes: readonly ((PlainRow | OldCopyView | CopyRow) & { readonly node: string })[],
 ): string {
   const place = ({ namespace, name = "", volume, node }: (typeof volumes)[number]): string =>
     `${namespace}/${name}/${volume}/${node}`;
@@ -155,7 +224,7 @@ function csiRow(view: CsiVolumeView): VolumeView & { readonly node: string } {
 }
 
 function formatUsage(
-  one: VolumeView | (VolumeView & CsiVolumeView) | OldCopyView,
+  one: PlainRow | (VolumeView & CsiVolumeView) | OldCopyView,
 ): readonly [lastUsed: string, status: string] {
   const ago = (atMs: number): string => `${formatAge(Date.now() - atMs)} ago`;
   if ("driver" in one) {
@@ -169,6 +238,6 @@ function formatUsage(
             : "detached";
     return [one.isInUse ? "now" : ago(one.usedAtMs), `CSI driver ${one.driver}: ${state}`];
   }
-  if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), "left over"];
+  if ("isInUse" in one) return one.isInUse ? ["now", "in use"] : [ago(one.usedAtMs), one.note ?? "left over"];
   return [ago(one.atMs), one.movedTo === undefined ? "old copy" : `old copy: moved to ${one.movedTo}`];
 }

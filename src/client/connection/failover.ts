@@ -18,6 +18,7 @@ export type Idempotency = "read" | "keyed" | "once";
 const readOnlyPosts: ReadonlySet<Route> = new Set([
   "POST /v1/deployments/:namespace/:name/sealed",
   "POST /v1/deployments/:namespace/:name/dry-run",
+  "POST /v1/deployments/:namespace/:name/data/dry-run",
   "POST /v1/images/tags",
   "POST /v1/images/save",
   "POST /v1/watch",

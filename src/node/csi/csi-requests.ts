@@ -43,7 +43,12 @@ export class CsiRequests implements CsiVolumesApi {
     };
   }
 
-  async forget(key: DeploymentKey, node: string, authorize: () => Promise<void>): Promise<boolean> {
+  async forget(
+    key: DeploymentKey,
+    node: string,
+    authorize: () => Promise<void>,
+    isDryRun: boolean,
+  ): Promise<boolean> {
     const isNamed = (one: CsiAttachment): boolean =>
       one.nodeName === node || (node.length >= 8 && one.node.startsWith(node));
     const found = (await this.#recordsOf(key)).filter(({ record }) => record.attachments.some(isNamed));
@@ -58,6 +63,7 @@ export class CsiRequests implements CsiVolumesApi {
         message: `node ${node} is up, and detaches its CSI volumes itself`,
         next: "check that its CSI driver runs, or power the machine off first",
       });
+    if (isDryRun) return true;
     for (const at of found)
       await this.#ports.records.update(
         at,

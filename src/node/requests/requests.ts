@@ -58,7 +58,7 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
   installHandlers(ports);
   return {
     deployments,
-    volumes: withCsiVolumes(new NodeVolumes(ports), ports.csiVolumes.requests),
+    volumes: withCsiVolumes(new NodeVolumes(ports), ports.csiVolumes.requests, deployments),
     quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),

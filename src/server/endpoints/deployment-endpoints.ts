@@ -143,6 +143,21 @@ export const deploymentEndpoints = [
   }),
   endpoint({
     method: "POST",
+    path: "/v1/deployments/:namespace/:name/data/dry-run",
+    needs: "change",
+    summary: "Preview what a deployment would lose if its data on a node were abandoned",
+    takes: query(nodeQuery),
+    response: json("dataAbandoned"),
+    handle: async ({ api, caller, key, given: { node }, headers, isGivenUp }) =>
+      valueOf(
+        await api.deployments.forgetData(key, node, {
+          ...writeOptions({ caller, headers, isGivenUp }),
+          isDryRun: true,
+        }),
+      ),
+  }),
+  endpoint({
+    method: "POST",
     path: "/v1/deployments/:namespace/:name/restart",
     needs: "change",
     summary: "Replace all replicas one at a time, or restart one replica's containers in place",

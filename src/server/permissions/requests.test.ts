@@ -156,6 +156,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST …/dry-run": { body: spec },
     "POST …/sealed": { body: spec },
     "DELETE …": { name: "absent" },
+    "POST …/data/dry-run": { query: "node=absent" },
     "DELETE …/data": { query: "node=absent" },
     "POST …/restart": { name: "absent" },
     "POST …/rollout": { body: { kind: "resume" } },

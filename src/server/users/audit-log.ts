@@ -29,6 +29,7 @@ const namingFields = [
 const readOnlyRoutes = [
   "/v1/deployments/:namespace/:name/sealed",
   "/v1/deployments/:namespace/:name/dry-run",
+  "/v1/deployments/:namespace/:name/data/dry-run",
   "/v1/images/tags",
   "/v1/images/ports",
 ];

@@ -1,12 +1,13 @@
 /** `muster node forget`: permanently removes a machine from the fleet. */
 import type { ForgottenView } from "../../../api/fleet.ts";
-import { nodesNamed } from "../../../model/fleet/member.ts";
+import { nodesNamed, isUp } from "../../../model/fleet/member.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { connect, show } from "../../root.ts";
 import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import type { NodeCommand } from "./node.ts";
+import { nodeDataLoss } from "../../../client/queries/node-data-loss.ts";
 
 export function registerForget(node: NodeCommand, context: CliContext): void {
   node
@@ -21,9 +22,15 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const nodes = await client.nodes({});
-      const found = nodesNamed(nodes, wanted)[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
+      const named = nodesNamed(nodes, wanted);
+      // A replacement machine may have the name of the lost one.
+      const found =
+        named.find((one) => !isUp(one)) ?? named[0] ?? nodes.find(({ id }) => id.startsWith(wanted));
       const stores = found === undefined ? [] : await storesNeeding(client, found.name);
-      if (options.yes !== true) throw confirmationError(found?.name ?? wanted, { found, nodes, stores });
+      if (options.yes !== true) {
+        const losses = found === undefined || isUp(found) ? undefined : await nodeDataLoss(client, found.id);
+        throw confirmationError(found?.name ?? wanted, { found, nodes, stores, losses });
+      }
       const response = await client.forgetNode(wanted, options.force === true);
       await show(context, flags, response, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
       for (const note of notesOn(response, stores)) await context.console.writeError(`note: ${note}\n`);
@@ -35,13 +42,19 @@ interface Situation {
   readonly nodes: readonly NodeView[];
   /** The stores that have no quorum without the machine to be forgotten. */
   readonly stores: readonly string[];
+  /** The consequences for each deployment. Undefined unless the machine is known to be down. */
+  readonly losses: readonly string[] | undefined;
 }
 
-function confirmationError(name: string, { found, nodes, stores }: Situation): Error {
+function confirmationError(name: string, { found, nodes, stores, losses }: Situation): Error {
   const lost = stores.length === 0 ? "" : `; without ${name} there is no quorum for ${formatStores(stores)}`;
+  const details =
+    losses?.length === 0
+      ? "; no deployment has data there"
+      : (losses ?? []).map((loss) => `\n  ${loss}`).join("");
   const staying = nodes.filter((node) => node !== found && node.status !== "left");
   return usageFailure(
-    `this would remove ${name} permanently: the fleet's keys would change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} would be abandoned, so its replicas would start elsewhere with empty volumes, or from an outdated copy of a replicated volume${lost}`,
+    `this would remove ${name} permanently: the fleet's keys would change on ${staying.map((node) => node.name).join(", ")}, and data that exists only on ${name} would be abandoned${lost}${details}`,
     found?.status === "alive"
       ? `${name} is up, and only a dead machine can be forgotten; run muster down --forget on ${name} instead`
       : "add --yes to confirm; if you do not recognize one of the machines that get the new keys, forget that machine too",

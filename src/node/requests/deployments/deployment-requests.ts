@@ -11,6 +11,7 @@ import type {
   RolloutChange,
   VersionOptions,
   AbandonedView,
+  ForgetDataOptions,
 } from "../../../api/deployments.ts";
 import type { WriteResponse, WriteOptions } from "../../../api/writes.ts";
 import type { RunsView, RunChange } from "../../../model/jobs/job.ts";
@@ -388,7 +389,7 @@ export class DeploymentRequests implements DeploymentsApi {
   forgetData(
     key: DeploymentKey,
     node: string,
-    options: WriteOptions,
+    options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
     return this.givingUp.forgetData(key, node, options);
   }

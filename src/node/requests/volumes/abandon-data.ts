@@ -3,7 +3,7 @@
  * requests in this file tell the cohort to stop waiting, so that the replica can start elsewhere with empty
  * volumes.
  */
-import type { DeploymentKey, AbandonedView } from "../../../api/deployments.ts";
+import type { DeploymentKey, AbandonedView, ForgetDataOptions } from "../../../api/deployments.ts";
 import type { WriteOptions } from "../../../api/writes.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
@@ -13,19 +13,20 @@ import { shortId, type NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { keepsData } from "../../../model/deployment/template.ts";
+import { keepsData, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { requestIdLengthMax } from "../../../wire/cohort/log-entries.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
-import { hasDataAmong, hasOnly, lostData, type NamedVolume } from "./lost-data.ts";
+import { hasDataAmong, hasOnly, lostData, type NamedVolume, type LostData } from "./lost-data.ts";
 import { copyNodeNamed, lostCopies, type LostCopiesPorts } from "./lost-copies.ts";
 import { usesCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { ForgottenView } from "../../../api/fleet.ts";
 import { forgetAttachments, type CsiVolumesApi } from "./with-csi.ts";
 import { unknownReachProblem, viewProblem } from "../../../model/permissions/confinement.ts";
+import { formatPlainLoss } from "../../../format/volume-loss.ts";
 
 export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -53,14 +54,16 @@ export class DataAbandonment {
   async forgetData(
     key: DeploymentKey,
     node: string,
-    options: WriteOptions,
+    options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
+    const { isDryRun = false } = options;
+    if (isDryRun) await this.#authorize(key, options);
     const forget = (): Promise<boolean> =>
-      this.#ports.csiVolumes.requests.forget(key, node, () => this.#authorize(key, options));
+      this.#ports.csiVolumes.requests.forget(key, node, () => this.#authorize(key, options), isDryRun);
     return forgetAttachments(forget, node, await this.#forgetLocalData(key, node, options));
   }
 
-  /** The cohort checks the permission for local data, but takes no part in a change of a CSI record. */
+  /** The cohort checks the permission for local data, but takes no part in a dry run or in a change of a CSI record. */
   async #authorize(key: DeploymentKey, { isConfined }: WriteOptions): Promise<void> {
     const charter = isConfined === true ? await this.#ports.livingCharterOf(key) : undefined;
     if (charter === undefined) return;
@@ -72,7 +75,7 @@ export class DataAbandonment {
   async #forgetLocalData(
     key: DeploymentKey,
     node: string,
-    options: WriteOptions,
+    options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
     const charter = await this.#ports.livingCharterOf(key);
     const spec = charter === undefined ? undefined : await this.#ports.specOf(charter);
@@ -93,6 +96,7 @@ export class DataAbandonment {
     }
     const lost = await lostData(this.#ports, key, node, spec);
     if (!lost.ok) return lost;
+    if (options.isDryRun === true) return ok({ notes: await this.#previewPlain(charter, lost.value) });
     const change = { kind: "forget-data", node: lost.value.node } as const;
     if (charter !== undefined) {
       const outcome = await this.#ports.change(charter, options, change);
@@ -116,6 +120,21 @@ export class DataAbandonment {
       message: `the data of ${deploymentName(key)} was abandoned, but these deployments share the data, could not be notified, and still wait for node ${node}: ${missed.flat().join(", ")}`,
       ...advise`when the deployment's leader responds, run ${{ kind: "forget-data", deployment, nodeName: node }}`,
     });
+  }
+
+  /** Returns the consequences for the deployment, and for the deployments that share its volumes. */
+  async #previewPlain(charter: Charter | undefined, { node, volumes }: LostData): Promise<readonly string[]> {
+    if (charter === undefined) return ["a new deployment of this name starts without the data"];
+    const view = await this.#ports.viewOf(charter);
+    const notes = [(view && formatPlainLoss(view, node)) ?? "no replica is known to wait for the data"];
+    for (const other of volumes.length === 0 ? [] : await this.#ports.charters(charter.namespace)) {
+      if (other.deployment === charter.deployment) continue;
+      const spec = (await this.#ports.specOf(other)) ?? other.declaration?.spec;
+      const shared = volumes.filter((volume) => spec !== undefined && sharedVolumesOf(spec).includes(volume));
+      if (shared.length > 0)
+        notes.push(`${deploymentName(other)} also loses the shared data in ${shared.join(", ")}`);
+    }
+    return notes;
   }
 
   /**
@@ -196,12 +215,13 @@ export class DataAbandonment {
       node,
       options,
       mayUseOutdated = true,
-    }: { readonly node: NodeId; readonly options: WriteOptions; readonly mayUseOutdated?: boolean },
+    }: { readonly node: NodeId; readonly options: ForgetDataOptions; readonly mayUseOutdated?: boolean },
   ): Promise<Outcome<readonly string[], Problem>> {
     const found = await lostCopies(this.#ports, view, node);
     if (!found.ok) return found;
     const losses = found.value.filter(({ fallback }) => mayUseOutdated || fallback?.node === undefined);
-    if (losses.length === 0) return ok([]);
+    const notes = losses.map(({ note }) => note);
+    if (losses.length === 0 || options.isDryRun === true) return ok(notes);
     const outcome = await this.#ports.change(charter, options, {
       kind: "forget-data",
       node,
@@ -210,7 +230,7 @@ export class DataAbandonment {
     if (!outcome.ok) return outcome;
     const obsolete = losses.flatMap((loss) => loss.obsolete);
     await Promise.all(obsolete.map((place) => this.#ports.dataPlaces.unregister(view.id, place)));
-    return ok(losses.map(({ note }) => note));
+    return ok(notes);
   }
 }
 

@@ -27,6 +27,7 @@ import { gather, type ListingPorts } from "../../fleet/listings.ts";
 import type { NodeSelection } from "../../../model/fleet/listing.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
+import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 
 export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly volumes: VolumeStore;
@@ -143,6 +144,7 @@ export class NodeVolumes implements VolumesApi {
     const { owner, of } = ownerOf(key, volume);
     const volumes = volume.split(",");
     for (const one of volumes) this.#refuseUsed(key, one);
+    await this.#refuseDeclared(key, owner, volumes);
     let isRemoved = await withProblemErrors(this.#copies.remove(owner, volumes, { isOld: false }));
     for (const one of volumes) {
       // A replica may have started in the meantime.
@@ -166,6 +168,19 @@ export class NodeVolumes implements VolumesApi {
         error: String(error),
       });
     });
+  }
+
+  /** Checks only plain volumes, because `NodeCopies` checks the replicated ones. */
+  async #refuseDeclared(key: VolumeKey, owner: DeploymentId, names: readonly string[]): Promise<void> {
+    const { volumes, deployments, peers } = this.#ports;
+    const stored = (await withProblemErrors(volumes.owners())).find((one) => one.owner.deployment === owner);
+    for (const volume of names.filter((name) => stored?.volumes.includes(name))) {
+      const problem = declaredVolumeProblem(
+        { ...key, volume, node: peers.self },
+        await deployments.list(key.namespace),
+      );
+      if (problem !== undefined) throw new ProblemError(problem);
+    }
   }
 
   #refuseUsed(key: VolumeKey, volume: string): void {

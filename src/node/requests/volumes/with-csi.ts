@@ -1,22 +1,33 @@
 /** Extends the requests for the nodes' own volumes to CSI volumes. */
-import type { AbandonedView, DeploymentKey } from "../../../api/deployments.ts";
+import type { AbandonedView, DeploymentKey, DeploymentsApi } from "../../../api/deployments.ts";
 import type { VolumesApi } from "../../../api/volumes.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { CsiVolumeView } from "../../../model/storage/csi.ts";
 import { advise, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
+import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
+import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 
 /** All methods reject with ProblemError. */
 export interface CsiVolumesApi {
   list(): Promise<{ readonly volumes: readonly CsiVolumeView[]; readonly unreachable: readonly string[] }>;
   /** Lets other machines detach the deployment's volumes from `node`. Returns false if none is attached there. */
-  forget(key: DeploymentKey, node: string, authorize: () => Promise<void>): Promise<boolean>;
+  forget(
+    key: DeploymentKey,
+    node: string,
+    authorize: () => Promise<void>,
+    isDryRun: boolean,
+  ): Promise<boolean>;
   driverOf(key: DeploymentKey, volume: string): Promise<string | undefined>;
   /** Deletes a volume that Muster created, or only the record of another one. Returns false if there is none. */
   remove(key: DeploymentKey, volume: string, driver: string): Promise<boolean>;
 }
 
-export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesApi {
+export function withCsiVolumes(
+  local: VolumesApi,
+  csi: CsiVolumesApi,
+  deployments: Pick<DeploymentsApi, "list">,
+): VolumesApi {
   return {
     list: () => local.list(),
     removeOld: (...args) => local.removeOld(...args),
@@ -36,6 +47,10 @@ export function withCsiVolumes(local: VolumesApi, csi: CsiVolumesApi): VolumesAp
       if (name === undefined) return local.remove(key, text);
       const [volume = "", driver] = text.split(/@(.*)/);
       if (driver !== undefined) {
+        // For a deployment with replicas, the volume's attachments give a more precise refusal.
+        const idle = (await deployments.list(namespace)).filter((one) => isKnown(one) && one.desired === 0);
+        const problem = declaredVolumeProblem({ ...key, volume }, idle);
+        if (problem !== undefined) throw new ProblemError(problem);
         if (await csi.remove({ namespace, name }, volume, driver)) return;
         throw new ProblemError({
           code: "not-found",
@@ -73,7 +88,7 @@ export async function forgetAttachments(
   return ok({
     notes: [
       ...notes,
-      `its CSI volumes keep their data, and another machine may now detach them from ${node}`,
+      `its CSI volumes keep their data, and another machine may now detach them from ${node}; they are corrupted if ${node} still writes to them`,
     ],
   });
 }

@@ -108,6 +108,9 @@ function listedVolumes(
       );
       return { ...one, state: known?.state ?? "copy that no deployment lists", bytes: copy.usedBytes };
     }),
-    ...oldCopies.map((one) => ({ ...one, state: "old copy from before a move" })),
+    ...oldCopies.map((one) => ({
+      ...one,
+      state: one.movedTo === undefined ? "old copy" : "old copy from before a move",
+    })),
   ];
 }

@@ -1,0 +1,95 @@
+/** The deployments that declare a volume, whether or not one of their replicas has it mounted now. */
+import { isKnown, type ListedDeployment } from "../deployment/listed-deployment.ts";
+import { isStopped } from "../deployment/replica-count.ts";
+import { deploymentName } from "../deployment/spec.ts";
+import { allVolumeMountsOf, isLocalVolume, volumeName } from "../deployment/template.ts";
+import { workloadOf } from "../deployment/workload.ts";
+import type { NodeId } from "../ids.ts";
+import { advise } from "../problems/advice-text.ts";
+import type { Problem } from "../problems/problem.ts";
+import type { DeploymentView, VolumeView } from "../views.ts";
+
+export interface LocatedVolume extends Pick<VolumeView, "namespace" | "name" | "volume"> {
+  /** Undefined for a CSI volume. */
+  readonly node?: NodeId;
+}
+
+/** Returns the deployments whose next replica or run would mount the volume's data. Caches do not count. */
+function volumeUsers(
+  volume: LocatedVolume,
+  deployments: readonly ListedDeployment[],
+): readonly DeploymentView[] {
+  return deployments.filter(isKnown).filter((view) => declares(view, volume));
+}
+
+function declares(view: DeploymentView, { namespace, name, volume, node }: LocatedVolume): boolean {
+  const { template } = view.spec;
+  if (view.status !== "active" || template.oneOff !== undefined) return false;
+  if (view.namespace !== namespace || view.name !== (name ?? view.name)) return false;
+  const replica = replicaOf(volume);
+  const homes = (view.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
+  // A deployment whose data is on other nodes does not use a volume of the same name on this one.
+  if (node !== undefined && homes.length > 0 && homes.every((home) => home.node !== node)) return false;
+  return allVolumeMountsOf(template).some(
+    (mount) =>
+      (node === undefined ? mount.csi !== undefined : isLocalVolume(mount) && mount.cache !== true) &&
+      (mount.shared === true) === (name === undefined) &&
+      volumeName(mount, replica ?? 0) === volume,
+  );
+}
+
+/** Returns the replica of a `perReplica` volume, such as 1 for `data.1`. */
+function replicaOf(volume: string): number | undefined {
+  const [, index] = volume.split(".");
+  return index === undefined ? undefined : Number(index);
+}
+
+/** Formats deployments of one namespace, as in `job backup, web (stopped)`. */
+function formatVolumeUsers(users: readonly DeploymentView[]): string {
+  return users
+    .map(
+      ({ name, spec }) =>
+        `${workloadOf(spec).kind === "job" ? "job " : ""}${name}${isStopped(spec) ? " (stopped)" : ""}`,
+    )
+    .join(", ");
+}
+
+/** Returns a phrase such as `declared by job backup`, or undefined if the volume is left over. */
+export function formatDeclaration(
+  volume: LocatedVolume,
+  deployments: readonly ListedDeployment[],
+): string | undefined {
+  const users = volumeUsers(volume, deployments);
+  if (users.length > 0) return `declared by ${formatVolumeUsers(users)}`;
+  const unknown = deployments.find(
+    (one) => !isKnown(one) && one.namespace === volume.namespace && one.name === (volume.name ?? one.name),
+  );
+  return unknown && `possibly declared by ${unknown.name}, whose voters do not respond`;
+}
+
+/** Refuses the removal of a volume that a deployment may mount again without any action by a user. */
+export function declaredVolumeProblem(
+  volume: LocatedVolume,
+  deployments: readonly ListedDeployment[],
+): Problem | undefined {
+  const users = volumeUsers(volume, deployments).filter((view) => mayMount(view, volume));
+  const [first] = users;
+  if (first === undefined) return undefined;
+  return {
+    code: "conflict",
+    message: `volume ${volume.volume} in ${volume.namespace} was kept: it is declared by ${formatVolumeUsers(users)}`,
+    ...advise`remove the volume from each such deployment, or stop the deployment first: ${{ kind: "stop", deployment: deploymentName(first) }} --wait`,
+  };
+}
+
+function mayMount(view: DeploymentView, { volume, node }: LocatedVolume): boolean {
+  const { spec, homes = [], obstacles = [], desired } = view;
+  if (isStopped(spec)) return false;
+  if (workloadOf(spec).kind === "job") return true;
+  const local = homes.filter((home) => home.node === node);
+  // The status of a replica that its data's node refuses suggests the removal.
+  if (obstacles.some((one) => one.kind === "data-refused" && one.nodeName === local[0]?.nodeName))
+    return false;
+  const replica = replicaOf(volume) ?? local[0]?.replica ?? 0;
+  return replica < Math.max(desired, spec.scale?.max ?? 0);
+}
