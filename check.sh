@@ -13,7 +13,7 @@ checks=(types format lint simulation fleets build cross house unit contract inte
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
 parts=(upgrade ingress failover data network vm runtime soak commands)
 declare -A part_pattern=(
-  [upgrade]='/(upgrade|outdated|stored-fleet|packages)\.'
+  [upgrade]='/(upgrade|replicated-volume-upgrade|outdated|stored-fleet|packages)\.'
   [ingress]='/(ingress|floating-ip|token-proxy|routes)'
   [failover]='/(death|agent-kill|agent-process|chaos|machine-loss|forget|application|lab)\.'
   [data]='/(store|volume|replicated|moving|backup|nightly-copy|full-disk|bootstrap|secrets)'

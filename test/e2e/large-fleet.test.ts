@@ -4,6 +4,7 @@ import { rmSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { loadIdentity } from "../../src/node/identity/identity.ts";
+import { outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";
@@ -13,7 +14,7 @@ import { drainOnTerm } from "./requests.ts";
 
 const missing = missingTools();
 if (missing.length > 0) console.log(`skipped, not on this machine: ${missing.join(", ")}`);
-const hasRelease = isLong && (await missingRelease()) === undefined;
+const hasRelease = isLong && (await missingRelease(outdatedRelease)) === undefined;
 
 let fleet: Fleet;
 const identityOf = (machine: string) => loadIdentity(fleet.dataDirectory(machine));
@@ -55,15 +56,18 @@ describe.skipIf(missing.length > 0)("the view size", () => {
     expect(await fleet.client("n2").status()).toMatchObject({ view: { size: 10 } });
   });
 
-  test.if(hasRelease)("the base release can neither use the data directory nor join", async () => {
-    const program = await buildRelease();
-    await fleet.lab("kill-agent", "n2");
-    expect(await up("n2", [], program)).toContain("has format 2, and this program reads 1");
-    await up("n2", []);
-    await erase("n2");
-    expect(await up("n2", await invite(), program)).toContain("upgrade this machine");
-    await up("n2", await invite());
-  });
+  test.if(hasRelease)(
+    "a release without partial views can neither use the data directory nor join",
+    async () => {
+      const program = await buildRelease(outdatedRelease);
+      await fleet.lab("kill-agent", "n2");
+      expect(await up("n2", [], program)).toContain("has format 2, and this program reads 1");
+      await up("n2", []);
+      await erase("n2");
+      expect(await up("n2", await invite(), program)).toContain("too old for this fleet");
+      await up("n2", await invite());
+    },
+  );
 
   test.if(isLong)(
     "a restore keeps the size, and a restore with another size excludes former machines",

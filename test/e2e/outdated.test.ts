@@ -4,6 +4,7 @@
  */
 import { afterAll, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
+import { defined } from "../../src/model/assert.ts";
 import { baseRelease, outdatedRelease } from "../releases/releases.ts";
 import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
@@ -30,11 +31,15 @@ test.skipIf(isSkipped)(
       for (const machine of lab.machines) {
         await lab.lab("kill-agent", machine);
         await lab.lab("start-agent", machine, "--program", binaryPath);
-        if (machine === "n1")
-          await waitFor("n2 is listed as outdated", async () => {
-            const listed = await lab.text("n1", "nodes");
-            return /^n2 .*outdated/m.test(listed) || notYet(listed);
-          });
+        if (machine !== "n1") continue;
+        await waitFor("n2 is listed as outdated", async () => {
+          const listed = await lab.text("n1", "nodes");
+          return /^n2 .*outdated/m.test(listed) || notYet(listed);
+        });
+        const { log } = defined((await lab.status())[1], "n2");
+        await waitFor("the log of n2 says to upgrade", () =>
+          readFileSync(log, "utf8").includes(`upgrade it to ${baseRelease.version}`),
+        );
       }
       await lab.untilAllAlive();
       expect(await lab.text("n1", "nodes")).not.toContain("outdated");

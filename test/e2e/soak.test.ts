@@ -98,7 +98,7 @@ describe.skipIf(!isLong || !(await canSoak()))("a fleet with every feature", () 
     await workloads.commit();
     await upgradeServers(fleet, settings);
     await clients.site.untilPage("commit 2", addressOf("n1"));
-    log("adding the new features");
+    log("adding the remaining workloads");
     await joinBehindNat(fleet, settings);
     await workloads.installNew();
     for (const client of Object.values(clients)) await client.untilPage();

@@ -28,12 +28,10 @@ const missing = [
 if (missing.length > 0) console.log(`the upgrade is left out; missing: ${missing.join(", ")}`);
 const isSkipped = missing.length > 0 && process.env["CI"] !== "true";
 
-/** Agents of the base release have no setting for their timers. */
-const productionTimers = true;
 const port = 8080;
 const wait = "trap 'exit 0' TERM; while :; do sleep 3600 & wait $!; done";
 /** Fields introduced by the base release's protocol version. */
-const newest = { mounts: [{ volume: "scratch", cache: true, subpath: "inner", target: "/scratch" }] };
+const newest = { mounts: [{ scratch: "work", target: "/scratch" }], expand: true };
 const stateCommands = [
   "store set notes colour blue",
   "access add ann --role viewer",
@@ -80,7 +78,6 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       for (const machine of machines) await install(machine, release);
       fleet = await Fleet.up("upgr", 3, {
         programs: Object.fromEntries(machines.map((one) => [one, programOf(one)])),
-        productionTimers,
       });
       await untilTunnelsWork();
       const start = (machine: string, name: string, ...words: readonly string[]) =>
@@ -157,9 +154,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         );
 
     async function eventsOf(name: string): Promise<readonly string[]> {
-      const lines = (await fleet.text("n1", "events", name, "--json")).trim().split("\n");
-      // Existing events gain these fields when the last machine is upgraded.
-      return lines.map((line) => line.replace(/,"number":\d+,"previousHash":"\w+","hash":"\w+"/, ""));
+      return (await fleet.text("n1", "events", name, "--json")).trim().split("\n");
     }
 
     /**
@@ -299,7 +294,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         net: first,
         "rollout history web": "idle:1",
         "rollout status web": "default/web",
-        "resolve web": /(refers to|stands for): +default\/web/,
+        "resolve web": /refers to: +default\/web/,
         "inspect again": "default/again",
         "cohort show web": first,
         events: /tide|turned/,
@@ -408,7 +403,6 @@ describe.skipIf(isSkipped)("an upgrade", () => {
   ])("%s", async (_name, isOldFirst) => {
     const fleet = await Fleet.up("upjn", 2, {
       programs: { [isOldFirst ? "n1" : "n2"]: release },
-      productionTimers,
     });
     try {
       for (const [program, machine] of [

@@ -1,6 +1,5 @@
 import { expect, test } from "bun:test";
 import { requestOf, singleContainer } from "../deployment/template.ts";
-import { protocolOfSpec } from "../fleet/protocol.ts";
 import { machineAccessOf } from "../permissions/machine-access.ts";
 import { demandOf, limitsOf } from "../quota/quota.ts";
 import { runtimeLabels } from "./advertised.ts";
@@ -14,17 +13,16 @@ const specOf = (runtime: string) => ({
 });
 
 test.each([
-  ["runsc", 4, false],
-  ["youki", 4, true],
-  ["/usr/bin/docker", 4, true],
-  ["vm", 4, false],
-  ["wasm", 4, false],
-  ["docker", 4, false],
-  ["containerd", 4, false],
-  ["io.containerd.kata.v2", 4, true],
-])("the runtime %s needs protocol %d (operators only: %p)", (runtime, protocol, isRestricted) => {
+  ["runsc", false],
+  ["youki", true],
+  ["/usr/bin/docker", true],
+  ["vm", false],
+  ["wasm", false],
+  ["docker", false],
+  ["containerd", false],
+  ["io.containerd.kata.v2", true],
+])("the runtime %s is restricted to operators: %p", (runtime, isRestricted) => {
   const spec = specOf(runtime);
-  expect(protocolOfSpec(spec)).toBe(protocol);
   expect(machineAccessOf(spec.template)).toEqual(isRestricted ? ["runtime"] : []);
 });
 

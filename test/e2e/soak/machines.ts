@@ -1,5 +1,5 @@
 /** The machines of the soak test: four that start on the base release, and one behind NAT that joins later. */
-import { readFileSync, readlinkSync, writeFileSync } from "node:fs";
+import { readFileSync, readlinkSync } from "node:fs";
 import { join } from "node:path";
 import { readLabFile, writeLabFile } from "../../../src/lab/lab-file.ts";
 import { allPids, argumentsOf, pidNamespace } from "../../../src/lab/processes.ts";
@@ -13,20 +13,15 @@ import { labOf } from "../replicated-lab.ts";
 export const servers = ["n1", "n2", "n3", "n4"];
 export const natMachine = "n5";
 
-/** Agent settings that the base release rejects. */
+/** Agent settings that the machines get with their upgrade. */
 export interface NewSettings {
   readonly vmDir: string;
   readonly failureTimeoutFactor: number;
 }
 
 export function startMachines(program: string): Promise<IngressLab> {
-  // The base release has no replicated volumes, and rejects the variables that lossy disks set for them.
-  const wrapper = `${program}.lossy`;
-  const script =
-    '#!/bin/sh\nunset MUSTER_LAB_BUFFERED_COPIES MUSTER_LAB_DROP_FLUSHES\nexec "${0%.lossy}" "$@"\n';
-  writeFileSync(wrapper, script, { mode: 0o755 });
   return IngressLab.up("soak", servers.length + 1, {
-    programs: Object.fromEntries(servers.map((machine) => [machine, wrapper])),
+    programs: Object.fromEntries(servers.map((machine) => [machine, program])),
     nat: [natMachine],
     empty: [natMachine],
     flags: ["--lossy-disks"],

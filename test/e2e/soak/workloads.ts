@@ -102,7 +102,7 @@ export class Workloads {
     await add("gitops", "-n", "shop", "every=10s", ...source);
   }
 
-  /** Updates the add-ons, and installs everything that the base release lacks. */
+  /** Updates the add-ons, and installs the remaining workloads. */
   async installNew(): Promise<void> {
     for (const addon of ["gitops -n shop", "ingress", `floating-ip address=${floatingAddress}`])
       await this.#fleet.text("n1", "add", ...addon.split(" "), patience);
