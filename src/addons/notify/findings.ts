@@ -8,7 +8,7 @@ import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
 import { problemsOfWatched, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
-import type { NodeView } from "../../model/views.ts";
+import type { DeploymentView, NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 
 export interface Finding {
@@ -66,7 +66,7 @@ export function findingsOf(
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : problemsOfWatched(view, source, { nowMs, others });
-    found.set(name, deploymentFinding(name, problems));
+    found.set(name, deploymentFinding(name, problems, view?.job));
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
@@ -77,7 +77,11 @@ export function findingsOf(
   return found;
 }
 
-function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentProblem[]): Finding {
+function deploymentFinding(
+  deployment: DeploymentName,
+  all: readonly DeploymentProblem[],
+  job: DeploymentView["job"],
+): Finding {
   const problems = all.filter((one) => !(one.kind === "paused" && one.needs === "attention"));
   const serious = problems.filter(
     (one) => one.needs !== "time" && !(one.kind === "restarted" && one.restarts < restartsReportedMin),
@@ -88,7 +92,7 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
     return {
       ...plain,
       state: problems.length > 0 ? "unsettled" : "well",
-      headline: `${deployment} is healthy again`,
+      headline: formatRecovery(deployment, job),
     };
   const [namespace = "", name = ""] = deployment.split("/");
   const hintsFor = (problem: DeploymentProblem): string[] =>
@@ -104,6 +108,12 @@ function deploymentFinding(deployment: DeploymentName, all: readonly DeploymentP
       ...rest.flatMap(({ what, problem }) => [what, ...hintsFor(problem)]),
     ],
   };
+}
+
+function formatRecovery(deployment: DeploymentName, job: DeploymentView["job"]): string {
+  if (job === undefined) return `${deployment} is healthy again`;
+  const run = job.last?.result === "ok" ? `: run ${job.last.number} succeeded` : "";
+  return `${deployment} has recovered${run}`;
 }
 
 function markOf(problem: DeploymentProblem): string {

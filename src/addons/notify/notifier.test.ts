@@ -127,7 +127,7 @@ test("a rolled-back update is reported, and so is a failed run even if the next 
   await fleet.muster("apply -f -", "{name: copy, image: web, entrypoint: [/job], job: {tries: 1}}");
   expect(await within(40)).toEqual([
     expect.stringMatching(/^default\/copy: run 1 failed: .*7/),
-    "default/copy is healthy again",
+    "default/copy has recovered: run 2 succeeded",
   ]);
 });
 
