@@ -8,7 +8,7 @@ import type { DeploymentView, NodeView } from "../../src/model/views.ts";
 import { settingsOf } from "../../src/addons/machines/machines.ts";
 import { Reconciler, type Ports } from "../../src/addons/machines/reconciler.ts";
 import type { Machine, State } from "../../src/addons/machines/state.ts";
-import { newBin, reserve } from "../../src/client/provisioning/bin-packing.ts";
+import { newBin, reserve } from "../../src/addons/machines/bin-packing.ts";
 import { flagsOfType, parseMachineType } from "../../src/client/provisioning/machine-type.ts";
 
 const gib = 2 ** 30;

@@ -2,7 +2,7 @@
  * Pure estimates of what the scheduler would do with one machine more or less. The scheduler has the last
  * word: a drain that does not finish is cancelled.
  */
-import { binOf, isPlaced, largestFirst, reserve, type Bin } from "../../client/provisioning/bin-packing.ts";
+import { binOf, isPlaced, largestFirst, reserve, type Bin } from "./bin-packing.ts";
 import { heldOn } from "../../client/waiting/drained.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { localVolumeMountsOf } from "../../model/deployment/template.ts";

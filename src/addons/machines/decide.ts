@@ -1,6 +1,6 @@
 /** The pure decisions of the machines add-on: the next actions, given the stored state and the fleet. */
 import type { ProgramProblem } from "../../client/problem-reporter.ts";
-import { fits, largestFirst, newBin, reserve } from "../../client/provisioning/bin-packing.ts";
+import { fits, largestFirst, newBin, reserve } from "./bin-packing.ts";
 import { formatDuration } from "../../format/duration.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";

@@ -1,5 +1,5 @@
 /** First-fit packing of replicas into existing and planned machines. */
-import type { MachineType } from "./machine-type.ts";
+import type { MachineType } from "../../client/provisioning/machine-type.ts";
 import { deploymentName, type DeploymentSpec, type Resources } from "../../model/deployment/spec.ts";
 import { needsOf, requestOf } from "../../model/deployment/template.ts";
 import { portsConflict, placeOf } from "../../model/network/host-port.ts";
