@@ -161,8 +161,14 @@ export const exampleCohort: CohortRef = {
 };
 
 export const exampleTerms: PromiseTerms = {
-  ...{ id: "g/1", group: "g", deployment: exampleCohort.deployment, namespace: "default", name: "web" },
-  ...{ epoch: 1, term: 1, replica: 0, templateHash: "1" },
+  id: "g/1",
+  group: "g",
+  deployment: exampleCohort.deployment,
+  namespace: "default",
+  name: "web",
+  epoch: 1,
+  replica: 0,
+  templateHash: "1",
   template: singleContainer({ image: "web:1" }, { stopTimeoutMs: 1_000 }),
 };
 

@@ -54,7 +54,9 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
       .flatMap(({ composed }) => composed?.notes ?? [])
       .map(({ message, ...place }) => `${formatPlace(place)}: ${message}`),
     coverage: {
-      ...{ folder, within, isCheckout },
+      folder,
+      within,
+      isCheckout,
       roots: paths.map((path) => resolve(folder, path)),
       read: all.flatMap(({ coverage }) => coverage?.read ?? []),
     },

@@ -8,8 +8,13 @@ import { formatReason } from "./event-cause.ts";
 /** Formats a time as `22 Dec 02:30 CET`. A zone without an abbreviation is shown as an offset. */
 export function formatDueTime(atMs: number, timeZone: string): string {
   const parts = new Intl.DateTimeFormat("en-GB", {
-    ...{ timeZone, timeZoneName: "short", hourCycle: "h23" },
-    ...{ day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" },
+    timeZone,
+    timeZoneName: "short",
+    hourCycle: "h23",
+    day: "numeric",
+    month: "short",
+    hour: "2-digit",
+    minute: "2-digit",
   }).formatToParts(atMs);
   const of = (kind: Intl.DateTimeFormatPartTypes): string =>
     parts.find(({ type }) => type === kind)?.value ?? "";

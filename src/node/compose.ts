@@ -127,7 +127,11 @@ export async function startNode(options: NodeOptions, fleet?: PendingFleet): Pro
       { chosen: options.cgroupParent, node: shortId(own.identity.id), ...cgroupParentDefaults },
     );
     const agent = compose(options, {
-      ...{ clock, logger, store, ...own, processMetrics },
+      clock,
+      logger,
+      store,
+      ...own,
+      processMetrics,
       cgroupParent: groups.group,
     });
     const { version, commit, dataDirectory } = options;

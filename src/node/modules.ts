@@ -159,8 +159,7 @@ export class Modules {
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.reporter = this.#createReporter(charterOf);
-    const known = { groups, charterOf, membership: this.membership };
-    const recordPorts = { ...ports, ...known, peers, directory };
+    const recordPorts = { ...ports, groups, charterOf, membership: this.membership, peers, directory };
     this.following = new Following(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
@@ -170,20 +169,18 @@ export class Modules {
     this.quotas = new Quotas({ ...recordPorts, namespaces: this.namespaces });
     this.network = this.#createNetwork();
     const parts = {
-      ...ports,
+      ...recordPorts,
       turn: this.turn,
-      peers,
-      directory,
       loads: this.loadedImages.resolver,
       ...data,
       namespaces: this.namespaces,
       view,
-      membership: this.membership,
       promiseTable: this.promiseTable,
-      groups,
-      ...{ availability, labelsAndTaints, runtimes: this.runtimes },
+      availability,
+      labelsAndTaints,
+      runtimes: this.runtimes,
     };
-    this.replication = this.#createReplication({ ...parts, charterOf });
+    this.replication = this.#createReplication(parts);
     const isSearching = (): boolean => this.membership.isSearching;
     const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
@@ -197,7 +194,9 @@ export class Modules {
     this.requests = openRequests(
       {
         ...bootstrapPorts,
-        ...{ charterOf, portsOfOthers, replication: this.replication, reachability: this.reachability },
+        portsOfOthers,
+        replication: this.replication,
+        reachability: this.reachability,
         quotas: this.quotas,
         csiVolumes: this.csi,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
@@ -349,7 +348,11 @@ export class Modules {
     if (overlay === undefined) return undefined;
     const { membership, following, promiseTable, namespaces, peers } = this;
     const parts = {
-      ...{ membership, following, promiseTable, namespaces, peers },
+      membership,
+      following,
+      promiseTable,
+      namespaces,
+      peers,
       gossip: this.metaGossip,
       directory: this.directory,
       setNoOverlay: (isTainted: boolean) => this.condition.labelsAndTaints.setNoOverlay(isTainted),
@@ -373,7 +376,11 @@ export class Modules {
     const { peers, groups, directory, membership, namespaces, requests } = this;
     const watching = new Watching({
       ...this.ports,
-      ...{ peers, groups, directory, membership, view },
+      peers,
+      groups,
+      directory,
+      membership,
+      view,
       following: this.following,
       fleetPrefix: this.#options.fleetPrefix,
       stores: this.stores.route,

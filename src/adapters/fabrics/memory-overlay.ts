@@ -111,8 +111,11 @@ export class MemoryOverlay implements Overlay {
   async view(): Promise<OverlayView> {
     const paths = this.#routes.peers.map(({ node, address, nat }) => ({
       ...(nat === undefined ? {} : { nat }),
-      ...{ node, address, port: 7_441 },
-      ...{ roundTripMs: this.#routes.silent.has(node) ? undefined : 0.25, isHeard: true },
+      node,
+      address,
+      port: 7_441,
+      roundTripMs: this.#routes.silent.has(node) ? undefined : 0.25,
+      isHeard: true,
     }));
     return { encryption: "none", mtuBytes: 1_430, repairs: [], paths };
   }

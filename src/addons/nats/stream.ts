@@ -46,13 +46,11 @@ export async function openStream(values: Values): Promise<Stream> {
   const { server = "", stream: name = "", prefix = "", user, password, token, creds, ca } = values;
   const servers = server.split(",").map((one) => one.trim().toLowerCase());
   const connection = await connect({
-    ...{
-      servers,
-      name: "muster",
-      reconnect: false,
-      timeout: requestTimeoutMs,
-      pingInterval: 2 * requestTimeoutMs,
-    },
+    servers,
+    name: "muster",
+    reconnect: false,
+    timeout: requestTimeoutMs,
+    pingInterval: 2 * requestTimeoutMs,
     ...(user === undefined ? {} : { user, pass: password ?? "" }),
     ...(token === undefined ? {} : { token: token.trim() }),
     ...(creds === undefined

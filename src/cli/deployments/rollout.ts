@@ -214,7 +214,10 @@ function formatHistory(
   const nowMs = Date.now();
   const isFailed = failure?.templateHash === view.templateHash;
   const current = {
-    ...{ version, declaredMs, images: versionContents(view.spec.template), ...pinsField(view.pins) },
+    version,
+    declaredMs,
+    images: versionContents(view.spec.template),
+    ...pinsField(view.pins),
     outcome: isFailed
       ? "failed"
       : status === "done"

@@ -80,7 +80,10 @@ function jsonOf({ write }: Arrived): object {
   const { key, response, end } = write;
   return {
     ...(write.kind === "deployment" ? { missing: write.missing } : { kind: write.kind }),
-    ...{ namespace: key.namespace, name: key.name, ...response, notes: notesOf(write) },
+    namespace: key.namespace,
+    name: key.name,
+    ...response,
+    notes: notesOf(write),
     ...(end === undefined ? {} : end === "deleted" ? { deleted: true } : end),
   };
 }

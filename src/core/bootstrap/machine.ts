@@ -245,7 +245,14 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const group = groupIdOf(deployment, epoch, lineage);
     const founder = this.#self;
     return {
-      ...{ deployment, namespace, name, group, epoch, founder, voters, deleted: false },
+      deployment,
+      namespace,
+      name,
+      group,
+      epoch,
+      founder,
+      voters,
+      deleted: false,
       // Equals the record version that the cohort's first leader will compute.
       version: 1 + (declaration?.specVersion ?? 0),
       ...omitUndefined({ ancestry, declaration, documentName: declared.documentName }),
@@ -266,8 +273,13 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const nodes = others.length > 0 ? others : charter.voters;
     const ownAt = isVoter && others.length > 0 ? now : undefined;
     this.#stage = {
-      ...{ kind: "establishing", charter, lead, durable: new Set(), failures: [] },
-      ...{ ownAt, claimed: undefined },
+      kind: "establishing",
+      charter,
+      lead,
+      durable: new Set(),
+      failures: [],
+      ownAt,
+      claimed: undefined,
     };
     this.#effects.push({ kind: "claim", charter }, { kind: "found", charter, lead, nodes });
   }

@@ -75,7 +75,9 @@ function listedVersion(state: CohortState): ListedVersion {
   const heldHash = waitingUpdate(state)?.templateHash;
   const failure = failureOf(state, standing);
   return {
-    ...{ templateHash, standing, writeIndex },
+    templateHash,
+    standing,
+    writeIndex,
     ...omitUndefined({ heldHash }),
     ...(failure === undefined
       ? {}

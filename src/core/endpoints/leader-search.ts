@@ -147,8 +147,14 @@ export class LeaderSearches {
   #open(dueAt: Instant): Search {
     const delayMs = this.#options.queryTimeoutMs;
     return {
-      ...{ group: undefined, queue: [], queried: new Set(), dueAt, delayMs },
-      ...{ isLookupPending: false, nextLookupAt: -Infinity, staleAt: Infinity },
+      group: undefined,
+      queue: [],
+      queried: new Set(),
+      dueAt,
+      delayMs,
+      isLookupPending: false,
+      nextLookupAt: -Infinity,
+      staleAt: Infinity,
     };
   }
 

@@ -50,5 +50,9 @@ export const endpointsDefaults: EndpointsOptions = {
 /** A new leader's announcement reaches only its view. Other subscribers must find it within `succeedMs`. */
 export const partialViewDefaults: EndpointsOptions = {
   ...endpointsDefaults,
-  ...{ isPartial: true, followersMax: 1_000, succeedMs: 5_000, patienceMs: 500, searchMaxMs: 2_000 },
+  isPartial: true,
+  followersMax: 1_000,
+  succeedMs: 5_000,
+  patienceMs: 500,
+  searchMaxMs: 2_000,
 };

@@ -45,7 +45,11 @@ export function workloadOf(root: Field): Workload {
   const labels = template.get("metadata").get("labels");
   const jobLabels = kind === "Job" ? { "job-name": name, "batch.kubernetes.io/job-name": name } : {};
   return {
-    ...{ kind, namespace, name, root, spec },
+    kind,
+    namespace,
+    name,
+    root,
+    spec,
     pod: template.get("spec"),
     labels: metadataMap(labels.with({ ...jobLabels, ...labels.value })),
     annotations: metadataMap(template.get("metadata").get("annotations")),

@@ -14,8 +14,14 @@ export function toManifestSize(text: string): Outcome<string, string> {
 }
 
 const durationUnits: Readonly<Record<string, number>> = {
-  ...{ ns: 1e-6, us: 1e-3, µs: 1e-3, ms: 1, s: 1_000 },
-  ...{ m: 60_000, h: 3_600_000, d: 86_400_000 },
+  ns: 1e-6,
+  us: 1e-3,
+  µs: 1e-3,
+  ms: 1,
+  s: 1_000,
+  m: 60_000,
+  h: 3_600_000,
+  d: 86_400_000,
 };
 
 /** Parses a duration such as `1m30s`. Only 0 may omit the unit. */

@@ -200,7 +200,10 @@ const longMount = v.pipe(
       if (shared && kinds.length > 1)
         addIssue({ message: `has ${kinds.join(" and ")}: a shared volume cannot be a cache or per-replica` });
       return {
-        ...{ kind: "volume", volume, target, readOnly },
+        kind: "volume",
+        volume,
+        target,
+        readOnly,
         ...omitUndefined({ csi }),
         ...(cache ? { cache } : {}),
         ...(perReplica ? { perReplica } : {}),
@@ -229,7 +232,10 @@ const longMount = v.pipe(
       };
     if (bind !== undefined)
       return {
-        ...{ kind: "bind", source: bind, target, readOnly },
+        kind: "bind",
+        source: bind,
+        target,
+        readOnly,
         ...omitUndefined({ propagation }),
       };
     if (readOnly) addIssue({ message: "is a tmpfs, which cannot be read-only: leave readOnly out" });
@@ -385,11 +391,15 @@ export function writtenMount(mount: Mount): { readonly [key: string]: Written } 
   }
   if (mount.kind === "bind")
     return {
-      ...{ target, bind: mount.source, readOnly },
+      target,
+      bind: mount.source,
+      readOnly,
       ...omitUndefined({ propagation: mount.propagation }),
     };
   return {
-    ...{ target, volume: mount.volume, readOnly },
+    target,
+    volume: mount.volume,
+    readOnly,
     ...omitUndefined({ from: mount.from, subpath: mount.subpath }),
     ...(mount.remote === undefined ? {} : { remote: writtenRemote(mount.remote) }),
     ...omitUndefined({ csi: mount.csi && writtenCsiSource(mount.csi) }),

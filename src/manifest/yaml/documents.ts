@@ -44,7 +44,9 @@ export function parseDocuments(
     return { ...omitUndefined({ file }), line: Math.max(1, line), column: Math.max(1, col) };
   };
   const nothing = (offset: number, message: string) => ({
-    ...{ text: "", parsed: [], placeAt },
+    text: "",
+    parsed: [],
+    placeAt,
     unreadable: { ...placeAt(offset), message },
   });
   if (source.length > lengthMax) return nothing(0, `the file is larger than ${lengthMax / 1024 ** 2} MiB`);

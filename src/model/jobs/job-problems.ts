@@ -67,7 +67,11 @@ export function problemsOfRuns(
   if (working !== undefined && isOverdue(job)) {
     const { number, begunMs, completed, completions, skipped } = working;
     found.push({
-      ...{ kind: "run-overdue", number, completed, completions, nowMs },
+      kind: "run-overdue",
+      number,
+      completed,
+      completions,
+      nowMs,
       ...omitUndefined({ skipped, begunMs }),
       needs: "attention",
       helps: [logs, { kind: "end-run", deployment }],
@@ -84,7 +88,9 @@ export function problemsOfRuns(
   if (failed !== undefined) {
     const { number, result, reason, exitCode } = failed;
     found.push({
-      ...{ kind: "run-failed", number, result },
+      kind: "run-failed",
+      number,
+      result,
       ...omitUndefined({ reason, exitCode }),
       needs: "attention",
       helps: working === undefined ? [logs, again] : [list],
@@ -93,7 +99,10 @@ export function problemsOfRuns(
   if (unmet !== undefined && !hasFailed(unmet) && schedule !== undefined) {
     const { number, result, reason, dueMs } = unmet;
     found.push({
-      ...{ kind: "run-missed", number, result, dueMs },
+      kind: "run-missed",
+      number,
+      result,
+      dueMs,
       ...omitUndefined({ reason }),
       needs: "attention",
       helps: working === undefined ? [list, again] : [list],

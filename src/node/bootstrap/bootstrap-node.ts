@@ -270,7 +270,12 @@ class BootstrapNode {
     const { group, deployment, epoch, founder, voters } = charter;
     const { place, sleep } = state.spec;
     const cohort = {
-      ...{ group, deployment, epoch, founder, term: bootstrapTerm, voters },
+      group,
+      deployment,
+      epoch,
+      founder,
+      term: bootstrapTerm,
+      voters,
       ...omitUndefined({ place, sleep, private: state.spec.private }),
     };
     for (const [node, promises] of firstAwards(state))

@@ -183,12 +183,30 @@ export function initialState(
   const base =
     left === undefined
       ? initialCohortState({
-          ...{ group, deployment, epoch, founder, voters, spec, templateHash, requestId },
-          ...{ places, homes, lead, atMs, ...pinsField(pins), ...byField(by) },
+          group,
+          deployment,
+          epoch,
+          founder,
+          voters,
+          spec,
+          templateHash,
+          requestId,
+          places,
+          homes,
+          lead,
+          atMs,
+          ...pinsField(pins),
+          ...byField(by),
           ...omitUndefined({ hasBegun, lastRun, store, afterVersions }),
         })
       : recoveredState(withHomes(left.state, homes), {
-          ...{ group, epoch, founder, voters, lead, atMs, cause: left.cause },
+          group,
+          epoch,
+          founder,
+          voters,
+          lead,
+          atMs,
+          cause: left.cause,
         });
   const state = chained(hadCopies ? { ...base, hadCopies } : base, omitUndefined({ left, hasBegun }));
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));

@@ -101,8 +101,15 @@ export async function recoverCohort(
   const { spec, templateHash, epoch, deployment } = state;
   const cause = recoveryCause(named, left);
   const outcome = await bootstrapCohort(ports, {
-    ...{ deployment, spec, templateHash, epoch: epoch + 1, volunteers: undefined },
-    ...{ requestId: "anew", mayWait: true, hasBegun: true, isOpen: true },
+    deployment,
+    spec,
+    templateHash,
+    epoch: epoch + 1,
+    volunteers: undefined,
+    requestId: "anew",
+    mayWait: true,
+    hasBegun: true,
+    isOpen: true,
     left: { state, cause },
   });
   if (outcome.ok)

@@ -164,7 +164,8 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
         {
           deployment: deploymentName(event.spec),
           ...documentNameField(event.spec),
-          ...{ replicas: event.spec.replicas, images: formatImages(event.spec.template) },
+          replicas: event.spec.replicas,
+          images: formatImages(event.spec.template),
           next: "apply the deployment again if you still need it",
         },
       );

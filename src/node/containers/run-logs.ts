@@ -128,8 +128,11 @@ export class RunLogs {
   ): AsyncGenerator<ReplicaLogLine> {
     const { tries, silent } = await this.#triesOf(view, run);
     const note = (text: string, replica = 0): ReplicaLogLine => ({
-      ...{ replica, stream: "stderr", atMs: run.begunMs ?? run.dueMs },
-      ...{ text, isNote: true },
+      replica,
+      stream: "stderr",
+      atMs: run.begunMs ?? run.dueMs,
+      text,
+      isNote: true,
     });
     for (const one of tries) {
       if (progress.done.has(one.promise) || (query.replica ?? one.replica) !== one.replica) continue;

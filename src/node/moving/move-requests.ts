@@ -256,7 +256,8 @@ export class MoveRequests implements MovesApi {
       .toSorted((a, b) => b.meta.freeMemoryBytes - a.meta.freeMemoryBytes || (a.name < b.name ? -1 : 1));
     const responses = await Promise.all(
       (wanted === undefined ? open.slice(0, candidatesMax) : [wanted]).map(async ({ id, name }) => ({
-        ...{ id, name },
+        id,
+        name,
         response: await offersOf(this.#ports, id, plan),
       })),
     );

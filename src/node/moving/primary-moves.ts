@@ -70,8 +70,13 @@ export class PrimaryMoves {
       namespace,
       volumes: dataVolumesOf(spec.template).map((volume) => `${name}/${volume}`),
       deployments: [{ name, replicas: [replica] }],
-      ...{ from: peers.self, fromName: nodeNameOf(view, peers.self), to, toName: nodeNameOf(view, to) },
-      ...{ stage: "preparing", sentBytes: 0, passes: 0 },
+      from: peers.self,
+      fromName: nodeNameOf(view, peers.self),
+      to,
+      toName: nodeNameOf(view, to),
+      stage: "preparing",
+      sentBytes: 0,
+      passes: 0,
     };
     const tracked = { name, replica, move };
     await this.#send(tracked, to, request.by);

@@ -109,7 +109,9 @@ export async function pullImages(
   for (const view of plan.views) {
     const { name, place } = needsAmong(view, plan);
     const request = {
-      ...{ deployment: view.id, template: view.spec.template, ...pinsField(view.pins) },
+      deployment: view.id,
+      template: view.spec.template,
+      ...pinsField(view.pins),
       // A `prepare` request must name a promise to replace. Use a promise ID that cannot exist (sequence
       // number 0), so that the node does not count the resources of a real promise as free.
       replaces: `${view.id}.0.00000000/0`,

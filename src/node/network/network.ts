@@ -174,7 +174,9 @@ export class Network {
     this.names = new FollowedNames({
       ...ports,
       reach: this.#reach,
-      ...{ aliases, aliasIndex: this.#aliasIndex, tunnels: this.tunnels },
+      aliases,
+      aliasIndex: this.#aliasIndex,
+      tunnels: this.tunnels,
       resolved: this.#resolved,
       services: this.#services,
       // A replica may be running before this node has learned of its namespace.

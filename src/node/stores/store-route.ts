@@ -185,8 +185,12 @@ export class StoreRoute {
         return refused(tooManyStores(store));
       const spec = specOf(store);
       const created = await bootstrapCohort(this.#ports, {
-        ...{ deployment, spec, templateHash: templateHashOf(spec.template), requestId: "first write" },
-        ...{ epoch: ((saved ?? charter)?.epoch ?? 0) + 1, volunteers: undefined },
+        deployment,
+        spec,
+        templateHash: templateHashOf(spec.template),
+        requestId: "first write",
+        epoch: ((saved ?? charter)?.epoch ?? 0) + 1,
+        volunteers: undefined,
         ...(saved === undefined ? {} : { store: saved.state }),
       });
       return created.ok ? ok(true) : created;

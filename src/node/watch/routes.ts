@@ -112,7 +112,12 @@ export class Routes {
       for (const { end } of reader.waits) end();
     };
     const reader: Reader = {
-      ...{ program, names, leave, subscribed: new Set(names.keys()), awaited: new Set(), waits: new Set() },
+      program,
+      names,
+      leave,
+      subscribed: new Set(names.keys()),
+      awaited: new Set(),
+      waits: new Set(),
       feed: new RouteFeed(have, stream * numbersPerStream + 1),
       notifier: new Notifier(left.signal),
       clientWaits: new ClientWaits({ clock, expired: () => this.#updateAllRoutes([reader]) }),

@@ -361,7 +361,12 @@ function imagesFor(api: NodeApi["images"], deployments: DeploymentsApi, caller: 
     },
     // No filter is needed, because an editor may run any image.
     exposedPorts: (reference) => api.exposedPorts(reference),
-    ...{ pull: refuse, remove: refuse, prune: refuse, load: refuse, save: refuse, push: refuse },
+    pull: refuse,
+    remove: refuse,
+    prune: refuse,
+    load: refuse,
+    save: refuse,
+    push: refuse,
   };
 }
 

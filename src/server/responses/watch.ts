@@ -31,7 +31,11 @@ function watchLineOf(is: {
   );
   const replicas = v.array(
     v.strictObject({
-      ...{ replica: v.number(), instance: name, node: name, ipv4: name, ipv6: name },
+      replica: v.number(),
+      instance: name,
+      node: name,
+      ipv4: name,
+      ipv6: name,
       families: v.exactOptional(v.array(v.picklist(addressFamilies))),
     }),
   );

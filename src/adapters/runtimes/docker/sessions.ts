@@ -115,8 +115,14 @@ export async function execInDocker(
   };
   const body = {
     ...console,
-    ...{ Cmd: args, Env: env, WorkingDir: cwd, User: `${user.uid}:${user.gid}`, DetachKeys: detachKeys },
-    ...{ AttachStdin: hasInput, AttachStdout: true, AttachStderr: true },
+    Cmd: args,
+    Env: env,
+    WorkingDir: cwd,
+    User: `${user.uid}:${user.gid}`,
+    DetachKeys: detachKeys,
+    AttachStdin: hasInput,
+    AttachStdout: true,
+    AttachStderr: true,
   };
   const { Id } = await client.json(v.object({ Id: v.string() }), "POST", `${containerPath}/exec`, { body });
   const path = `/exec/${Id}`;

@@ -92,7 +92,11 @@ export class ProcessGuard implements Guard {
     const { command, pathPrefix, cgroupParent } = this.#options;
     this.#write();
     const child = Bun.spawn([...command, this.#leasesPath, `${pathPrefix}guard`, cgroupParent], {
-      ...{ cwd: "/", stdin: "ignore", stdout: "pipe", stderr: "ignore", detached: true },
+      cwd: "/",
+      stdin: "ignore",
+      stdout: "pipe",
+      stderr: "ignore",
+      detached: true,
     });
     child.unref();
     const reader = child.stdout.getReader();

@@ -130,7 +130,11 @@ export async function fillBundle(
     settings.program;
   const assembly: BundleAssembly = {
     ...settings,
-    ...{ spec, paths, cgroup, volumes, machine },
+    spec,
+    paths,
+    cgroup,
+    volumes,
+    machine,
     program: { name, sharesKernel, canShareMounts, knowsRecursiveReadOnly, unknownCapabilities },
     sandbox:
       spec.sandbox === undefined ? undefined : await sandboxes.ensure(spec.sandbox, spec.sharedMemoryBytes),

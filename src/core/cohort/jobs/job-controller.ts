@@ -109,7 +109,9 @@ export class JobController {
     const fromMs = isCorrected ? nowMs : Math.max(nowMs, lastDueMs);
     const { lastMs, nextMs } = this.#calendar({ schedule: times, timeZone }, fromMs);
     return {
-      ...{ kind: "due", schedule, nowMs: fromMs },
+      kind: "due",
+      schedule,
+      nowMs: fromMs,
       ...omitUndefined({ wasMs }),
       ...(isDue ? { runMs: Math.max(wasMs, lastMs ?? wasMs) } : {}),
       ...omitUndefined({ nextMs }),

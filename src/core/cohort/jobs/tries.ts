@@ -152,7 +152,10 @@ export function termsOfTry(
   if (task === undefined || working === undefined) return {};
   const timeLimitMs = job?.work?.settings.timeLimitMs;
   const run = {
-    ...{ number: working.number, dueMs: working.dueMs, completion: task.completion, try: task.failed + 1 },
+    number: working.number,
+    dueMs: working.dueMs,
+    completion: task.completion,
+    try: task.failed + 1,
     ...omitUndefined({ timeLimitMs }),
   };
   const withRunVariables = (one: ContainerTemplate): ContainerTemplate => ({

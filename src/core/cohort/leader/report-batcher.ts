@@ -68,7 +68,9 @@ export class ReportBatcher {
         message: "ended when its machine left the fleet, and nobody saw how",
         sinceMs,
         containers: containers.map(({ name, isInit, restarts: runs }) => ({
-          ...{ name, isInit, restarts: runs },
+          name,
+          isInit,
+          restarts: runs,
           phase: "completed",
           ready: false,
         })),

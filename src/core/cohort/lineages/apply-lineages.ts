@@ -168,7 +168,10 @@ function restoreCommands(
     const rollout = draft.rollout ?? firstRollout(draft);
     const version = draft.specVersion;
     const other: FormerVersion = {
-      ...{ version, declaredMs: draft.atMs, templateHash, template: spec.template },
+      version,
+      declaredMs: draft.atMs,
+      templateHash,
+      template: spec.template,
       outcome: "replaced",
       cause: "declared where this cohort was not heard",
     };
@@ -207,8 +210,17 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
   }
   // The node's next report fills in the remaining fields.
   const taken: PromiseRecord = {
-    ...{ id, replica, node, templateHash, stage: "promised", phase, ready, seq: 0 },
-    ...{ restarts, sinceMs, containers },
+    id,
+    replica,
+    node,
+    templateHash,
+    stage: "promised",
+    phase,
+    ready,
+    seq: 0,
+    restarts,
+    sinceMs,
+    containers,
   };
   draft.promises.delete(id);
   draft.promises.set(id, taken);

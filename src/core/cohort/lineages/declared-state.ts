@@ -16,8 +16,17 @@ export function declaredState(charter: Charter): CohortState | undefined {
   if (declaration === undefined) return undefined;
   const { spec, templateHash, specVersion, declaredMs } = declaration;
   const state = initialCohortState({
-    ...{ group, deployment, epoch, founder, voters, spec, templateHash, ...pinsField(declaration.pins) },
-    ...{ requestId: "declared", atMs: declaredMs, hasBegun: true },
+    group,
+    deployment,
+    epoch,
+    founder,
+    voters,
+    spec,
+    templateHash,
+    ...pinsField(declaration.pins),
+    requestId: "declared",
+    atMs: declaredMs,
+    hasBegun: true,
   });
   return {
     ...state,

@@ -35,12 +35,20 @@ export function ancestryAfter(left: CohortState): Required<Ancestry> {
 export function recoveredState(left: CohortState, params: RecoveryParams): CohortState {
   const { group, epoch, founder, voters, lead, atMs, cause } = params;
   const createdEvent = {
-    ...{ deployment: deploymentName(left.spec), index: bootstrapIndex, epoch, atMs },
+    deployment: deploymentName(left.spec),
+    index: bootstrapIndex,
+    epoch,
+    atMs,
     ...({ kind: "founded", actor: founder, cause } as const),
   };
   return {
     ...left,
-    ...{ group, epoch, founder, voters: [...voters], steward: lead, stewardTerm: bootstrapTerm },
+    group,
+    epoch,
+    founder,
+    voters: [...voters],
+    steward: lead,
+    stewardTerm: bootstrapTerm,
     index: bootstrapIndex,
     charterVersion: 1,
     nextOrdinal: 1,

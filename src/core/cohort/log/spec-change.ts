@@ -147,7 +147,10 @@ function rolloutOf(draft: Draft, templateHash: string, { failure, resumes }: Spe
   // A version that could not start without what it lacked is no target for a rollback.
   const isIncomplete = missing !== undefined && isStopped(draft.spec);
   const about = {
-    ...{ version, declaredMs, templateHash: draft.templateHash, template },
+    version,
+    declaredMs,
+    templateHash: draft.templateHash,
+    template,
   };
   const gone: FormerVersion = hasFailed
     ? { ...about, outcome: "failed", cause: failed.cause }

@@ -144,7 +144,10 @@ export function prepareEffect(
 ): CohortEffect {
   const volumes = sharedVolumesOf(spec);
   return {
-    ...{ kind: "prepare", to, replaces: id, deployment },
+    kind: "prepare",
+    to,
+    replaces: id,
+    deployment,
     template: withoutDocument(spec.template),
     ...pinsField(pins.get(templateHash)),
     ...(volumes.length === 0 ? {} : { volumes }),

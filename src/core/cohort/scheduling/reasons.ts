@@ -57,7 +57,8 @@ export function refusedData(
   const name = nodeName(fleet, node);
   const obstacle = {
     ...({ kind: "data-refused", nodeName: name, replicas } as const),
-    ...{ detail: unfit ?? refusal.detail, isLasting: unfit !== undefined },
+    detail: unfit ?? refusal.detail,
+    isLasting: unfit !== undefined,
   };
   const { next, helps } = advise`${storedFitNodeText(name)}, or ${removeDataAdvice(name)}`;
   return {

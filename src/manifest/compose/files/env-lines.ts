@@ -114,7 +114,13 @@ function filled(name: string, value: string, end: number, lookup: Lookup): State
 }
 
 const escapes: Readonly<Record<string, string>> = {
-  ...{ a: "\x07", b: "\b", f: "\f", n: "\n", r: "\r", t: "\t", v: "\v" },
+  a: "\x07",
+  b: "\b",
+  f: "\f",
+  n: "\n",
+  r: "\r",
+  t: "\t",
+  v: "\v",
   // `\$` becomes `$$`, which the later interpolation turns into a literal dollar sign.
   $: "$$",
   '"': '"',

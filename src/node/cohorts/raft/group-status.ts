@@ -21,7 +21,11 @@ export function groupStatusOf(
 ): GroupStatus {
   const match = isLeading ? [...progress].map(([member, known]) => [member, known.match] as const) : [];
   return {
-    ...{ term, leader, commitIndex: commit, voters: conf.voters, votersOutgoing: conf.votersOutgoing },
+    term,
+    leader,
+    commitIndex: commit,
+    voters: conf.voters,
+    votersOutgoing: conf.votersOutgoing,
     learners: [...conf.learners, ...conf.learnersNext],
     match: new Map(match),
   };

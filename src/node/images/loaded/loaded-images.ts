@@ -105,7 +105,11 @@ export class LoadedImages {
     const { rows } = await locateAll(this.#ports.discovery, ids);
     const alive = rows.filter(({ status }) => status === "alive");
     return index.current().map(({ reference, digest, architecture, sizeBytes, loadedAtMs, holders }) => ({
-      ...{ reference, digest, architecture, sizeBytes, loadedAtMs },
+      reference,
+      digest,
+      architecture,
+      sizeBytes,
+      loadedAtMs,
       ...(this.record.isOverridden(reference)
         ? {}
         : { pinDigest: index.currentOf(reference)[0]?.digest ?? digest }),

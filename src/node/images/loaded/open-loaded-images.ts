@@ -22,7 +22,9 @@ export function openLoadedImages(modules: OtherModules, options: AgentOptions): 
   return new LoadedImages(
     {
       ...ports,
-      ...{ peers, directory, membership },
+      peers,
+      directory,
+      membership,
       fleet: () => modules.fleetSnapshot(),
       recordChanged: () => modules.metaGossip.changed(),
       deployments: () => modules.requests.deployments.list(undefined),

@@ -223,7 +223,11 @@ export class Reloads {
       ownConfigs: [...changedOwnConfigs(inFiles, ownConfigs), ...interrupted],
     });
     const next: Run = {
-      ...{ id, startedAt, taken: copies, takenOwn: ownConfigs, signals: signals.union(written) },
+      id,
+      startedAt,
+      taken: copies,
+      takenOwn: ownConfigs,
+      signals: signals.union(written),
       signalledAt: written.size > 0 ? undefined : run?.signalledAt,
     };
     runs.set(container.name, next);

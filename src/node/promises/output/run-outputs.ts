@@ -64,7 +64,12 @@ export class RunOutputs {
     try {
       const { lines, ...size } = await this.#read(containerId);
       const output: KeptOutput = {
-        ...{ deployment, namespace, name, number: run.number, dueMs: run.dueMs, container },
+        deployment,
+        namespace,
+        name,
+        number: run.number,
+        dueMs: run.dueMs,
+        container,
         ...held,
         ...size,
         isMain: container === mainContainer(terms.template).name,

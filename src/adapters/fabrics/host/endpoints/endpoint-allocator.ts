@@ -37,7 +37,13 @@ export class EndpointAllocator {
     const ipv4 = isKept ? before.ipv4 : this.#allocate(block);
     const networkNamespace = join(this.#namespaces, id);
     const record = {
-      ...{ id, ipv6, ipv4, networkNamespace, ports, chosenPorts, owner },
+      id,
+      ipv6,
+      ipv4,
+      networkNamespace,
+      ports,
+      chosenPorts,
+      owner,
       ...omitUndefined({ countsAs, networkMode }),
     };
     return block === undefined ? record : { ...record, fleetIpv4: ipv4 };

@@ -33,7 +33,11 @@ export function addressesOf({ ipv4, ipv6, fleetIpv4 }: EndpointRecord): readonly
 export function endpointOf(record: EndpointRecord): Endpoint {
   const { id, networkNamespace, ipv6, ipv4, chosenPorts, fleetIpv4, networkMode } = record;
   const endpoint = {
-    ...{ id, networkNamespace, ipv6, ipv4, chosenPorts },
+    id,
+    networkNamespace,
+    ipv6,
+    ipv4,
+    chosenPorts,
     ...omitUndefined({ networkMode, hasHold: record.hold && (true as const) }),
   };
   return fleetIpv4 === undefined ? endpoint : { ...endpoint, network: { ipv4: fleetIpv4 } };
@@ -113,7 +117,13 @@ function parseRecord(text: string): EndpointRecord | undefined {
   const fleetIpv4 = stringField(value, "fleetIpv4");
   const networkMode = networkModes.find((mode) => mode === stringField(value, "networkMode"));
   const record = {
-    ...{ id, ipv4, ipv6: canonicalIpv6(ipv6), networkNamespace, ports, chosenPorts, owner },
+    id,
+    ipv4,
+    ipv6: canonicalIpv6(ipv6),
+    networkNamespace,
+    ports,
+    chosenPorts,
+    owner,
     ...omitUndefined({ countsAs, networkMode, hold: parseHold(Reflect.get(value, "hold")) }),
   };
   return fleetIpv4 === undefined ? record : { ...record, fleetIpv4 };

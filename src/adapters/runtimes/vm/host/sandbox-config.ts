@@ -67,7 +67,12 @@ export function sandboxConfig(
   const uid = qemuUid(paths);
   return ociConfig({
     spec: {
-      ...{ id: spec.id, labels: {}, layers: [], env: [], user: "", hostname: "qemu" },
+      id: spec.id,
+      labels: {},
+      layers: [],
+      env: [],
+      user: "",
+      hostname: "qemu",
       ...omitUndefined({ networkNamespace: spec.networkNamespace, terminal: spec.terminal }),
       args: ["/bin/sh", "-c", launchScript, "sh", qemuProgram, ...machineArguments(machine), ...launch.args],
       workingDirectory: "/run",
@@ -99,8 +104,14 @@ export function sandboxConfig(
     oomScoreAdj: Math.max(0, host.oomScoreAdj),
     hasSwapLimit: host.hasSwapLimit,
     thermalCounters: host.thermalCounters,
-    ...{ capabilities: [], imageVolumes: [], files: [], canRecurseReadOnly: false, sharesKernel: true },
-    ...{ sandbox: undefined, idRange: undefined, appArmorProfile: undefined },
+    capabilities: [],
+    imageVolumes: [],
+    files: [],
+    canRecurseReadOnly: false,
+    sharesKernel: true,
+    sandbox: undefined,
+    idRange: undefined,
+    appArmorProfile: undefined,
   });
 }
 

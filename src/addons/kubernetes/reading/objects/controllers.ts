@@ -40,7 +40,10 @@ function progressOf(workload: Workload): Progress {
     status === "under-way" && updated === replicas && Boolean(valueAt(object, "spec", "minReadySeconds"));
   const available = isMonitored ? Math.min(ready, Math.max(0, desired - 1)) : ready;
   return {
-    ...{ replicas, ready, updated, available },
+    replicas,
+    ready,
+    updated,
+    available,
     isComplete: !blocked && !hasFailed && [replicas, updated, available].every((count) => count === desired),
     failure: hasFailed ? { reason: "ProgressDeadlineExceeded", message: cause } : undefined,
   };
