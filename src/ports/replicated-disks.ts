@@ -6,7 +6,8 @@
  * Mounts, links, servers and checkpoints outlive the agent, but not a power cut. An agent may die in any
  * method, and the next agent can repeat the call or undo it. Methods reject with VolumeError.
  */
-import type { CopyMetadata } from "../model/storage/replication.ts";
+import type { CopyMetadata, ImageFault } from "../model/storage/replication.ts";
+import { VolumeError } from "./volume-store.ts";
 
 /** A file name that identifies one replica's copy on this node. */
 export type CopyId = string;
@@ -15,8 +16,23 @@ export interface StoredCopy {
   readonly id: CopyId;
   readonly metadata: CopyMetadata;
   readonly sizeBytes: number;
+  /** Rises with each write of the metadata, and is also stored in the image. Copies of 0.3.0 have none. */
+  readonly revision?: number;
+  /** The metadata that `undoResync` restores. */
+  readonly beforeResync?: CopyMetadata;
   /** When `setAside` turned the copy into an old copy. */
   readonly setAsideMs?: number;
+  /** As given to `setAside`. */
+  readonly expires?: true;
+}
+
+/** The check before a mount has found errors in the image's file system. */
+export class DamagedFileSystemError extends VolumeError {}
+
+export interface VolumeUsage {
+  readonly sizeBytes: number;
+  readonly usedBytes: number;
+  readonly freeInodes: number;
 }
 
 /** A secondary's server. The key is 64 hexadecimal digits, and is used for one link only. */
@@ -31,6 +47,10 @@ export interface MountStatus {
   readonly path: string;
   /** A `broken` link never connects again. The value has no meaning while a call of `link` is in flight. */
   readonly link: "none" | "connected" | "broken";
+  /** The newer of two links. */
+  readonly nextLink?: "connected" | "broken";
+  /** `directory` has not been called, so no replica has written to this mount. */
+  readonly isUnused?: true;
   /** Requests that wait in the block device, and a counter of those that have completed. */
   readonly inFlight: number;
   readonly completed: number;
@@ -46,39 +66,55 @@ export type VolumeDirectories = ReadonlyMap<string, string>;
 /** The maximum size of the digests or the patch that one call returns. */
 export const comparisonBytesMax = 512 * 1024;
 
+/** The unit in which images are compared and resynced. */
+export const blockBytes = 65_536;
+
 export interface CopyFiles {
   /** Returns the space for new copies, or what this machine lacks to keep any. */
   capacity(): Promise<{ readonly freeBytes: number } | { readonly missing: string }>;
   /** With `prefix`, reads only the copies whose IDs start with it, so that a damaged copy affects no other. */
   list(prefix?: string): Promise<readonly StoredCopy[]>;
+  /** Reads the image's identity from the disk. A copy that does not exist has no fault. */
+  check(id: CopyId): Promise<ImageFault | undefined>;
+  /** Resolves once the disk has completed a write and the mount, if any, responds. Never waits for a link. */
+  probe(id: CopyId): Promise<void>;
+  /** Makes the present image file the copy's image, even if it was replaced or truncated. */
+  acceptImage(id: CopyId): Promise<void>;
   /**
    * Creates a copy atomically and reserves its space. With `content`, the image gets a file system with the
-   * files of those directories. Otherwise the image is all zeros.
+   * files of those directories. Otherwise the image is all zeros. An image without metadata becomes an old copy.
    */
   create(id: CopyId, metadata: CopyMetadata, sizeBytes: number, content?: VolumeDirectories): Promise<void>;
-  /** Syncs the image file, and then replaces the metadata atomically and durably. */
+  /**
+   * Syncs the image file, and then replaces the metadata atomically and durably. Needs no free space, and rejects
+   * if the image is lost or replaced. From a change to `inconsistent` until the change back, each block is saved
+   * before a patch or a link overwrites it. A write whose block cannot be saved fails.
+   */
   writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void>;
+  /** Returns a copy that is not in use to its state before an unfinished resync, if it had one. */
+  undoResync(id: CopyId): Promise<void>;
   /** Reserves more space. Never shrinks a copy. */
   reserve(id: CopyId, sizeBytes: number): Promise<void>;
   /** Durably replaces the directories' content with the volumes of a copy that is not in use. */
   extract(id: CopyId, into: VolumeDirectories): Promise<void>;
-  /** Keeps a copy that is not in use under a new ID. */
-  setAside(id: CopyId, atMs: number): Promise<void>;
+  /** Keeps a copy that is not in use under a new ID. A copy whose image is missing or empty is removed. */
+  setAside(id: CopyId, atMs: number, options?: { readonly expires: boolean }): Promise<void>;
   remove(id: CopyId): Promise<void>;
 }
 
 export interface PrimaryDisks {
   /**
    * Mounts the copy without a link. `checkpoint` starts before the first write to the image. A half-done mount
-   * has a `failure`, and needs `unmount` and then a new checkpoint.
+   * has a `failure`, and needs `unmount` and then a new checkpoint. Rejects with DamagedFileSystemError if the file
+   * system has errors, unless `repairs` is set and their repair is safe.
    */
-  mount(id: CopyId, checkpoint: string): Promise<void>;
+  mount(id: CopyId, checkpoint: string, options?: { readonly repairs: boolean }): Promise<void>;
   /** Returns the directory of a volume in the mounted image, which is created on first use. */
   directory(id: CopyId, volume: string): Promise<string>;
   /** Returns undefined if nothing of a mount exists. Cheap, and responds while writes wait. */
   status(id: CopyId): Promise<MountStatus | undefined>;
   /** Returns the size of the mounted file system and its used part, or undefined if that takes too long. */
-  usage(id: CopyId): Promise<{ readonly sizeBytes: number; readonly usedBytes: number } | undefined>;
+  usage(id: CopyId): Promise<VolumeUsage | undefined>;
   /** Syncs the file system if it has changed, and waits as a write does. An idle volume gets no I/O. */
   syncFileSystem(id: CopyId): Promise<void>;
   /** Grows the file system to the reserved size. Returns false if only the next `mount` can do that. */
@@ -88,15 +124,27 @@ export interface PrimaryDisks {
   dropCheckpointsBefore(id: CopyId, checkpoint: string): Promise<void>;
   /** Yields patches for the blocks that differ from the secondary's `digests`. */
   differences(id: CopyId, digests: Uint8Array): AsyncIterable<Uint8Array>;
-  /** Connects once. From then on, a write or flush completes only when both nodes have completed it. */
+  /** Maps the offset of each block that differs from `digests` to a text that identifies both contents. */
+  mismatches(id: CopyId, digests: Uint8Array): Promise<ReadonlyMap<number, string>>;
+  /** Returns the paths of some files that have data in these blocks. */
+  filesAt(id: CopyId, offsets: readonly number[]): Promise<readonly string[]>;
+  /** Waits until the requests in flight have completed on all linked nodes. */
+  drain(id: CopyId): Promise<void>;
+  /**
+   * Connects once. From then on, a write or flush completes only when both nodes have completed it. A mount has
+   * at most two links. An I/O error on the secondary ends its server, and so breaks the link.
+   */
   link(id: CopyId, target: LinkTarget): Promise<void>;
   /**
-   * Sends the blocks that were written since `checkpoint`, and returns their size in bytes. Rejects if
-   * `unlink` or `abort` is called meanwhile.
+   * Sends the blocks that were written since `checkpoint` over the newest link, and returns their size in bytes.
+   * Rejects if `unlink` or `abort` is called meanwhile.
    */
   resync(id: CopyId, checkpoint: string): Promise<number>;
-  /** Ends the link, if any. Waiting writes then complete on this node alone. Interrupts other calls. */
-  unlink(id: CopyId): Promise<void>;
+  /**
+   * Ends all links, so that waiting writes complete on this node alone. With `only`, ends one of two links, and
+   * leaves a single link as it is. Interrupts other calls.
+   */
+  unlink(id: CopyId, only?: "older" | "newer"): Promise<void>;
   /** Fails all waiting and later writes, so that their processes can exit. Interrupts other calls. */
   abort(id: CopyId): Promise<void>;
   /**

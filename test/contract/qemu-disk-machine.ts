@@ -21,7 +21,7 @@ import { attachLoopDevice, detachLoopDevice } from "../../src/linux/loop-device.
 import { programOutput, runProgram } from "../../src/linux/run-program.ts";
 import { assert } from "../../src/model/assert.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
-import { type DiskMachine, DiskPair, type Files, id } from "./replicated-disks-suite.ts";
+import { type DiskMachine, DiskPair, type Files, id, sizeBytes } from "./replicated-disks-suite.ts";
 
 export const diskPrograms = ["qemu-storage-daemon", "nbdfuse", "socat", "mkfs.ext4", "losetup"];
 
@@ -52,7 +52,6 @@ export class QemuMachine implements DiskMachine {
     await this.#mount();
   }
 
-  /** Loses the writes that were not flushed to this machine's disk. */
   async cyclePower(): Promise<void> {
     await this.failDisk();
     await this.#stop();
@@ -113,6 +112,40 @@ export class QemuMachine implements DiskMachine {
   pauseServer(isPaused: boolean): void {
     const pid = this.secondary.pidOf("server");
     if (pid !== undefined) process.kill(pid, isPaused ? "SIGSTOP" : "SIGCONT");
+  }
+
+  pauseDaemon(isPaused: boolean): void {
+    const pid = this.primary.pidOf("daemon");
+    if (pid !== undefined) process.kill(pid, isPaused ? "SIGSTOP" : "SIGCONT");
+  }
+
+  async fillDisk(): Promise<void> {
+    await runProgram(["fallocate", "-l", "1G", join(this.disk, "large")]);
+    await runProgram(["dd", "if=/dev/zero", `of=${join(this.disk, "rest")}`, "bs=4k", "conv=fsync"]);
+  }
+
+  async damage(kind: Parameters<DiskMachine["damage"]>[0]): Promise<void> {
+    if (kind === "content") {
+      const offset = Buffer.from(await Bun.file(this.image).slice(0, sizeBytes).bytes()).indexOf(
+        Buffer.from("early".padEnd(4_096, "\0")),
+      );
+      await programOutput(["dd", `of=${this.image}`, "bs=1", `seek=${offset}`, "conv=notrunc,fsync"], {
+        input: "damaged",
+      });
+      return;
+    }
+    const commands = {
+      deleted: ["rm"],
+      truncated: ["truncate", "--size=1M"],
+      inode: ["debugfs", "-w", "-R", "clri /data/early"],
+    };
+    await programOutput([...commands[kind], this.image]);
+  }
+
+  async backUpImage(): Promise<() => Promise<unknown>> {
+    const backup = join(this.disk, "backup");
+    await programOutput(["cp", this.image, backup]);
+    return () => programOutput(["cp", backup, this.image]);
   }
 
   killDaemon(): Promise<void> {

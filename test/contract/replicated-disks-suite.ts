@@ -3,6 +3,7 @@ import { describe, expect, test } from "bun:test";
 import type { CopyMetadata } from "../../src/model/storage/replication.ts";
 import {
   comparisonBytesMax,
+  DamagedFileSystemError,
   type LinkTarget,
   type ReplicatedDisks,
 } from "../../src/ports/replicated-disks.ts";
@@ -25,13 +26,21 @@ export interface DiskMachine extends AsyncDisposable {
   readPlain(directory: string): Files;
   /** Makes the secondary's server silent, or lets it continue. */
   pauseServer(isPaused: boolean): void;
+  pauseDaemon(isPaused: boolean): void;
   killDaemon(): Promise<void>;
   failDisk(): Promise<void>;
+  fillDisk(): Promise<void>;
+  /** Loses the writes that were not flushed to this machine's disk, and ends its mounts and servers. */
+  cyclePower(): Promise<void>;
+  /** Changes the image as a fault would. `inode` and `content` concern the file `data/early`. */
+  damage(kind: "deleted" | "truncated" | "inode" | "content"): Promise<void>;
+  /** Returns a function that overwrites the image with its present content. */
+  backUpImage(): Promise<() => Promise<unknown>>;
   /** Returns a text that is the same for equal images. */
   imageDigest(): Promise<string>;
 }
 
-export const id = "db-0";
+export const id = `${"d".repeat(32)}-0`;
 export const sizeBytes = 16 * 2 ** 20;
 export const listener = { address: "127.0.0.1", key: "ab".repeat(32) };
 export const metadata: CopyMetadata = {
@@ -167,11 +176,13 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       await rejection(a.disks.reserve(id, 2 ** 42));
       await rejection(a.disks.create("huge", metadata, 2 ** 42));
       a.restartAgent();
-      expect(await a.disks.list()).toEqual([{ id, metadata: changed, sizeBytes: 2 * sizeBytes }]);
-      await a.disks.setAside(id, 7);
+      expect(await a.disks.list()).toEqual([
+        { id, metadata: changed, sizeBytes: 2 * sizeBytes, revision: expect.any(Number) },
+      ]);
+      await a.disks.setAside(id, 7, { expires: true });
       await a.disks.remove(id);
       const [old] = await a.disks.list();
-      expect(old).toMatchObject({ metadata: changed, setAsideMs: 7 });
+      expect(old).toMatchObject({ metadata: changed, setAsideMs: 7, expires: true });
       await a.disks.remove(old?.id ?? "");
       expect(await a.disks.list()).toEqual([]);
       expect(await a.disks.capacity()).toEqual({ freeBytes: expect.any(Number) });
@@ -362,18 +373,171 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       expect(await a.disks.unmount(id)).toBe(false);
     });
 
+    scenario("a failed disk of the secondary breaks the link, and fails no write", async (pair, a, b) => {
+      await pair.start();
+      await b.failDisk();
+      const held = await pair.holdWrite();
+      await waitFor("the link is broken", async () => (await a.disks.status(id))?.link === "broken");
+      await rejection(b.disks.writeMetadata(id, metadata));
+      await a.disks.unlink(id);
+      expect(await held.result).toBe(true);
+      expect(await a.disks.status(id)).not.toHaveProperty("failure");
+    });
+
     scenario(
-      "a failed disk of the secondary fails the write, and status does not blame the own disk",
+      "a resync that two attempts and a power cut have left unfinished is undone",
       async (pair, a, b) => {
         await pair.start();
-        await b.failDisk();
-        expect(await a.write(pair.data, "late", "late")).toBe(false);
-        a.restartAgent();
-        expect((await a.disks.status(id))?.failure?.source).toBe("other");
-        await rejection(b.disks.writeMetadata(id, metadata));
-        expect(await a.disks.unmount(id)).toBe(false);
+        await pair.write("early");
+        await a.disks.unlink(id);
+        await b.disks.stopServing(id);
+        const before = await b.imageDigest();
+        await b.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+        for (const text of ["x", "y"]) {
+          await b.disks.stopServing(id);
+          b.restartAgent();
+          await pair.write("early", text.repeat(4e5));
+          await pair.compare();
+          await pair.link();
+          await pair.whileWriting(() => a.disks.resync(id, "first"));
+          await a.disks.unlink(id);
+        }
+        await b.cyclePower();
+        expect(await b.imageDigest()).not.toBe(before);
+        expect((await b.disks.list())[0]?.beforeResync).toEqual(metadata);
+        await b.disks.undoResync(id);
+        expect(await b.imageDigest()).toBe(before);
+        expect((await b.disks.list())[0]?.metadata).toEqual(metadata);
       },
     );
+
+    scenario("the end of a resync keeps the link, and drops the earlier state", async (pair, a, b) => {
+      await pair.mount();
+      await b.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+      await pair.whileWriting(async () => {
+        await pair.compare();
+        await pair.link();
+        await a.disks.resync(id, "first");
+        await b.disks.writeMetadata(id, metadata);
+      });
+      await b.disks.undoResync(id);
+      await b.fillDisk();
+      await pair.write("large", "z".repeat(2e6));
+      await pair.expectEqualAfterUnmount();
+    });
+
+    scenario(
+      "a full disk takes metadata and probes, and refuses a resync of an intact copy",
+      async (_, a) => {
+        await a.disks.create(id, metadata, sizeBytes);
+        await a.disks.writeMetadata(id, metadata);
+        await a.fillDisk();
+        await a.disks.probe(id);
+        await a.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+        expect(await rejection(a.disks.serve(id, listener))).toContain("free space");
+        await a.disks.undoResync(id);
+        expect((await a.disks.list())[0]?.metadata).toEqual(metadata);
+      },
+    );
+
+    scenario("a write waits for both of two links, and either link can end alone", async (pair, a, b) => {
+      await using others = await setup();
+      const next = new DiskPair(a, others.b);
+      await pair.start();
+      await next.b.disks.create(id, metadata, sizeBytes);
+      await pair.whileWriting(async () => {
+        await next.compare();
+        await next.link();
+        await a.disks.resync(id, "first");
+      });
+      expect(await a.disks.status(id)).toMatchObject({ link: "connected", nextLink: "connected" });
+      for (const only of ["older", "newer"] as const) {
+        b.pauseServer(true);
+        const held = await pair.holdWrite();
+        a.restartAgent();
+        await a.disks.unlink(id, only);
+        expect(await held.result).toBe(true);
+        await a.disks.unlink(id, only);
+        b.pauseServer(false);
+        if (only === "older") await pair.link();
+      }
+      await next.expectEqualAfterUnmount();
+    });
+
+    scenario("a restored or truncated image is refused until it is accepted", async (_, a) => {
+      await a.disks.create(id, metadata, sizeBytes, new Map());
+      const restore = await a.backUpImage();
+      await a.disks.writeMetadata(id, metadata);
+      expect(await a.disks.check(id)).toBeUndefined();
+      await restore();
+      await rejection(a.disks.writeMetadata(id, metadata));
+      await rejection(a.disks.mount(id, "first"));
+      expect((await a.disks.check(id))?.kind).toBe("replaced");
+      await a.disks.acceptImage(id);
+      expect(await a.disks.check(id)).toBeUndefined();
+      await a.damage("truncated");
+      await rejection(a.disks.writeMetadata(id, metadata));
+      expect((await a.disks.check(id))?.kind).toBe("lost");
+    });
+
+    scenario("a deleted image is the source of a resync until its mount ends", async (pair, a, b) => {
+      await pair.mount();
+      await pair.write("early");
+      await a.damage("deleted");
+      a.restartAgent();
+      expect((await a.disks.check(id))?.kind).toBe("unlinked");
+      await a.disks.writeMetadata(id, metadata);
+      await pair.compare();
+      await a.disks.unmount(id);
+      expect((await a.disks.check(id))?.kind).toBe("lost");
+      await a.disks.setAside(id, 7);
+      expect(await a.disks.list()).toEqual([]);
+      await b.disks.mount(id, "promoted");
+      expect((await b.disks.status(id))?.isUnused).toBe(true);
+      expect(await b.read(await b.disks.directory(id, "data"), "early")).toBe("early");
+      expect((await b.disks.status(id))?.isUnused).toBeUndefined();
+    });
+
+    scenario("a mount repairs a damaged file system only on request", async (_, a) => {
+      await a.disks.create(id, metadata, sizeBytes, new Map([["data", a.makePlain({ early: "1" })]]));
+      await a.damage("inode");
+      await expect(a.disks.mount(id, "first")).rejects.toThrow(DamagedFileSystemError);
+      await expect(a.disks.mount(id, "first")).rejects.toThrow(DamagedFileSystemError);
+      await a.disks.mount(id, "first", { repairs: true });
+    });
+
+    scenario("a probe waits for a hung daemon, and not for a silent link", async (pair, a, b) => {
+      await pair.start();
+      b.pauseServer(true);
+      const held = await pair.holdWrite();
+      await a.disks.probe(id);
+      const drained = a.disks.drain(id);
+      await pair.untilStalled();
+      await a.disks.probe(id);
+      expect(Bun.peek.status(drained)).toBe("pending");
+      b.pauseServer(false);
+      await Promise.all([held.result, drained]);
+      a.pauseDaemon(true);
+      const probe = a.disks.probe(id);
+      await pair.holdWrite();
+      expect(Bun.peek.status(probe)).toBe("pending");
+      await a.disks.abort(id);
+      await probe;
+    });
+
+    scenario("a comparison of linked copies names the file with a changed block", async (pair, a, b) => {
+      await pair.start();
+      await pair.write("early");
+      await a.settle(pair.data);
+      await b.damage("content");
+      const offsets: number[] = [];
+      for (let offset: number | undefined = 0; offset !== undefined;) {
+        const { digests, next } = await b.disks.digests(id, offset);
+        offsets.push(...(await a.disks.mismatches(id, digests)).keys());
+        offset = next;
+      }
+      expect(await a.disks.filesAt(id, offsets)).toContain("data/early");
+    });
 
     scenario("status reports a dead daemon, and the next mount has the data", async (pair, a) => {
       await pair.mount();

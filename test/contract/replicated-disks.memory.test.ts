@@ -1,8 +1,10 @@
 import { MemoryDiskHost } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
+import { fileSystemErrors } from "../../src/adapters/replicated-disks/memory-image.ts";
 import { MemoryLinkNetwork } from "../../src/adapters/replicated-disks/memory-link.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { createRng } from "../../src/core/rng.ts";
+import { defined } from "../../src/model/assert.ts";
 import { runSeed } from "../rounds.ts";
 import { type DiskMachine, DiskPair, id, runReplicatedDisksSuite } from "./replicated-disks-suite.ts";
 
@@ -12,6 +14,7 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
   const open = (): MemoryDisks =>
     new MemoryDisks({ host, clock: network.clock, filesAt: (path) => plain.get(path) });
   let disks = open();
+  const image = () => defined(host.copies.get(id), "the copy").image;
   return {
     get disks() {
       return disks;
@@ -33,6 +36,21 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
     },
     readPlain: (directory) => Object.fromEntries(plain.get(directory) ?? []),
     pauseServer: (isPaused) => (host.isPaused = isPaused),
+    pauseDaemon: (isPaused) => host.mounts.forEach((mount) => (mount.isHung = isPaused)),
+    fillDisk: async () => void (host.capacityBytes -= host.freeBytes),
+    cyclePower: async () => {
+      host.losePower();
+      host.isPowered = true;
+    },
+    damage: async (kind) => {
+      if (kind === "deleted") image().file = kind;
+      else if (kind === "truncated") image().overwrite();
+      else image().write(kind === "inode" ? fileSystemErrors : "data/early", "damaged");
+    },
+    backUpImage: async () => {
+      const backup = image().snapshot();
+      return async () => image().overwrite(backup);
+    },
     killDaemon: async () => host.killDaemons(),
     failDisk: async () => host.failDisk(),
     imageDigest: async () =>
@@ -41,7 +59,5 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
   };
 }
 
-runReplicatedDisksSuite("memory", async () => {
-  const network = new MemoryLinkNetwork({ clock: new SystemClock(), rng: createRng(runSeed) });
-  return new DiskPair(machineOn(network, "a"), machineOn(network, "b"));
-});
+const network = new MemoryLinkNetwork({ clock: new SystemClock(), rng: createRng(runSeed) });
+runReplicatedDisksSuite("memory", async () => new DiskPair(machineOn(network, "a"), machineOn(network, "b")));

@@ -219,7 +219,7 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     await using pair = await qemuPair();
     const { a, b } = pair;
     await pair.start();
-    for (const { disk } of [a, b]) await shell(disk, "fallocate -l 1G large || cat /dev/zero >rest || true");
+    for (const one of [a, b]) await one.fillDisk();
     await a.disks.unlink(id);
     await a.disks.link(id, await b.disks.serve(id, { ...listener, address: "::1" }));
     await a.disks.resync(id, "first");
@@ -256,6 +256,50 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     const record = join(b.root, id, "copy.json");
     writeFileSync(record, readFileSync(record).subarray(1));
     expect(await rejection(b.disks.list())).toContain("copy.json is damaged");
+    expect((await b.disks.check(id))?.kind).toBe("metadata");
+    await b.disks.create(id, metadata, sizeBytes);
+    expect((await b.disks.list()).map((copy) => copy.id).toSorted()).toEqual([id, `${id}.old-1`]);
+  });
+
+  test("a duplicate of a copy's directory, or any other directory, is not listed", async () => {
+    await using pair = await qemuPair();
+    const { disks, root } = pair.a;
+    await disks.create(id, metadata, sizeBytes);
+    await shell(root, `mkdir notes; cp -a ${id} ${id}.bak; cp -a ${id} ${id}1`);
+    expect((await disks.list()).map((copy) => copy.id)).toEqual([id]);
+  });
+
+  test("a closed image is marked as damaged when another program writes it, and not when it grows", async () => {
+    await using pair = await qemuPair();
+    const { disks, image } = pair.a;
+    await disks.create(id, metadata, sizeBytes);
+    await disks.writeMetadata(id, { ...metadata, state: "closed" });
+    await disks.reserve(id, 2 * sizeBytes);
+    await disks.probe(id);
+    expect((await disks.list())[0]?.metadata).toEqual({ ...metadata, state: "closed" });
+    await programOutput(["touch", "--date=1 minute", image]);
+    expect((await disks.list())[0]?.metadata).toEqual({ ...metadata, damage: expect.any(String) });
+  });
+
+  test("an undo log that outgrows its space ends the link, leaves space free, and is still undone", async () => {
+    await using pair = await qemuPair();
+    const { a, b } = pair;
+    await pair.start();
+    await pair.write("large", "x".repeat(10e6));
+    await a.disks.unlink(id);
+    await b.disks.stopServing(id);
+    await shell(pair.data, "dd if=/dev/urandom of=large bs=1000000 count=10 conv=notrunc,fsync");
+    const before = await b.imageDigest();
+    await b.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+    const freeBytes = (): number => statfsSync(b.disk).bavail * 4_096;
+    await shell(b.disk, `fallocate -l ${freeBytes() - 17 * 2 ** 20} filler`);
+    await pair.link();
+    await rejection(a.disks.resync(id, "first"));
+    expect(freeBytes()).toBeGreaterThan(8 * 2 ** 20);
+    await a.disks.unlink(id);
+    expect(await rejection(pair.link())).toContain("too little free space");
+    await b.disks.undoResync(id);
+    expect(await b.imageDigest()).toBe(before);
   });
 
   test("a link to a silent secondary holds no write, and ends with unlink or a timeout", async () => {

@@ -19,6 +19,9 @@ export class MemoryDiskHost implements LinkEnd {
   readonly servers = new Map<CopyId, MemoryServer>();
   isPowered = true;
   isPaused = false;
+  isDiskHung = false;
+  /** Mounts fail although the image is intact, as without a free loop device. */
+  failsMounts = false;
   flushMs = 0;
   /** Set by `failDisk`. Clear it to repair the disk. */
   isDiskFailing = false;
@@ -47,7 +50,7 @@ export class MemoryDiskHost implements LinkEnd {
     this.isPowered = false;
     this.isPaused = false;
     for (const mount of this.mounts.values()) {
-      mount.link?.reset();
+      for (const link of mount.links) link.reset();
       mount.fail("other", "the machine lost power");
     }
     for (const server of this.servers.values()) server.state = "vanished";

@@ -3,18 +3,22 @@
  * occur on either side of it. The fake does not protect a copy from a caller that breaks the protocol.
  */
 import { shuffled } from "../../core/rng.ts";
-import type { CopyMetadata } from "../../model/storage/replication.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { CopyMetadata, ImageFault } from "../../model/storage/replication.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
-import type {
-  CopyId,
-  LinkTarget,
-  MountStatus,
-  ReplicatedDisks,
-  StoredCopy,
-  VolumeDirectories,
+import {
+  blockBytes,
+  DamagedFileSystemError,
+  type CopyId,
+  type LinkTarget,
+  type MountStatus,
+  type ReplicatedDisks,
+  type StoredCopy,
+  type VolumeDirectories,
+  type VolumeUsage,
 } from "../../ports/replicated-disks.ts";
 import type { MemoryCopy, MemoryDiskHost } from "./memory-disk-host.ts";
-import { diskError, MemoryImage, superblock } from "./memory-image.ts";
+import { diskError, fileSystemErrors, MemoryImage, superblock } from "./memory-image.ts";
 import { MemoryLink, type MemoryServer } from "./memory-link.ts";
 import { MemoryMount } from "./memory-mount.ts";
 
@@ -56,6 +60,28 @@ export class MemoryDisks implements ReplicatedDisks {
     );
   }
 
+  async check(id: CopyId): Promise<ImageFault | undefined> {
+    return this.#slowly(() => (this.#host.copies.has(id) ? this.#faultOf(id) : undefined));
+  }
+
+  async probe(id: CopyId): Promise<void> {
+    await pause(this.#ports.clock, this.#host.flushMs);
+    await this.#slowly(async () => {
+      this.#checkDisk(id);
+      await this.#host.mounts.get(id)?.untilResumed();
+    });
+  }
+
+  async acceptImage(id: CopyId): Promise<void> {
+    return this.#slowly(() => {
+      const { beforeResync, ...copy } = this.#copy(id);
+      if (this.#faultOf(id) === undefined) return;
+      if (copy.image.file === "deleted") throw diskError(id, "the image is missing");
+      Object.assign(copy.image, { file: "present", undoLog: undefined, revision: copy.revision });
+      this.#host.copies.set(id, { ...copy, metadata: beforeResync ?? copy.metadata });
+    });
+  }
+
   async create(
     id: CopyId,
     metadata: CopyMetadata,
@@ -70,14 +96,22 @@ export class MemoryDisks implements ReplicatedDisks {
       for (const [volume, path] of content ?? [])
         for (const [name, text] of this.#filesAt(id, path)) image.write(`${volume}/${name}`, text);
       image.flush();
-      this.#host.copies.set(id, { id, metadata, sizeBytes, image });
+      this.#host.copies.set(id, { id, metadata, sizeBytes, image, revision: ++image.revision });
     });
   }
 
   async writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void> {
-    await this.#delay();
-    this.#copy(id).image.flush();
-    await this.#slowly(() => this.#host.copies.set(id, { ...this.#copy(id), metadata }));
+    await this.#slowly(() => this.#intactCopy(id).image.flush());
+    await this.#slowly(() => this.#store(id, metadata));
+  }
+
+  async undoResync(id: CopyId): Promise<void> {
+    return this.#slowly(() => {
+      const { beforeResync } = this.#intactCopy(id);
+      if (beforeResync === undefined) return;
+      this.#unusedCopy(id).image.rollBack();
+      this.#store(id, beforeResync);
+    });
   }
 
   async reserve(id: CopyId, sizeBytes: number): Promise<void> {
@@ -91,19 +125,20 @@ export class MemoryDisks implements ReplicatedDisks {
 
   async extract(id: CopyId, into: VolumeDirectories): Promise<void> {
     for (const [volume, path] of into) {
-      const { image } = await this.#slowly(() => this.#unusedCopy(id));
+      const { image } = await this.#slowly(() => this.#intactCopy(this.#unusedCopy(id).id));
       const files = this.#filesAt(id, path);
       files.clear();
       for (const [name, text] of image.filesOf(volume)) await this.#slowly(() => files.set(name, text));
     }
   }
 
-  async setAside(id: CopyId, atMs: number): Promise<void> {
+  async setAside(id: CopyId, atMs: number, { expires } = { expires: false }): Promise<void> {
     return this.#slowly(() => {
       const { copies } = this.#host;
       if (!copies.has(id)) return;
       const old = { ...this.#unusedCopy(id), id: `${id}.old-${atMs}`, setAsideMs: atMs };
-      copies.set(old.id, old).delete(id);
+      if (old.image.file === "present") copies.set(old.id, expires ? { ...old, expires } : old);
+      copies.delete(id);
     });
   }
 
@@ -112,35 +147,48 @@ export class MemoryDisks implements ReplicatedDisks {
     await this.#slowly(() => copies.has(id) && copies.delete(this.#unusedCopy(id).id));
   }
 
-  async mount(id: CopyId, checkpoint: string): Promise<void> {
+  async mount(id: CopyId, checkpoint: string, { repairs } = { repairs: false }): Promise<void> {
     const host = this.#host;
     const mount = await this.#slowly(() => {
       if (host.mounts.has(id)) return undefined;
-      const { image, sizeBytes } = this.#copy(id);
-      if (image.read(superblock) === "") throw diskError(id, "the image has no file system");
+      const { image, sizeBytes } = this.#intactCopy(id);
+      if (host.failsMounts) throw diskError(id, "no loop device is free");
+      if (image.read(superblock) === "" || (image.read(fileSystemErrors) !== "" && !repairs)) {
+        const { message, info } = diskError(id, "e2fsck found errors");
+        throw new DamagedFileSystemError(message, info);
+      }
       const started = new MemoryMount(host.network, host, id, image);
       started.sizeBytes = sizeBytes;
       started.checkpoints.set(checkpoint, new Set());
       host.mounts.set(id, started);
       return started;
     });
+    if (repairs) await mount?.write(fileSystemErrors, "");
     await mount?.writeSuperblock();
     await this.#slowly(() => this.#mounted(id));
   }
 
   async directory(id: CopyId, volume: string): Promise<string> {
-    return this.#slowly(() => `${this.#mounted(id).path}/${volume}`);
+    return this.#slowly(() => {
+      const mount = this.#mounted(id);
+      mount.isUnused = false;
+      return `${mount.path}/${volume}`;
+    });
   }
 
   async status(id: CopyId): Promise<MountStatus | undefined> {
     return this.#query(() => this.#host.mounts.get(id)?.status);
   }
 
-  async usage(id: CopyId): Promise<{ readonly sizeBytes: number; readonly usedBytes: number } | undefined> {
+  async usage(id: CopyId): Promise<VolumeUsage | undefined> {
     return this.#query(() => {
       const mount = this.#host.mounts.get(id);
       return (
-        mount && { sizeBytes: mount.sizeBytes, usedBytes: [...mount.image.blocks.values()].join("").length }
+        mount && {
+          sizeBytes: mount.sizeBytes,
+          usedBytes: [...mount.image.blocks.values()].join("").length,
+          freeInodes: mount.freeInodes,
+        }
       );
     });
   }
@@ -153,6 +201,7 @@ export class MemoryDisks implements ReplicatedDisks {
   async grow(id: CopyId): Promise<boolean> {
     return this.#slowly(async () => {
       const mount = this.#mounted(id);
+      if (mount.sizeBytes >= this.#copy(id).sizeBytes) return true;
       if (!this.#host.canGrowMounted) return false;
       await mount.writeSuperblock();
       this.#mounted(id).sizeBytes = this.#copy(id).sizeBytes;
@@ -188,12 +237,35 @@ export class MemoryDisks implements ReplicatedDisks {
     }
   }
 
+  async mismatches(id: CopyId, digests: Uint8Array): Promise<ReadonlyMap<number, string>> {
+    const theirs = new Map((decode(digests) as [number, Block[]])[1]);
+    const found = new Map<number, string>();
+    for await (const patch of this.differences(id, digests)) {
+      const [name, content] = decode(patch) as Block;
+      found.set(offsetOf(name), JSON.stringify([content, theirs.get(name)]));
+    }
+    return found;
+  }
+
+  async filesAt(id: CopyId, offsets: readonly number[]): Promise<readonly string[]> {
+    return this.#slowly(() =>
+      [...this.#mounted(id).image.blocks.keys()].filter(
+        (name) => name.includes("/") && offsets.includes(offsetOf(name)),
+      ),
+    );
+  }
+
+  async drain(id: CopyId): Promise<void> {
+    await this.#slowly(() => Promise.all(this.#mounted(id).links.map((link) => link.send(() => {}))));
+  }
+
   async link(id: CopyId, { address, port, key }: LinkTarget): Promise<void> {
     const host = this.#host;
     const { network } = host;
     return this.#slowly(async () => {
       const mount = this.#mounted(id);
-      if (mount.link !== undefined) throw diskError(id, "the mount already has a link");
+      if (mount.links.length === 2 || mount.link?.isBroken === true)
+        throw diskError(id, "the mount has two links, or a broken one");
       const server = network.servers.find(({ target }) => target.address === address && target.port === port);
       if (server !== undefined && !(network.passes(host, server.host) && network.passes(server.host, host))) {
         await pause(this.#ports.clock, connectTimeoutMs);
@@ -201,7 +273,7 @@ export class MemoryDisks implements ReplicatedDisks {
       }
       if (server?.state !== "serving" || server.target.key !== key)
         throw diskError(id, "the connection was refused");
-      mount.link = new MemoryLink(network, host, server);
+      mount.links = [...mount.links, new MemoryLink(network, host, server)];
     });
   }
 
@@ -209,12 +281,15 @@ export class MemoryDisks implements ReplicatedDisks {
     return this.#slowly(() => this.#mounted(id).resync(checkpoint));
   }
 
-  async unlink(id: CopyId): Promise<void> {
-    return this.#slowly(() => this.#host.mounts.get(id)?.unlink());
+  async unlink(id: CopyId, only?: "older" | "newer"): Promise<void> {
+    return this.#slowly(() => this.#host.mounts.get(id)?.unlink(only));
   }
 
   async abort(id: CopyId): Promise<void> {
-    return this.#slowly(() => this.#host.mounts.get(id)?.fail("other", "the mount was aborted"));
+    await this.#delay();
+    this.#host.mounts.get(id)?.fail("other", "the mount was aborted");
+    // A killed daemon exits only when the disk has completed its requests.
+    await this.#slowly(() => {});
   }
 
   async unmount(id: CopyId): Promise<boolean> {
@@ -239,7 +314,7 @@ export class MemoryDisks implements ReplicatedDisks {
   }
 
   async patch(id: CopyId, patch: Uint8Array): Promise<void> {
-    return this.#slowly(() => this.#copy(id).image.write(...(decode(patch) as Block)));
+    return this.#slowly(() => this.#resyncTarget(id).write(...(decode(patch) as Block)));
   }
 
   async serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget> {
@@ -248,7 +323,7 @@ export class MemoryDisks implements ReplicatedDisks {
     host.endServer(id);
     return this.#slowly(() => {
       const target = { ...listener, port: 10_809 + host.network.servers.length };
-      const server: MemoryServer = { host, target, image: this.#unusedCopy(id).image, state: "serving" };
+      const server: MemoryServer = { host, target, image: this.#resyncTarget(id), state: "serving" };
       host.servers.set(id, server);
       host.network.servers.push(server);
       return target;
@@ -256,7 +331,7 @@ export class MemoryDisks implements ReplicatedDisks {
   }
 
   async isServing(id: CopyId): Promise<boolean> {
-    return this.#query(() => this.#host.servers.has(id));
+    return this.#query(() => (this.#host.servers.get(id)?.state ?? "exited") !== "exited");
   }
 
   async stopServing(id: CopyId): Promise<void> {
@@ -273,6 +348,7 @@ export class MemoryDisks implements ReplicatedDisks {
 
   async #slowly<T>(act: () => T | Promise<T>): Promise<T> {
     await this.#delay();
+    while (this.#host.isDiskHung) await pause(this.#ports.clock, 200);
     try {
       return await act();
     } finally {
@@ -299,8 +375,47 @@ export class MemoryDisks implements ReplicatedDisks {
     return copy;
   }
 
+  #faultOf(id: CopyId): ImageFault | undefined {
+    const { image, revision = 0 } = this.#copy(id);
+    if (image.file === "truncated") return { kind: "lost", detail: "the image is truncated" };
+    if (image.revision < revision) return { kind: "replaced", detail: "the image was replaced" };
+    if (image.file === "present") return undefined;
+    return { kind: this.#isInUse(id) ? "unlinked" : "lost", detail: "the image was deleted" };
+  }
+
+  #intactCopy(id: CopyId): MemoryCopy {
+    const fault = this.#faultOf(id);
+    if (fault !== undefined && fault.kind !== "unlinked") throw diskError(id, fault.detail);
+    return this.#copy(id);
+  }
+
+  #store(id: CopyId, metadata: CopyMetadata): void {
+    const { beforeResync: earlier, ...copy } = this.#intactCopy(id);
+    const { image } = copy;
+    const last = copy.metadata.state === "inconsistent" ? earlier : copy.metadata;
+    const beforeResync = metadata.state === "inconsistent" ? last : undefined;
+    image.undoLog = beforeResync && (image.undoLog ?? new Map());
+    this.#host.copies.set(id, {
+      ...copy,
+      metadata,
+      revision: ++image.revision,
+      ...omitUndefined({ beforeResync }),
+    });
+  }
+
+  #resyncTarget(id: CopyId): MemoryImage {
+    const { image } = this.#unusedCopy(id);
+    if (image.undoLog !== undefined && this.#host.freeBytes <= 0)
+      throw diskError(id, "the disk has too little free space to keep the copy's earlier state");
+    return image;
+  }
+
+  #isInUse(id: CopyId): boolean {
+    return this.#host.mounts.has(id) || (this.#host.servers.get(id)?.state ?? "exited") !== "exited";
+  }
+
   #unusedCopy(id: CopyId): MemoryCopy {
-    if (this.#host.mounts.has(id) || this.#host.servers.has(id)) throw diskError(id, "the copy is in use");
+    if (this.#isInUse(id)) throw diskError(id, "the copy is in use");
     return this.#copy(id);
   }
 
@@ -320,6 +435,11 @@ export class MemoryDisks implements ReplicatedDisks {
 
 function blocksIn(image: MemoryImage, range: number): Block[] {
   return [...image.blocks].filter(([name]) => name.charCodeAt(name.length - 1) % ranges === range);
+}
+
+/** Gives each block a place in the first 16 MiB. */
+function offsetOf(name: string): number {
+  return (Bun.hash.crc32(name) % 256) * blockBytes;
 }
 
 function encode(value: unknown): Uint8Array {

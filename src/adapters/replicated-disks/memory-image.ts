@@ -5,11 +5,20 @@ import { VolumeError } from "../../ports/volume-store.ts";
 /** The block that only an image with a file system has. Each mount and unmount writes it. */
 export const superblock = "superblock";
 
+/** A block that is empty in an intact file system. A repair empties it. */
+export const fileSystemErrors = "errors";
+
 export function diskError(copy: string, detail: string): VolumeError {
   return new VolumeError(`copy ${copy}: ${detail}`, { code: "failed", volume: copy, detail });
 }
 
 export class MemoryImage {
+  /** The stamp, which a snapshot keeps. */
+  revision = 0;
+  /** A deleted image works until its mount or server ends. */
+  file: "present" | "deleted" | "truncated" = "present";
+  /** During a resync, the earlier content of each overwritten block. */
+  undoLog: Map<string, string> | undefined;
   readonly #durable = new Map<string, string>();
   #unflushed: (readonly [block: string, content: string])[] = [];
   #visible = new Map<string, string>();
@@ -33,6 +42,7 @@ export class MemoryImage {
   }
 
   write(block: string, content: string): void {
+    if (this.undoLog?.has(block) === false) this.undoLog.set(block, this.read(block));
     this.#unflushed.push([block, content]);
     store(this.#visible, block, content);
   }
@@ -55,7 +65,28 @@ export class MemoryImage {
     const image = new MemoryImage();
     for (const [block, content] of this.#durable) image.write(block, content);
     image.flush();
+    image.revision = this.revision;
+    image.file = this.file;
+    image.undoLog = this.undoLog && new Map(this.undoLog);
     return image;
+  }
+
+  /** Restores the blocks in the undo log, and ends the log. */
+  rollBack(): void {
+    const { undoLog = [] } = this;
+    this.undoLog = undefined;
+    for (const [block, content] of undoLog) this.write(block, content);
+    this.flush();
+  }
+
+  /** Overwrites the file in place, as `cp` does. Without `source`, truncates the file. */
+  overwrite(source?: MemoryImage): void {
+    this.#visible = new Map(source?.blocks);
+    this.#unflushed = [...this.#visible];
+    this.#durable.clear();
+    this.flush();
+    this.revision = source?.revision ?? 0;
+    if (source === undefined) this.file = "truncated";
   }
 
   filesOf(volume: string): Map<string, string> {

@@ -10,7 +10,10 @@ export interface LinkEnd {
   readonly isPowered: boolean;
   /** The machine's storage daemons do not run. */
   readonly isPaused: boolean;
-  /** The extra time that each flush of a mounted copy takes. */
+  /** The machine's disk completes no request. */
+  readonly isDiskHung: boolean;
+  readonly freeBytes: number;
+  /** The extra time that each flush of a copy takes. */
   readonly flushMs: number;
 }
 
@@ -18,7 +21,7 @@ export interface MemoryServer {
   readonly host: LinkEnd;
   readonly target: LinkTarget;
   readonly image: MemoryImage;
-  /** A `failing` server responds with I/O errors. Nothing notifies the peer of a `vanished` server. */
+  /** A `failing` server exits at its next request. Nothing notifies the peer of a `vanished` server. */
   state: "serving" | "failing" | "exited" | "vanished";
 }
 
@@ -52,11 +55,12 @@ export class MemoryLinkNetwork {
   }
 }
 
-export type LinkOutcome = "done" | "error" | "unlinked";
+export type LinkOutcome = "done" | "unlinked";
 
 interface LinkRequest {
   readonly apply: (image: MemoryImage) => void;
   readonly resolve: (outcome: LinkOutcome) => void;
+  readonly isFlush: boolean;
   response?: LinkOutcome;
 }
 
@@ -83,10 +87,10 @@ export class MemoryLink {
   }
 
   /** Applies a request to the secondary's image. Waits while the link is silent or broken. */
-  send(apply: (image: MemoryImage) => void): Promise<LinkOutcome> {
+  send(apply: (image: MemoryImage) => void, isFlush = false): Promise<LinkOutcome> {
     if (this.#isClosed) return Promise.resolve("unlinked");
     return new Promise((resolve) => {
-      if (this.#requests.push({ apply, resolve }) === 1) this.#transmitAfter(latencyMsMax);
+      if (this.#requests.push({ apply, resolve, isFlush }) === 1) this.#transmitAfter(latencyMsMax);
     });
   }
 
@@ -115,10 +119,16 @@ export class MemoryLink {
     if (state === "vanished") return this.reset();
     if (request.response !== undefined) this.#requests.shift()?.resolve(request.response);
     else if (state === "exited") return this.reset();
-    else if (state === "failing") request.response = "error";
+    else if (host.isDiskHung) return this.#transmitAfter(retransmitMsMax);
+    else if (state === "failing" || (image.undoLog !== undefined && host.freeBytes <= 0))
+      this.#server.state = "exited";
     else {
       request.apply(image);
       request.response = "done";
+      if (request.isFlush && host.flushMs > 0) {
+        const { clock } = this.#network;
+        return void clock.at(clock.now() + host.flushMs, () => this.#transmit());
+      }
     }
     if (this.#requests.length > 0) this.#transmitAfter(latencyMsMax);
   }

@@ -1,18 +1,22 @@
 /** A fake mounted image: the primary's block device, with its checkpoints and its link. */
 import { shuffled } from "../../core/rng.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause } from "../../ports/clock.ts";
-import type { CopyId, MountStatus } from "../../ports/replicated-disks.ts";
+import { blockBytes, type CopyId, type MountStatus } from "../../ports/replicated-disks.ts";
 import { diskError, superblock, type MemoryImage } from "./memory-image.ts";
 import type { LinkEnd, MemoryLink, MemoryLinkNetwork } from "./memory-link.ts";
-
-const resyncBlockBytes = 65_536;
 
 export class MemoryMount {
   readonly id: CopyId;
   readonly image: MemoryImage;
   /** The blocks that were written since each checkpoint, oldest checkpoint first. */
   readonly checkpoints = new Map<string, Set<string>>();
-  link: MemoryLink | undefined;
+  /** Oldest first. */
+  links: readonly MemoryLink[] = [];
+  isUnused = true;
+  /** The daemon completes no request, but can be killed. */
+  isHung = false;
+  freeInodes = 1_000;
   failure: MountStatus["failure"];
   /** The size of the file system. */
   sizeBytes = 0;
@@ -34,10 +38,21 @@ export class MemoryMount {
     return `/copies/${this.id}`;
   }
 
+  get link(): MemoryLink | undefined {
+    return this.links[0];
+  }
+
+  /** True while no request can reach the disk. */
+  get isBlocked(): boolean {
+    return (this.#host.isPaused || this.#host.isDiskHung || this.isHung) && this.failure === undefined;
+  }
+
   get status(): MountStatus {
+    const [link, nextLink] = this.links.map(({ isBroken }) => (isBroken ? "broken" : "connected"));
     return {
       path: this.path,
-      link: this.link === undefined ? "none" : this.link.isBroken ? "broken" : "connected",
+      link: link ?? "none",
+      ...omitUndefined({ nextLink, isUnused: this.isUnused || undefined }),
       inFlight: this.#inFlight,
       completed: this.#completed,
       checkpoints: [...this.checkpoints.keys()],
@@ -62,7 +77,7 @@ export class MemoryMount {
 
   /** Sends the blocks that were written since a checkpoint, one at a time and in random order. */
   async resync(checkpoint: string): Promise<number> {
-    const { link } = this;
+    const link = this.links.at(-1);
     const written = this.checkpoints.get(checkpoint);
     if (link === undefined) throw diskError(this.id, "the mount has no link");
     if (written === undefined) throw diskError(this.id, `the mount has no checkpoint ${checkpoint}`);
@@ -70,39 +85,40 @@ export class MemoryMount {
     const blocks = shuffled([...written], rng);
     for (const block of blocks) {
       await pause(clock, rng.next() * 30);
+      if (this.isBlocked) await this.untilResumed();
       const content = this.image.read(block);
       const outcome = await link.send((image) => image.write(block, content));
       if (outcome !== "done") throw diskError(this.id, `the resync did not finish: ${outcome}`);
     }
-    return blocks.length * resyncBlockBytes;
+    return blocks.length * blockBytes;
   }
 
-  unlink(): void {
-    this.link?.close();
-    this.link = undefined;
+  unlink(only?: "older" | "newer"): void {
+    if (only !== undefined && this.links.length < 2) return;
+    const kept = only && this.links[only === "older" ? 1 : 0];
+    for (const link of this.links) if (link !== kept) link.close();
+    this.links = kept === undefined ? [] : [kept];
   }
 
   /** Fails all waiting and later requests. */
   fail(source: "disk" | "other", detail: string): void {
     this.failure ??= { source, detail };
-    this.link?.close();
+    for (const link of this.links) link.close();
   }
 
-  async #untilResumed(): Promise<void> {
-    while (this.#host.isPaused && this.failure === undefined) await pause(this.#network.clock, 200);
+  async untilResumed(): Promise<void> {
+    while (this.isBlocked) await pause(this.#network.clock, 200);
   }
 
   async #request(apply: (image: MemoryImage) => void, block?: string): Promise<boolean> {
     this.#inFlight += 1;
     const { clock, rng } = this.#network;
     await pause(clock, rng.next() + (block === undefined ? this.#host.flushMs : 0));
-    if (this.#host.isPaused)
-      this.#resumed ??= this.#untilResumed().finally(() => (this.#resumed = undefined));
+    if (this.isBlocked) this.#resumed ??= this.untilResumed().finally(() => (this.#resumed = undefined));
     if (this.#resumed !== undefined) await this.#resumed;
     if (this.failure === undefined) {
       apply(this.image);
-      if (this.link !== undefined && (await this.link.send(apply)) === "error")
-        this.fail("other", "the secondary reported an I/O error");
+      await Promise.all(this.links.map((link) => link.send(apply, block === undefined)));
       // QEMU, too, marks a block as dirty only when the write completes.
       if (block !== undefined) for (const written of this.checkpoints.values()) written.add(block);
     }

@@ -138,6 +138,25 @@ export interface CopiesResponse {
   readonly verifyEveryMs?: number;
 }
 
+/** A point in the history of one copy. The revision counts the writes of its metadata. */
+export interface CopyVersion {
+  readonly generation: Generation;
+  readonly revision: number;
+  readonly writtenMs: number;
+}
+
+/** An image file that cannot be the one that the copy's metadata describes. */
+export interface ImageFault {
+  /**
+   * - `unlinked`: the file was deleted or moved, but works until its mount or server ends.
+   * - `lost`: the file is missing or truncated.
+   * - `replaced`: the file is an older or a foreign image.
+   * - `metadata`: the metadata is missing or damaged.
+   */
+  readonly kind: "unlinked" | "lost" | "replaced" | "metadata";
+  readonly detail: string;
+}
+
 /** The record that is stored beside each copy. */
 export interface CopyMetadata {
   readonly deployment: DeploymentId;
@@ -157,6 +176,14 @@ export interface CopyMetadata {
   readonly checkpoint?: string;
   /** The node of the other copy. */
   readonly peer?: NodeId;
+  /** The node that replaces `peer`, while the primary is linked to both. */
+  readonly nextPeer?: NodeId;
+  /** A revision that the peer's copy is known to have reached in this generation. */
+  readonly peerRevision?: number;
+  /** The copy's state when a replica last started on it while another copy was current. */
+  readonly startedFrom?: CopyVersion;
+  /** Why the file system is not trusted. A resync from or to this copy clears the field. */
+  readonly damage?: string;
   /**
    * The progress of a conversion from or to plain volumes. While `importing` or `exporting`, the image has the
    * data, and the plain volumes are leftovers or incomplete. Once `exported`, the plain volumes have the data.

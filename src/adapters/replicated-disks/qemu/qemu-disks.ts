@@ -3,29 +3,33 @@
  * files, so a new agent has nothing to recover. See docs/internals/replicated-disks.md.
  */
 import { existsSync, mkdirSync, realpathSync } from "node:fs";
-import { readdir, stat } from "node:fs/promises";
+import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { KeyedLock } from "../../../linux/keyed-lock.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import type { CopyMetadata } from "../../../model/storage/replication.ts";
-import type {
-  CopyId,
-  LinkTarget,
-  MountStatus,
-  ReplicatedDisks,
-  StoredCopy,
-  VolumeDirectories,
+import type { CopyMetadata, ImageFault } from "../../../model/storage/replication.ts";
+import {
+  DamagedFileSystemError,
+  type CopyId,
+  type LinkTarget,
+  type MountStatus,
+  type ReplicatedDisks,
+  type StoredCopy,
+  type VolumeDirectories,
 } from "../../../ports/replicated-disks.ts";
 import { VolumeError } from "../../../ports/volume-store.ts";
-import { applyPatch, readDigests, readPatches } from "./image/comparison.ts";
+import { applyPatch, readDigests, readMismatches, readPatches } from "./image/comparison.ts";
 import { CopyDirectory, partialPrefix } from "./image/copy-directory.ts";
-import { type CacheMode, diskOptions, openImage, spanOf } from "./image/image-file.ts";
+import { CheckError } from "./image/ext4.ts";
+import { type CacheMode, diskOptions } from "./image/image-file.ts";
 import { contentMountName } from "./image/volume-content.ts";
-import { checkListener, startServer, stopServer } from "./nbd-server.ts";
+import { checkListener } from "./daemon-arguments.ts";
 import { PrimaryMount } from "./primary/primary-mount.ts";
 import { capacityAt } from "./requirements.ts";
 import { RunDirectory } from "./run-directory.ts";
-import { detachMount, removeMountPoint } from "./tools.ts";
+import { startServer, stopSavingBlocks, stopServer } from "./secondary/server.ts";
+import { UndoLog } from "./secondary/undo-log.ts";
+import { removeMountPoint } from "./tools.ts";
 
 export interface QemuDisksOptions extends CacheMode {
   /** Has one directory for each copy. */
@@ -36,7 +40,11 @@ interface Copy {
   readonly files: CopyDirectory;
   readonly primary: PrimaryMount;
   readonly secondary: RunDirectory;
+  readonly undo: UndoLog;
 }
+
+/** Other directories, such as an operator's duplicate of a copy, are ignored. */
+const copyName = /^([0-9a-f]{32}-\d+)(?:\.old-\d+)?$/;
 
 export class QemuDisks implements ReplicatedDisks {
   readonly #root: string;
@@ -61,16 +69,18 @@ export class QemuDisks implements ReplicatedDisks {
       throw copyError("list", "directories", error);
     });
     const copies: StoredCopy[] = [];
-    for (const { name } of entries.filter((entry) => !entry.isFile() && entry.name !== "lost+found")) {
+    for (const { name } of entries.filter((entry) => !entry.isFile())) {
       if (name.startsWith(partialPrefix)) {
         const id = name.slice(partialPrefix.length);
         if (!this.#locks.isHeld(id))
           await this.#change("clean up", id, ({ files }) => files.removePartial()).catch(() => undefined);
         continue;
       }
-      if (!name.startsWith(prefix)) continue;
+      const slot = copyName.exec(name)?.[1];
+      if (slot === undefined || !name.startsWith(prefix)) continue;
       try {
-        copies.push(await new CopyDirectory(this.#root, name).read());
+        const copy = await new CopyDirectory(this.#root, name, this.#mode).read();
+        if (slot === `${copy.metadata.deployment}-${copy.metadata.replica}`) copies.push(copy);
       } catch (error) {
         if ((await readdir(this.#root)).includes(name)) throw copyError("read", name, error);
       }
@@ -78,15 +88,50 @@ export class QemuDisks implements ReplicatedDisks {
     return copies;
   }
 
+  check(id: CopyId): Promise<ImageFault | undefined> {
+    return this.#use("check", id, ({ files }) => files.check());
+  }
+
+  probe(id: CopyId): Promise<void> {
+    return this.#use("write to", id, async ({ files, primary }) => {
+      await files.probe();
+      await primary.daemon.ping();
+    });
+  }
+
+  acceptImage(id: CopyId): Promise<void> {
+    return this.#change("accept the image of", id, ({ files }) => files.acceptImage());
+  }
+
   create(id: CopyId, metadata: CopyMetadata, sizeBytes: number, content?: VolumeDirectories): Promise<void> {
-    return this.#change("create", id, async ({ files }) => {
+    return this.#change("create", id, async (copy) => {
+      const { files } = copy;
+      if ((await files.check())?.kind === "metadata") {
+        await ensureUnused(copy);
+        await files.setAsideUnknown({ metadata, sizeBytes });
+      }
       if (existsSync(files.path)) throw new Error("the copy already exists");
       await files.create({ metadata, sizeBytes }, content);
     });
   }
 
   writeMetadata(id: CopyId, metadata: CopyMetadata): Promise<void> {
-    return this.#change("write the metadata of", id, ({ files }) => files.update({ metadata }));
+    return this.#change("write the metadata of", id, (copy) => updateMetadata(copy, metadata));
+  }
+
+  undoResync(id: CopyId): Promise<void> {
+    return this.#change("undo the resync of", id, async (copy) => {
+      const {
+        beforeResync,
+        metadata: { checkpoint: _checkpoint, ...metadata },
+      } = await copy.files.checkedRecord();
+      if (beforeResync === undefined) return;
+      await ensureUnused(copy);
+      // A copy that is rolled back in part has not reached any checkpoint.
+      await copy.files.update(metadata);
+      await copy.undo.rollBack();
+      await updateMetadata(copy, beforeResync);
+    });
   }
 
   reserve(id: CopyId, sizeBytes: number): Promise<void> {
@@ -101,10 +146,10 @@ export class QemuDisks implements ReplicatedDisks {
     });
   }
 
-  setAside(id: CopyId, atMs: number): Promise<void> {
+  setAside(id: CopyId, atMs: number, { expires } = { expires: false }): Promise<void> {
     return this.#change("set aside", id, async (copy) => {
       await ensureUnused(copy);
-      await copy.files.setAside(atMs);
+      await copy.files.setAside(atMs, expires);
       this.#copies.delete(id);
     });
   }
@@ -117,15 +162,19 @@ export class QemuDisks implements ReplicatedDisks {
     });
   }
 
-  mount(id: CopyId, checkpoint: string): Promise<void> {
+  mount(id: CopyId, checkpoint: string, { repairs } = { repairs: false }): Promise<void> {
     return this.#change("mount", id, async (copy) => {
       const { files, primary } = copy;
       // A half-done mount is not started again: the new checkpoint would lack the first attempt's writes.
       if (primary.run.exists) return primary.checkUsable();
       await ensureUnused(copy);
       const { sizeBytes } = await readConsistent(copy);
-      if ((await stat(files.image)).size < spanOf(sizeBytes)) throw new Error(`${files.image} is truncated`);
-      await primary.mount({ disk: await diskOptions(files.image, this.#mode), sizeBytes, checkpoint });
+      await primary.mount({
+        disk: await diskOptions(files.image, this.#mode),
+        sizeBytes,
+        checkpoint,
+        repairs,
+      });
     });
   }
 
@@ -161,23 +210,38 @@ export class QemuDisks implements ReplicatedDisks {
 
   async *differences(id: CopyId, digests: Uint8Array): AsyncIterable<Uint8Array> {
     try {
-      await using file = await openImage(this.#copy(id).files.image, this.#mode);
-      yield* readPatches(file, digests);
+      await using image = await this.#copy(id).files.open("read");
+      yield* readPatches(image, digests);
     } catch (error) {
       throw copyError("compare", id, error);
     }
   }
 
+  mismatches(id: CopyId, digests: Uint8Array): Promise<ReadonlyMap<number, string>> {
+    return this.#use("compare", id, async ({ files }) => {
+      await using image = await files.open("read");
+      return await readMismatches(image, digests);
+    });
+  }
+
+  filesAt(id: CopyId, offsets: readonly number[]): Promise<readonly string[]> {
+    return this.#useMount("find files in", id, (mount) => mount.filesAt(offsets));
+  }
+
+  drain(id: CopyId): Promise<void> {
+    return this.#useMount("drain", id, ({ links }) => links.drain());
+  }
+
   link(id: CopyId, target: LinkTarget): Promise<void> {
-    return this.#useMount("link", id, ({ link }) => link.connect(target));
+    return this.#useMount("link", id, ({ links }) => links.connect(target));
   }
 
   resync(id: CopyId, checkpoint: string): Promise<number> {
-    return this.#useMount("resync", id, ({ link }) => link.resync(checkpoint));
+    return this.#useMount("resync", id, ({ links }) => links.resync(checkpoint));
   }
 
-  unlink(id: CopyId): Promise<void> {
-    return this.#use("unlink", id, ({ primary }) => primary.link.end());
+  unlink(id: CopyId, only?: "older" | "newer"): Promise<void> {
+    return this.#use("unlink", id, ({ primary }) => primary.links.end(only));
   }
 
   abort(id: CopyId): Promise<void> {
@@ -193,17 +257,19 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   digests(id: CopyId, offset: number): ReturnType<ReplicatedDisks["digests"]> {
-    return this.#change("compare", id, async ({ files }) => {
-      await using file = await openImage(files.image, this.#mode);
-      return await readDigests(file, offset);
+    return this.#change("compare", id, async (copy) => {
+      if (!copy.secondary.isRunning("server")) await resumeUndoLog(copy);
+      await using image = await copy.files.open("read");
+      return await readDigests(image, offset);
     });
   }
 
   patch(id: CopyId, patch: Uint8Array): Promise<void> {
-    return this.#change("patch", id, async ({ files, primary }) => {
-      if (primary.run.exists) throw new Error("the copy is in use");
-      await using file = await openImage(files.image, this.#mode);
-      await applyPatch(file, patch);
+    return this.#change("patch", id, async (copy) => {
+      if (isInUse(copy)) throw new Error("the copy is in use");
+      await using image = await copy.files.open("write");
+      await (await resumeUndoLog(copy))?.saveBefore(image, patch);
+      await applyPatch(image, patch);
     });
   }
 
@@ -213,6 +279,9 @@ export class QemuDisks implements ReplicatedDisks {
       await stopServer(copy.secondary);
       await ensureUnused(copy);
       try {
+        const undo = await resumeUndoLog(copy);
+        await copy.secondary.create();
+        await undo?.startForLink();
         const disk = await diskOptions(copy.files.image, this.#mode);
         return { ...listener, port: await startServer(copy.secondary, disk, listener) };
       } catch (error) {
@@ -236,9 +305,12 @@ export class QemuDisks implements ReplicatedDisks {
   #copy(id: CopyId): Copy {
     const known = this.#copies.get(id);
     if (known !== undefined) return known;
-    const files = new CopyDirectory(this.#root, id);
+    const imageInUse = async (): Promise<string | undefined> =>
+      (await primary.run.imageOf("daemon")) ?? secondary.imageOf("server");
+    const files = new CopyDirectory(this.#root, id, { ...this.#mode, imageInUse });
     const primary = new PrimaryMount(join(files.path, "primary"));
-    const copy = { files, primary, secondary: new RunDirectory(join(files.path, "secondary")) };
+    const secondary = new RunDirectory(join(files.path, "secondary"));
+    const copy = { files, primary, secondary, undo: new UndoLog(files, secondary, this.#mode) };
     this.#copies.set(id, copy);
     return copy;
   }
@@ -266,22 +338,45 @@ export class QemuDisks implements ReplicatedDisks {
   }
 }
 
+/** The record says whether the undo log is valid, so the log is emptied before a resync and removed after it. */
+async function updateMetadata({ files, secondary, undo }: Copy, metadata: CopyMetadata): Promise<void> {
+  const { beforeResync } = await files.read();
+  if (beforeResync === undefined) await undo.discard();
+  await files.update(metadata);
+  if (beforeResync === undefined || metadata.state === "inconsistent") return;
+  await stopSavingBlocks(secondary);
+  await undo.discard();
+}
+
+/** Returns the undo log if the copy has an earlier state to keep. No server may run. */
+async function resumeUndoLog({ files, undo }: Copy): Promise<UndoLog | undefined> {
+  if ((await files.read()).beforeResync === undefined) return undefined;
+  await undo.rollBackLink();
+  return undo;
+}
+
+function isInUse({ primary, secondary }: Copy): boolean {
+  return primary.run.exists || secondary.isRunning("server");
+}
+
 /** Rejects if the copy is mounted or served. Removes the mounts that a dead agent or server has left. */
-async function ensureUnused({ files, primary, secondary }: Copy): Promise<void> {
-  if (primary.run.exists || secondary.isRunning("server")) throw new Error("the copy is in use");
-  for (const path of [primary.run.path, secondary.path]) await detachMount(path);
+async function ensureUnused(copy: Copy): Promise<void> {
+  const { files, primary, secondary } = copy;
+  if (isInUse(copy)) throw new Error("the copy is in use");
+  await primary.run.destroy();
+  await stopServer(secondary);
   await removeMountPoint(join(files.path, contentMountName));
 }
 
-async function readConsistent({ files }: Copy): Promise<StoredCopy> {
-  const stored = await files.read();
+async function readConsistent({ files }: Copy): Promise<Pick<StoredCopy, "sizeBytes">> {
+  const stored = await files.checkedRecord();
   if (stored.metadata.state === "inconsistent") throw new Error("a resync of the copy has not finished");
   return stored;
 }
 
 function copyError(verb: string, id: CopyId, cause: unknown): VolumeError {
   const detail = errorMessage(cause);
-  return new VolumeError(
+  return new (cause instanceof CheckError ? DamagedFileSystemError : VolumeError)(
     `cannot ${verb} copy ${id}: ${detail}`,
     { code: "failed", volume: id, detail },
     { cause },

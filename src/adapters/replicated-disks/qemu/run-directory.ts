@@ -4,6 +4,7 @@
  * in it and use relative paths, because socket paths are short and QEMU splits its options at commas.
  */
 import { closeSync, existsSync, mkdirSync, openSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
 import { openLibc } from "../../../linux/libc.ts";
@@ -13,6 +14,8 @@ import { detachMount, runTool, toolCommand } from "./tools.ts";
 
 const pollMs = 5;
 const waitMsMax = 60_000;
+/** The span of an image of 1 MiB. */
+const imageBytesMin = 16 * 2 ** 20;
 const PR_SET_IO_FLUSHER = 57;
 
 /**
@@ -26,6 +29,7 @@ exec setpriv --pdeathsig clear "$@"`;
 
 export class RunDirectory {
   readonly path: string;
+  #imageDescriptor = "";
 
   constructor(path: string) {
     this.path = path;
@@ -134,6 +138,29 @@ export class RunDirectory {
     return this.pidOf(name) !== undefined;
   }
 
+  /** Returns whether a process is stopped, or waits in the kernel without being interruptible. */
+  isBlocked(name: string): boolean {
+    const current = readIfExists(`/proc/${this.pidOf(name)}/stat`) ?? "";
+    return /^\) [DTt]/.test(current.slice(current.lastIndexOf(")")));
+  }
+
+  /** Returns a path of the image that a process has open, which is its only large file outside this directory. */
+  async imageOf(name: string): Promise<string | undefined> {
+    const pid = this.pidOf(name);
+    if (pid === undefined) return undefined;
+    const pathOf = (descriptor: string): string => `/proc/${pid}/fd/${descriptor}`;
+    const { dev } = await stat(this.path);
+    const isImage = (descriptor: string): Promise<boolean> =>
+      stat(pathOf(descriptor)).then(
+        (file) => file.dev !== dev && file.size >= imageBytesMin,
+        () => false,
+      );
+    if (await isImage(this.#imageDescriptor)) return pathOf(this.#imageDescriptor);
+    for (const descriptor of await readdir(pathOf("")).catch(() => []))
+      if (await isImage(descriptor)) return pathOf((this.#imageDescriptor = descriptor));
+    return undefined;
+  }
+
   /** Kills processes, and waits for all their threads. The kernel finishes their asynchronous I/O first. */
   async kill(...names: readonly string[]): Promise<void> {
     for (const name of names) {
@@ -151,7 +178,7 @@ function startTime(stat: string): string | undefined {
 }
 
 /** Returns whether the condition became true in time. */
-async function poll(condition: () => boolean): Promise<boolean> {
+export async function poll(condition: () => boolean): Promise<boolean> {
   for (let waitedMs = 0; waitedMs < waitMsMax; waitedMs += pollMs) {
     if (condition()) return true;
     await Bun.sleep(pollMs);

@@ -1,24 +1,26 @@
-import { type FileHandle, open, rm } from "node:fs/promises";
+import { open, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, test } from "bun:test";
-import { applyPatch, blockBytes, readDigests, readPatches } from "./comparison.ts";
+import { blockBytes } from "../../../../ports/replicated-disks.ts";
+import { applyPatch, type OpenImage, readDigests, readPatches } from "./comparison.ts";
 
 /** Returns a sparse file in which each listed block starts with a text. */
-async function imageOf(blockCount: number, blocks: Readonly<Record<number, string>>): Promise<FileHandle> {
+async function imageOf(
+  blockCount: number,
+  blocks: Readonly<Record<number, string>>,
+  stampIndex = blockCount,
+) {
   const path = join(tmpdir(), `muster-image-${crypto.randomUUID()}`);
   const file = await open(path, "wx+");
   await rm(path);
   await file.truncate(blockCount * blockBytes);
   for (const [index, text] of Object.entries(blocks)) await file.write(text, Number(index) * blockBytes);
-  return file;
+  return { file, stampOffset: stampIndex * blockBytes, [Symbol.asyncDispose]: () => file.close() };
 }
 
 /** Patches the secondary, and returns the numbers of calls and of blocks sent. */
-async function compare(
-  primary: FileHandle,
-  secondary: FileHandle,
-): Promise<{ calls: number; blocks: number }> {
+async function compare(primary: OpenImage, secondary: OpenImage): Promise<{ calls: number; blocks: number }> {
   const counts = { calls: 0, blocks: 0 };
   for (let offset: number | undefined = 0; offset !== undefined; counts.calls++) {
     const { digests, next } = await readDigests(secondary, offset);
@@ -44,6 +46,13 @@ test("a comparison in several ranges covers the blocks at their boundary", async
   await using secondary = await imageOf(640, common);
   expect(await compare(primary, secondary)).toEqual({ calls: 2, blocks: 3 });
   expect((await compare(primary, secondary)).blocks).toBe(0);
+});
+
+test("a stamp is neither sent nor overwritten", async () => {
+  await using primary = await imageOf(8, { 3: "stamp", 7: "data" }, 3);
+  await using secondary = await imageOf(8, { 7: "stamp" }, 7);
+  expect((await compare(primary, secondary)).blocks).toBe(1);
+  expect((await secondary.file.readFile("latin1")).replaceAll("\0", "")).toBe("stamp");
 });
 
 test("invalid offsets, digests and patches are refused, and change nothing", async () => {

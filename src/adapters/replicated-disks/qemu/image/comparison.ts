@@ -5,14 +5,14 @@
  * - Digests: the start and the end of a range, then the index and SHA-256 of each block that is not all zeros.
  *   The last range is unbounded, so the two files may differ in length.
  * - Patch: the index and content of each block.
+ *
+ * The block with an image's stamp counts as zeros, and is never patched.
  */
-import { ptr } from "bun:ffi";
 import type { FileHandle } from "node:fs/promises";
 import { constants } from "node:os";
 import { openLibc } from "../../../../linux/libc.ts";
-import { comparisonBytesMax, type SecondaryDisks } from "../../../../ports/replicated-disks.ts";
-
-export const blockBytes = 65_536;
+import { blockBytes, comparisonBytesMax, type SecondaryDisks } from "../../../../ports/replicated-disks.ts";
+import { alignedBuffer } from "./image-file.ts";
 
 const indexBytes = 4;
 const headerBytes = 2 * indexBytes;
@@ -35,14 +35,19 @@ const libc = openLibc({
 
 type Block = readonly [index: number, content: Buffer];
 
-export async function readDigests(file: FileHandle, offset: number): ReturnType<SecondaryDisks["digests"]> {
+export interface OpenImage {
+  readonly file: FileHandle;
+  readonly stampOffset: number;
+}
+
+export async function readDigests(image: OpenImage, offset: number): ReturnType<SecondaryDisks["digests"]> {
   const start = offset / blockBytes;
   if (!Number.isInteger(start) || start < 0 || start >= unbounded)
     throw new Error(`${offset} is not the offset of a block`);
   const entries: Uint8Array[] = [];
   let end = unbounded;
   let count = 0;
-  for await (const [index, content] of dataBlocks(file, start, unbounded)) {
+  for await (const [index, content] of dataBlocks(image, start, unbounded)) {
     if (count++ === blocksPerCall) {
       end = index;
       break;
@@ -53,37 +58,69 @@ export async function readDigests(file: FileHandle, offset: number): ReturnType<
   return end === unbounded ? { digests } : { digests, next: end * blockBytes };
 }
 
-export async function* readPatches(file: FileHandle, digests: Uint8Array): AsyncIterable<Uint8Array> {
+export async function* readPatches(image: OpenImage, digests: Uint8Array): AsyncIterable<Uint8Array> {
   const entries: Uint8Array[] = [];
-  for await (const [index, content] of differingBlocks(file, Buffer.from(digests)))
+  for await (const [index, content] of differingBlocks(image, Buffer.from(digests)))
     if (entries.push(Buffer.concat([encodeIndex(index), content])) === patchEntriesMax)
       yield Buffer.concat(entries.splice(0));
   if (entries.length > 0) yield Buffer.concat(entries);
 }
 
+export async function readMismatches(image: OpenImage, digests: Uint8Array): Promise<Map<number, string>> {
+  const found = new Map<number, string>();
+  for await (const [index, content, theirs] of differingBlocks(image, Buffer.from(digests)))
+    found.set(index * blockBytes, `${digestOf(content).toHex()} ${theirs?.toHex()}`);
+  return found;
+}
+
+/** Returns the patch that undoes `patch`. */
+export async function inverseOf(image: OpenImage, patch: Uint8Array): Promise<Uint8Array> {
+  const entries: Uint8Array[] = [];
+  for (const index of (await parsePatch(image, patch)).keys()) {
+    const { buffer, bytesRead } = await image.file.read(
+      alignedBuffer(blockBytes),
+      0,
+      blockBytes,
+      index * blockBytes,
+    );
+    if (bytesRead !== blockBytes) throw new Error(`block ${index} was read only in part`);
+    entries.push(encodeIndex(index), buffer);
+  }
+  return Buffer.concat(entries);
+}
+
 /** Writes nothing unless the whole patch is valid. */
-export async function applyPatch(file: FileHandle, patch: Uint8Array): Promise<void> {
-  const end = Math.floor((await file.stat()).size / blockBytes);
+export async function applyPatch(image: OpenImage, patch: Uint8Array): Promise<void> {
   const buffer = alignedBuffer(blockBytes);
-  for (const [index, content] of parseEntries("patch", Buffer.from(patch), patchEntryBytes, 0, end)) {
+  for (const [index, content] of await parsePatch(image, patch)) {
     content.copy(buffer);
-    const { bytesWritten } = await file.write(buffer, 0, blockBytes, index * blockBytes);
+    const { bytesWritten } = await image.file.write(buffer, 0, blockBytes, index * blockBytes);
     if (bytesWritten !== blockBytes) throw new Error(`block ${index} was written only in part`);
   }
 }
 
-async function* differingBlocks(file: FileHandle, digests: Buffer): AsyncIterable<Block> {
+async function parsePatch({ file, stampOffset }: OpenImage, patch: Uint8Array): Promise<Map<number, Buffer>> {
+  const end = Math.floor((await file.stat()).size / blockBytes);
+  const blocks = parseEntries("patch", Buffer.from(patch), patchEntryBytes, 0, end);
+  blocks.delete(stampOffset / blockBytes);
+  return blocks;
+}
+
+async function* differingBlocks(
+  image: OpenImage,
+  digests: Buffer,
+): AsyncIterable<readonly [...Block, theirs: Buffer | undefined]> {
   if (digests.length < headerBytes) throw new Error("the peer's list of digests has no range");
   const [start, end] = [digests.readUInt32BE(0), digests.readUInt32BE(indexBytes)];
   if (start >= end) throw new Error("the peer's list of digests has an empty range");
   const theirs = parseEntries("list of digests", digests.subarray(headerBytes), digestEntryBytes, start, end);
-  for await (const [index, content] of dataBlocks(file, start, end)) {
-    const isEqual = theirs.get(index)?.equals(digestOf(content)) ?? content.equals(zeros);
+  for await (const [index, content] of dataBlocks(image, start, end)) {
+    const digest = theirs.get(index);
     theirs.delete(index);
-    if (!isEqual) yield [index, content];
+    if (!(digest?.equals(digestOf(content)) ?? content.equals(zeros))) yield [index, content, digest];
   }
   // The remaining blocks are holes here.
-  for (const index of theirs.keys()) yield [index, zeros];
+  for (const [index, digest] of theirs) yield [index, zeros, digest];
 }
 
 function parseEntries(
@@ -106,7 +143,11 @@ function parseEntries(
 }
 
 /** Yields at least the blocks that are not holes. A content is valid until the next block is requested. */
-async function* dataBlocks(file: FileHandle, start: number, end: number): AsyncIterable<Block> {
+async function* dataBlocks(
+  { file, stampOffset }: OpenImage,
+  start: number,
+  end: number,
+): AsyncIterable<Block> {
   const last = Math.min(end, Math.ceil((await file.stat()).size / blockBytes));
   const buffer = alignedBuffer(blocksPerRead * blockBytes);
   // Cached pages of reserved space count as data. Without O_DIRECT, readahead would thus lead through the whole image.
@@ -115,7 +156,8 @@ async function* dataBlocks(file: FileHandle, start: number, end: number): AsyncI
     const length = Math.min(blocksPerRead, last - index) * blockBytes;
     const { bytesRead } = await file.read(buffer, 0, length, index * blockBytes);
     if (bytesRead !== length) throw new Error(`the blocks from ${index} on were read only in part`);
-    for (let at = 0; at < length; at += blockBytes) yield [index++, buffer.subarray(at, at + blockBytes)];
+    for (let at = 0; at < length; at += blockBytes, index++)
+      if (index * blockBytes !== stampOffset) yield [index, buffer.subarray(at, at + blockBytes)];
   }
 }
 
@@ -124,13 +166,6 @@ function nextData(file: FileHandle, index: number): number {
   const offset = Number(libc.symbols.lseek(file.fd, BigInt(index * blockBytes), SEEK_DATA));
   if (offset >= 0) return Math.floor(offset / blockBytes);
   return libc.errno() === constants.errno.ENXIO ? unbounded : index;
-}
-
-/** Returns memory that is aligned for O_DIRECT. */
-function alignedBuffer(length: number): Buffer {
-  const alignment = 4_096;
-  const memory = new ArrayBuffer(length + alignment);
-  return Buffer.from(memory, alignment - (ptr(memory) % alignment), length);
 }
 
 function digestOf(content: Buffer): Buffer {

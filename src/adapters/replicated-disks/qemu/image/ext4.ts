@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory, writeDurably } from "../../../../linux/durable-file.ts";
-import { runProgram } from "../../../../linux/run-program.ts";
+import { runProgram, type ProgramOptions } from "../../../../linux/run-program.ts";
 import { runTool, toolCommand } from "../tools.ts";
 
 const blockBytes = 4_096;
@@ -13,6 +13,11 @@ const shortGroupBytesMax = 16 * 2 ** 20;
 /** Exists in the copy's directory while an unmounted file system grows. */
 const growthMarker = "growing";
 const CAP_SYS_RESOURCE = 24n;
+/** Bounds the delay of a start, and of a lookup of files, on a volume with very many files. */
+const scanTimeoutMs = 5_000;
+
+/** e2fsck has found errors that it did not repair. */
+export class CheckError extends Error {}
 
 /** A fixed list, because the other node may have an older kernel and older tools. */
 const features =
@@ -37,6 +42,46 @@ export async function checkFileSystem(device: string, copy: string): Promise<voi
   await removeGrowthMarker(copy);
 }
 
+/** Replays the journal, and reads all metadata. Repairs nothing unless `repairs` is set. */
+export async function checkBeforeMount(device: string, copy: string, repairs: boolean): Promise<void> {
+  if (existsSync(join(copy, growthMarker))) return checkFileSystem(device, copy);
+  if (repairs) return runCheck(device, "-fp");
+  // e2fsck would silently continue from a backup of the superblock.
+  await superblockOf(device).catch((error: unknown) => {
+    throw new CheckError("the image has no valid ext4 superblock", { cause: error });
+  });
+  await runCheck(device, "-pEjournal_only");
+  if (/^Filesystem state:\s*clean$/m.test(await superblockOf(device)))
+    return runCheck(device, "-fn", { timeoutMs: scanTimeoutMs });
+  // The link also carries the record of an error that ext4 found on the other copy.
+  await runCheck(device, "-fn");
+  await runCheck(device, "-p");
+}
+
+/** Returns the paths of the files that have data in these ranges of a device. */
+export async function filesInRanges(
+  device: string,
+  offsets: readonly number[],
+  lengthBytes: number,
+): Promise<readonly string[]> {
+  const query = async (
+    command: string,
+    numbers: readonly (number | string)[],
+  ): Promise<readonly string[]> => {
+    const argv = toolCommand("debugfs", "-c", "-R", `${command} ${numbers.join(" ")}`, device);
+    const { stdout } = await runProgram(argv, { timeoutMs: scanTimeoutMs });
+    return [...new Set(stdout.matchAll(/^\d+\t([\d/].*)$/gm).map(([, value = ""]) => value))];
+  };
+  const blocks = offsets.flatMap((offset) =>
+    Array.from({ length: lengthBytes / blockBytes }, (_, index) => offset / blockBytes + index),
+  );
+  return (await query("ncheck", await query("icheck", blocks))).map((path) => path.replace(/^\/+/, ""));
+}
+
+function superblockOf(device: string): Promise<string> {
+  return runTool("dumpe2fs", "-h", device);
+}
+
 export async function growUnmounted(device: string, sizeBytes: number, copy: string): Promise<void> {
   await runCheck(device, "-fp");
   await writeDurably(join(copy, growthMarker), "");
@@ -49,16 +94,21 @@ async function removeGrowthMarker(copy: string): Promise<void> {
   await syncDirectory(copy);
 }
 
-async function runCheck(device: string, flags: string): Promise<void> {
-  const { exitCode, stdout, stderr } = await runProgram(toolCommand("e2fsck", flags, device));
-  if (exitCode < 4) return;
-  const detail = `${stderr} ${stdout}`.trim().replaceAll(/\s+/g, " ").slice(0, 300);
-  throw new Error(`the image's file system is missing, unreadable or needs a manual e2fsck: ${detail}`);
+async function runCheck(device: string, flags: string, options: ProgramOptions = {}): Promise<void> {
+  const { exitCode, isKilled, stdout, stderr } = await runProgram(
+    toolCommand("e2fsck", flags, device),
+    options,
+  );
+  if (exitCode < 4 || (isKilled && options.timeoutMs !== undefined)) return;
+  if (exitCode >= 16) throw new Error(`e2fsck exited with ${exitCode}`);
+  const findings = `${stdout}\n${stderr}`
+    .replaceAll(/^(?:Pass \d|e2fsck \d).*$/gm, "")
+    .replaceAll(device, "image");
+  throw new CheckError(`e2fsck found errors: ${findings.trim().replaceAll(/\s+/g, " ").slice(0, 200)}`);
 }
 
 export async function isSmallerThan(device: string, sizeBytes: number): Promise<boolean> {
-  const bytes =
-    Number(/^Block count:\s*(\d+)$/m.exec(await runTool("dumpe2fs", "-h", device))?.[1]) * blockBytes;
+  const bytes = Number(/^Block count:\s*(\d+)$/m.exec(await superblockOf(device))?.[1]) * blockBytes;
   return sizeBytes - bytes >= (bytes % groupBytes === 0 ? shortGroupBytesMax : blockBytes);
 }
 

@@ -1,4 +1,5 @@
 /** A copy's image file: its reserved space, and how the agent and QEMU open it. */
+import { ptr } from "bun:ffi";
 import { constants } from "node:fs";
 import { type FileHandle, open, stat, truncate } from "node:fs/promises";
 import { isErrno } from "../../../../linux/files.ts";
@@ -55,14 +56,21 @@ export function mebibytes(bytes: number): string {
   return `${Math.ceil(bytes / mebibyte)}Mi`;
 }
 
-export async function syncImage(image: string): Promise<void> {
-  await using file = await open(image, "r");
-  await file.sync();
+/** Opens the image as QEMU does: buffered reads beside direct writes could leave stale pages in the cache. */
+export async function openImage(
+  image: string,
+  mode: CacheMode,
+  access: "read" | "write",
+): Promise<FileHandle> {
+  const flags = access === "read" ? constants.O_RDONLY : constants.O_RDWR;
+  return open(image, flags | ((await isDirect(image, mode)) ? constants.O_DIRECT : 0));
 }
 
-/** Opens the image as QEMU does: buffered reads beside direct writes could leave stale pages in the cache. */
-export async function openImage(image: string, mode: CacheMode): Promise<FileHandle> {
-  return open(image, constants.O_RDWR | ((await isDirect(image, mode)) ? constants.O_DIRECT : 0));
+/** Returns memory that is aligned for O_DIRECT. */
+export function alignedBuffer(length: number): Buffer {
+  const alignment = 4_096;
+  const memory = new ArrayBuffer(length + alignment);
+  return Buffer.from(memory, alignment - (ptr(memory) % alignment), length);
 }
 
 /** Returns the options of the block node `disk`, for a daemon in one of the copy's run directories. */

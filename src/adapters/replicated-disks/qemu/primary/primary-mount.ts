@@ -2,14 +2,17 @@
  * A mounted copy: ext4 on the block device of a storage daemon. Only child processes touch the file system.
  *
  * The marker `running` exists while the daemon and nbdfuse should run. `mounted` exists while the file system
- * is ready for use, and has the error count of ext4 at the start. `size` has the file system's size.
+ * is ready for use, and has the error count of ext4 at the start. Until the first use, that marker has the name
+ * `unused`, so that 0.3.0 does not adopt the mount either. `size` has the file system's size.
  */
+import { renameSync } from "node:fs";
 import { dirname } from "node:path";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
-import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
+import { blockBytes, type MountStatus, type PrimaryDisks } from "../../../../ports/replicated-disks.ts";
 import {
   canGrowMounted,
-  checkFileSystem,
+  checkBeforeMount,
+  filesInRanges,
   growFileSystem,
   growUnmounted,
   isSmallerThan,
@@ -20,7 +23,7 @@ import { RunDirectory } from "../run-directory.ts";
 import { isMountPoint, removeMountPoint, runTool, waitForRelease } from "../tools.ts";
 import { BlockDevice } from "./block-device.ts";
 import { FileSystemSync } from "./file-system-sync.ts";
-import { Link } from "./link.ts";
+import { Links } from "./links.ts";
 import { StorageDaemon } from "./storage-daemon.ts";
 
 const usageTimeoutMs = 5_000;
@@ -30,12 +33,13 @@ export interface MountRequest {
   readonly disk: string;
   readonly sizeBytes: number;
   readonly checkpoint: string;
+  readonly repairs: boolean;
 }
 
 export class PrimaryMount {
   readonly run: RunDirectory;
   readonly daemon: StorageDaemon;
-  readonly link: Link;
+  readonly links: Links;
   readonly sync: FileSystemSync;
   readonly #device: BlockDevice;
   readonly #root: string;
@@ -45,7 +49,7 @@ export class PrimaryMount {
   constructor(path: string) {
     this.run = new RunDirectory(path);
     this.daemon = new StorageDaemon(this.run);
-    this.link = new Link(this.run, this.daemon);
+    this.links = new Links(this.run, this.daemon);
     this.#device = new BlockDevice(this.run);
     this.#root = this.run.at("volumes");
     this.sync = new FileSystemSync(this.#device, this.#root);
@@ -54,10 +58,12 @@ export class PrimaryMount {
   get status(): MountStatus | undefined {
     if (!this.run.exists) return undefined;
     const failure = this.#ioFailure() ?? (this.#locks.isHeld("mount") ? undefined : this.#mountFailure());
-    const { state } = this.link;
+    const links = this.links.status;
     return {
       path: this.#root,
-      link: failure !== undefined && state === "connected" ? "broken" : state,
+      ...links,
+      link: failure !== undefined && links.link === "connected" ? "broken" : links.link,
+      ...(this.run.has("unused") ? { isUnused: true } : {}),
       ...this.#device.requests,
       checkpoints: this.daemon.checkpoints,
       ...(failure === undefined ? {} : { failure }),
@@ -77,8 +83,10 @@ export class PrimaryMount {
         await this.#start(request);
         this.checkUsable();
       } catch (error) {
+        // e2fsck reports a failed request as damage.
+        const failure = this.#ioFailure();
         await (this.daemon.diskError() === undefined ? this.#tearDown() : this.abort());
-        throw error;
+        throw failure === undefined ? error : new Error(failure.detail, { cause: error });
       }
     });
   }
@@ -86,6 +94,7 @@ export class PrimaryMount {
   async directory(volume: string): Promise<string> {
     const path = childPath(this.#root, volume);
     this.checkUsable();
+    if (this.run.has("unused")) renameSync(this.run.at("unused"), this.run.at("mounted"));
     if (!(await isMountPoint(this.#root))) throw new Error("the file system was unmounted");
     await runTool("mkdir", "--parents", "--mode=777", path);
     if ((await runTool("stat", "--format=%F", path)).trim() !== "directory")
@@ -94,14 +103,20 @@ export class PrimaryMount {
     return path;
   }
 
+  filesAt(offsets: readonly number[]): Promise<readonly string[]> {
+    return this.#locks.run("device", () => filesInRanges(`/dev/${this.#device.name}`, offsets, blockBytes));
+  }
+
   async usage(): ReturnType<PrimaryDisks["usage"]> {
-    if (!this.run.has("mounted")) return undefined;
-    this.#usage ??= runTool("stat", "--file-system", "--format=%S %b %a", this.#root)
+    if (this.#errorsAtMount === undefined) return undefined;
+    this.#usage ??= runTool("stat", "--file-system", "--format=%S %b %a %d", this.#root)
       .then((text) => {
-        const [unit = 0, total = 0, available = 0] = text.split(" ").map(Number);
+        const [unit = 0, total = 0, available = 0, freeInodes = 0] = text.split(" ").map(Number);
         // The file system's own metadata counts as used, so that the size is the one in the spec.
         const sizeBytes = Math.max(unit * total, Number(this.run.read("size") ?? 0));
-        return this.run.has("mounted") ? { sizeBytes, usedBytes: sizeBytes - unit * available } : undefined;
+        return this.#errorsAtMount === undefined
+          ? undefined
+          : { sizeBytes, usedBytes: sizeBytes - unit * available, freeInodes };
       })
       .catch(() => undefined)
       .finally(() => (this.#usage = undefined));
@@ -138,7 +153,11 @@ export class PrimaryMount {
     );
   }
 
-  async #start({ disk, sizeBytes, checkpoint }: MountRequest): Promise<void> {
+  get #errorsAtMount(): string | undefined {
+    return this.run.read("mounted") ?? this.run.read("unused");
+  }
+
+  async #start({ disk, sizeBytes, checkpoint, repairs }: MountRequest): Promise<void> {
     const { run } = this;
     await run.create();
     await this.daemon.start(disk, spanOf(sizeBytes));
@@ -146,7 +165,7 @@ export class PrimaryMount {
     const device = await this.#device.attach();
     run.write("running");
     const copy = dirname(run.path);
-    await checkFileSystem(device, copy);
+    await checkBeforeMount(device, copy, repairs);
     // Growth while mounted is preferred, because the journal protects it.
     const growsMounted = canGrowMounted();
     if (!growsMounted && (await isSmallerThan(device, sizeBytes)))
@@ -155,7 +174,7 @@ export class PrimaryMount {
     await runTool("mount", "-t", "ext4", "-o", "noatime,errors=remount-ro", device, this.#root);
     await this.#device.detachWhenUnused();
     run.write("size", String(growsMounted ? 0 : sizeBytes));
-    run.write("mounted", this.#device.errorCount);
+    run.write("unused", this.#device.errorCount);
     // The smaller file system is usable, and the caller's next `grow` reports the error.
     await this.grow(sizeBytes).catch(() => undefined);
   }
@@ -165,17 +184,17 @@ export class PrimaryMount {
     // If a container's bind mount keeps the file system alive, unmounting writes nothing.
     await runTool("sync", "--file-system", this.#root);
     this.checkUsable();
-    this.run.delete("mounted");
+    this.run.delete("mounted", "unused");
     await this.sync.settled();
     await removeMountPoint(this.#root);
     if (!(await waitForRelease(() => this.#device.name === undefined))) return false;
     await this.#device.flush();
-    return this.#ioFailure() === undefined && this.link.state === "connected";
+    return this.#ioFailure() === undefined && this.links.status.link === "connected";
   }
 
   /** Processes die first, so that nothing waits for the link and a remaining user cannot write to the image. */
   async #tearDown(): Promise<void> {
-    this.run.delete("mounted", "running");
+    this.run.delete("mounted", "unused", "running");
     await this.#killProcesses();
     await this.#device.detachWhenUnused();
     // This only frees the loop device sooner, so a failure must not keep the copy in use.
@@ -184,9 +203,9 @@ export class PrimaryMount {
   }
 
   async #killProcesses(): Promise<void> {
-    this.link.interrupt();
+    this.links.interrupt();
     await this.run.kill("nbdfuse", "daemon");
-    await this.link.kill();
+    await this.links.kill();
   }
 
   #ioFailure(): MountStatus["failure"] {
@@ -201,11 +220,13 @@ export class PrimaryMount {
     }
     return requestError === undefined
       ? undefined
-      : otherFailure(`a request failed on the link or the secondary: ${requestError}`);
+      : otherFailure(
+          `I/O to the volume's secondary copy failed; check that node's disk and network: ${requestError}`,
+        );
   }
 
   #mountFailure(): MountStatus["failure"] {
-    const errorsAtMount = this.run.read("mounted");
+    const errorsAtMount = this.#errorsAtMount;
     if (errorsAtMount === undefined) return otherFailure("a mount or unmount has not finished");
     const { errorCount } = this.#device;
     if (errorCount === undefined) return otherFailure("the file system was unmounted");

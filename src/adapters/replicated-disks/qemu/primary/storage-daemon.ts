@@ -1,18 +1,20 @@
 /**
  * The primary's qemu-storage-daemon. `top` completes a write when both its children have. The graph is fixed,
- * except that `remote` points to `link` while a link exists.
+ * except that `remote` points to a link while one exists, and to a quorum of both while two exist.
  *
  *     top (quorum) -> local (raw) -> disk
  *                  -> noread (blkdebug) -> remote (raw) -> none (null-co)
  */
-import { closeSync, openSync, truncateSync, writeSync } from "node:fs";
+import { truncateSync } from "node:fs";
+import { open } from "node:fs/promises";
 import * as v from "valibot";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { type Qmp, withQmp } from "../../../../linux/qmp.ts";
-import { blockBytes } from "../image/comparison.ts";
+import { blockBytes } from "../../../../ports/replicated-disks.ts";
+import { eventArguments, monitorArguments, openEventInput } from "../daemon-arguments.ts";
 import type { RunDirectory } from "../run-directory.ts";
-import { runTool } from "../tools.ts";
 
+const blockedPollMs = 50;
 const eventsLengthMax = 16_384;
 const nodesSchema = v.array(
   v.object({
@@ -24,6 +26,7 @@ const nodesSchema = v.array(
 export class StorageDaemon {
   readonly #run: RunDirectory;
   readonly #lock = new KeyedLock();
+  #linkCommands = 0;
 
   constructor(run: RunDirectory) {
     this.#run = run;
@@ -41,21 +44,33 @@ export class StorageDaemon {
   async start(disk: string, spanBytes: number): Promise<void> {
     const run = this.#run;
     run.write("span", String(spanBytes));
-    // A second monitor writes events to a file, also while no agent runs. Its input never ends.
-    await runTool("mkfifo", run.at("events.in"));
-    const [stdin, stdout] = [openSync(run.at("events.in"), "r+"), openSync(run.at("events"), "a")];
-    try {
-      writeSync(stdin, '{"execute":"qmp_capabilities"}\n');
-      await run.start("daemon", daemonCommand(disk, spanBytes), { stdin, stdout });
-    } finally {
-      closeSync(stdin);
-      closeSync(stdout);
-    }
+    await using input = await openEventInput(run);
+    await using events = await open(run.at("events"), "a");
+    await run.start("daemon", daemonCommand(disk, spanBytes), { stdin: input.fd, stdout: events.fd });
   }
 
   /** The monitor serves one connection at a time. */
   monitor<T>(converse: (qmp: Qmp) => Promise<T>): Promise<T> {
     return this.#lock.run("monitor", () => withQmp(this.#run.path, converse));
+  }
+
+  /** For commands that block the monitor while a link is silent. The marker outlasts a killed agent's command. */
+  async monitorLinks<T>(converse: (qmp: Qmp) => Promise<T>): Promise<T> {
+    this.#run.write("link-command");
+    this.#linkCommands += 1;
+    const result = await this.monitor(converse).finally(() => (this.#linkCommands -= 1));
+    if (this.#linkCommands === 0) this.#run.delete("link-command");
+    return result;
+  }
+
+  /** Resolves once the daemon responds or has ended. While a link may block the monitor, only its process counts. */
+  async ping(): Promise<void> {
+    const run = this.#run;
+    while (run.isBlocked("daemon")) await Bun.sleep(blockedPollMs);
+    if (!run.has("running") || run.has("link-command")) return;
+    await this.monitor((qmp) => qmp.execute("query-version")).catch((error: unknown) => {
+      if (run.has("running") && run.isRunning("daemon") && !run.has("aborted")) throw error;
+    });
   }
 
   /** Returns the first error of this node's image. */
@@ -131,8 +146,8 @@ function daemonCommand(disk: string, spanBytes: number): readonly string[] {
   return [
     "qemu-storage-daemon",
     ...nodes.flatMap((node) => ["--blockdev", node]),
-    ...["--chardev", "socket,id=qmp,path=qmp,server=on,wait=off", "--monitor", "qmp"],
-    ...["--chardev", "stdio,id=events", "--monitor", "events"],
+    ...monitorArguments(),
+    ...eventArguments,
     ...["--nbd-server", "addr.type=unix,addr.path=top"],
     ...["--export", "nbd,id=export,node-name=top,name=copy,writable=on", "--pidfile", "daemon.ready"],
   ];
