@@ -13,6 +13,7 @@ import type { CohortView, DeploymentView } from "../model/views.ts";
 import type { WriteResponse, WriteOptions } from "./writes.ts";
 import type { Checkpoint } from "../model/history/chain.ts";
 import type { Verification } from "../model/history/verification.ts";
+import type { KeepCopyRequest, KeptCopyView, VerifyResponse } from "./volumes.ts";
 
 /** The user-facing identifier of a deployment. */
 export interface DeploymentKey {
@@ -102,6 +103,18 @@ export interface DeploymentsApi {
     node: string,
     options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>>;
+  /** Starts to compare the copies of one replica's replicated volumes, by default of every replica's. */
+  verifyCopies(
+    key: DeploymentKey,
+    replica: number | undefined,
+    options: WriteOptions,
+  ): Promise<Outcome<VerifyResponse, Problem>>;
+  /** Makes a replica continue from the chosen copy. The other copy becomes an old copy. */
+  keepCopy(
+    key: DeploymentKey,
+    request: KeepCopyRequest,
+    options: WriteOptions,
+  ): Promise<Outcome<KeptCopyView, Problem>>;
   /**
    * Returns the runs in a job's history, each with the tail of its output. Fails with `invalid-request` for a
    * service.

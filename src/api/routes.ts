@@ -60,7 +60,7 @@ import type {
 import type { ImageEvent } from "./images.ts";
 import type { TraceRequest } from "./network.ts";
 import type { StoreReadOptions } from "./stores.ts";
-import type { VolumeKey } from "./volumes.ts";
+import type { KeepCopyRequest, KeptCopyView, VerifyResponse, VolumeKey } from "./volumes.ts";
 import type { WriteResponse } from "./writes.ts";
 import type { Document, DocumentView, DocumentWritten } from "../model/storage/document.ts";
 import type { VersionDocument } from "../model/deployment/template-document.ts";
@@ -242,6 +242,8 @@ interface DeploymentRoutes {
   "POST /v1/deployments/:namespace/:name/dry-run": WithBody<DeploymentSpec, Empty>;
   "POST /v1/deployments/:namespace/:name/sealed": WithBody<DeploymentSpec, DeploymentSpec>;
   "DELETE /v1/deployments/:namespace/:name/data": WithQuery<{ node: string }, AbandonedView>;
+  "POST /v1/deployments/:namespace/:name/copies/verify": WithBody<{ replica?: number }, VerifyResponse>;
+  "POST /v1/deployments/:namespace/:name/copies/keep": WithBody<KeepCopyRequest, KeptCopyView>;
   "POST /v1/deployments/:namespace/:name/data/dry-run": WithQuery<{ node: string }, AbandonedView>;
   "POST /v1/deployments/:namespace/:name/restart": WithQuery<ContainerChoice, WriteResponse | Empty>;
   "POST /v1/deployments/:namespace/:name/rollout": WithBody<RolloutChange, WriteResponse>;

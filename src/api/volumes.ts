@@ -47,3 +47,30 @@ export interface MovesApi {
     asker: MoveRequester,
   ): Promise<Outcome<MoveView, Problem>>;
 }
+
+/** The comparisons that a request has started. Their results appear in the deployment's `copies`. */
+export interface VerifyResponse {
+  readonly replicas: readonly number[];
+  /** The request's index in the Raft log. */
+  readonly index: number;
+}
+
+export interface KeepCopyRequest {
+  /** A name or an ID prefix. */
+  readonly node: string;
+  /** Required if several replicas have copies. */
+  readonly replica?: number;
+  /** Required if the copy is not current. */
+  readonly mayLoseWrites?: boolean;
+  /** Returns the consequences, and changes nothing. */
+  readonly dryRun?: boolean;
+}
+
+export interface KeptCopyView {
+  readonly replica: number;
+  readonly node: NodeId;
+  readonly nodeName: string;
+  readonly isCurrent: boolean;
+  /** The consequences for the replica and the other copy, including any lost writes. */
+  readonly notes: readonly string[];
+}

@@ -274,7 +274,7 @@ export const commands: readonly CommandEntry[] = [
   {
     name: "volume",
     group: groups.files,
-    description: "list, move and remove volumes, or abandon the data of a lost machine",
+    description: "list, move, verify and remove volumes, or abandon the data of a lost machine",
     register: registerVolume,
   },
   storeCommand,

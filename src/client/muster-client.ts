@@ -6,7 +6,7 @@ import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/container
 import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "../api/deployments.ts";
 import type { TraceRequest } from "../api/network.ts";
 import type { Route } from "../api/routes.ts";
-import type { VolumeKey } from "../api/volumes.ts";
+import type { KeepCopyRequest, VolumeKey } from "../api/volumes.ts";
 import type { WriteResponse } from "../api/writes.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
@@ -421,6 +421,18 @@ export class MusterClient {
   /** Returns the consequences of `forgetData`, and changes nothing. */
   previewForgetData(key: DeploymentKey, node: string) {
     return this.#json("POST /v1/deployments/:namespace/:name/data/dry-run", { key, query: { node } });
+  }
+
+  verifyCopies(key: DeploymentKey, replica?: number) {
+    const sent = { key, body: omitUndefined({ replica }) };
+    return this.#json("POST /v1/deployments/:namespace/:name/copies/verify", sent, {
+      headers: writeHeaders(),
+    });
+  }
+
+  keepCopy(key: DeploymentKey, body: KeepCopyRequest) {
+    const sent = { key, body };
+    return this.#json("POST /v1/deployments/:namespace/:name/copies/keep", sent, { headers: writeHeaders() });
   }
 
   /**

@@ -3,13 +3,17 @@ import {
   activeCopies,
   availableCopies,
   type CopyView,
-  growthProblems,
+  secondCopyProblem,
   type OneCopySymptom,
   type ViewWithCopies,
 } from "../model/problems/copies-diagnosis.ts";
 import type { CopiesView } from "../model/storage/replication.ts";
 import { joined } from "./counting.ts";
 import { formatAge } from "./duration.ts";
+import { formatBytes } from "./bytes.ts";
+import { withheld } from "../model/permissions/redaction.ts";
+import { sanitize } from "../model/sanitize.ts";
+import type { DifferenceView } from "../model/storage/verification.ts";
 
 /** Returns the copies for display. Without a leader, even a copy that was current may have become outdated. */
 export function displayedCopies({ copies, isStale }: CopiesView): readonly CopyView[] {
@@ -41,7 +45,7 @@ export function formatCopyState(
   return `${isPrimary ? "primary" : "secondary"}, ${state}${age}${isNodeUp ? "" : ", machine down"}`;
 }
 
-/** Returns a line for each slot, with its copies and the machines that it depends on. */
+/** Returns a line for each slot, with its copies, the machines that it depends on, and its last comparison. */
 export function formatCopies(view: ViewWithCopies, nowMs: number): readonly string[] {
   const { copies: slots = [] } = view;
   const active = activeCopies(view);
@@ -50,20 +54,53 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
     const copies = displayedCopies(slot).map((copy) => `${copy.nodeName} (${formatCopyState(copy, nowMs)})`);
     if (slot.isStale === true) return `${which}${copies.join(", ")}; only a leader knows which are current`;
     // With one available copy, the diagnosis reports the problem. With none, the problem may be stale.
-    const isUndiagnosed = availableCopies(slot).length > 1 && growthProblems(slot).length === 0;
-    const problem = isUndiagnosed || slot.isUnusable === true ? (slot.problem ?? []) : [];
+    const isUndiagnosed =
+      active.includes(slot) && availableCopies(slot).length > 1 && slot.replacement === undefined;
+    const problem = isUndiagnosed || slot.isUnusable === true ? (secondCopyProblem(slot) ?? []) : [];
     return [
       `${which}${copies.join(", ")}`,
-      ...(active.includes(slot) ? [formatDependence(slot), problem] : []),
+      active.includes(slot) ? formatDependence(slot) : [],
+      problem,
+      formatVerification(slot, nowMs),
     ]
       .flat()
       .join("; ");
   });
 }
 
+/** Says what each of two differing copies holds. */
+export function formatDifference(difference: DifferenceView): string {
+  const [first, second] = difference.nodeNames;
+  const start = `the copies on ${first} and ${second} differ`;
+  if (difference.kind === "blocks")
+    return `${start} in ${formatBytes(difference.bytes)}: both received the same writes, so one is damaged`;
+  const [from, to] = [difference.restoredMs, difference.laterMs].map(formatCopyTime);
+  return `${start}: ${first} was restored to its state of ${from}; only ${second} has the writes from then until ${to}, and only ${first} has later ones`;
+}
+
+/** Returns a phrase with the files to check, or none if the files are unknown or withheld. */
+export function formatDifferingFiles({ difference }: Pick<CopiesView, "difference">): readonly string[] {
+  const files =
+    difference?.kind === "blocks" ? difference.differingFiles.filter((file) => file !== withheld) : [];
+  return files.length === 0 ? [] : [`files to check include ${sanitize(files.join(", "))}`];
+}
+
+/** Returns phrases about the last comparison of the copies, and about a requested one. */
+export function formatVerification(slot: CopiesView, nowMs: number): readonly string[] {
+  const { endedMs, error, isRequested } = slot.verification ?? {};
+  const result =
+    error !== undefined ? "the comparison failed" : slot.difference === undefined ? "verified" : "compared";
+  return [
+    endedMs === undefined ? "not verified yet" : `${result} ${formatAge(nowMs - endedMs)} ago`,
+    ...formatDifferingFiles(slot),
+    ...(isRequested === true ? ["a comparison is requested"] : []),
+  ];
+}
+
 export function formatDependence(slot: CopiesView): string {
   const { stopsWithout } = slot;
   if (availableCopies(slot).length === 0) return "no current copy is available";
+  if (stopsWithout.length === 0 && slot.difference !== undefined) return "a failover may use a damaged copy";
   if (stopsWithout.length === 0) return "the replica survives the loss of any one machine";
   return `the replica stops if ${stopsWithout.length === 1 ? "" : "one of "}${joined(stopsWithout)} is lost`;
 }
@@ -75,4 +112,9 @@ export function formatBriefCopies(slots: readonly CopiesView[]): string {
     return notes.length === 0 ? nodeName : `${nodeName}(${notes.join()})`;
   };
   return [...new Set(slots.map((slot) => displayedCopies(slot).map(brief).join("+")))].join();
+}
+
+/** Formats a wall-clock time for a note, such as `2026-03-01 12:00:05 UTC`. */
+export function formatCopyTime(wallMs: number): string {
+  return `${new Date(wallMs).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }

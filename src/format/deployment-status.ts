@@ -18,7 +18,7 @@ import { listed } from "./connectivity.ts";
 import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
-import { formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
+import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -66,14 +66,17 @@ export function summary(
 }
 
 /**
- * Like `summary`, but lists each problem that a program reported separately, because such problems are
- * unrelated to each other.
+ * Like `summary`, but lists each problem that a program reported and each kind of volume warning separately,
+ * because they are unrelated to each other.
  */
 export function details(
   problems: readonly DeploymentProblem[],
   format = formatSymptom,
 ): ReturnType<typeof summary> {
-  const groups = Map.groupBy(problems, (one) => (one.kind === "reported" ? `reported ${one.id}` : one.kind));
+  const groups = Map.groupBy(problems, (one) => {
+    if (one.kind === "volume-warning") return `volume ${one.warning}`;
+    return one.kind === "reported" ? `reported ${one.id}` : one.kind;
+  });
   return [...groups.values()].flatMap((group) => summary(group, format));
 }
 
@@ -178,7 +181,14 @@ export function formatSymptom(symptom: Symptom): string {
     case "overloaded":
       return `overloaded: the load needs more replicas than scale.max (${symptom.max}) allows`;
     case "cannot-grow":
+    case "volume-warning":
       return `${symptom.message} (replica ${symptom.replica} on ${symptom.nodeName})`;
+    case "verify-failed":
+      return `the copies could not be compared: ${symptom.message} (replica ${symptom.replica} on ${symptom.nodeName})`;
+    case "copies-differ":
+      return `${formatDifference(symptom.difference)} (replica ${symptom.replica})`;
+    case "new-copy":
+      return `the new copy on ${symptom.nodeName} is not current yet: ${symptom.cause} (replica ${symptom.replica})`;
     case "one-copy":
       return formatOneCopy(symptom);
     case "reported":
@@ -321,6 +331,10 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return "add or change a machine so that the replica fits, or change the spec";
     case "add-copy-node":
       return "add or change a machine so that it can keep the second copy; muster doctor on a machine shows what it lacks";
+    case "verify-again":
+      return `fix the cause, and run muster volume verify ${name}`;
+    case "check-data":
+      return `check the data in the replica${help.swap === undefined ? "" : `, swap the roles with ${commandOf(help.swap)}, and check it again`}`;
     case "raise-max":
       return "raise scale.max, or give each replica more CPU";
     case "raise-limit":
@@ -352,6 +366,8 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
       return `${command} moves the data`;
     case "forget-data":
       return `or abandon the data: ${command}`;
+    case "keep-copy":
+      return `if ${machine} has the right data, run ${command}`;
     case "list-runs":
       return `${command} lists its runs`;
     case "end-run":

@@ -120,7 +120,8 @@ function markOf(problem: DeploymentProblem): string {
   if (problem.kind === "run-failed" || problem.kind === "run-missed") return `run ${problem.number}`;
   if (problem.kind === "reported") return `${backgroundMark}${problem.id}`;
   if (problem.kind === "version-failed") return `version ${problem.version}`;
-  if (problem.kind === "one-copy" || problem.kind === "cannot-grow")
+  if (problem.kind === "volume-warning") return `${backgroundMark}volume ${problem.warning}`;
+  if (["one-copy", "new-copy", "cannot-grow", "copies-differ", "verify-failed"].includes(problem.kind))
     return `${backgroundMark}${problem.kind}`;
   return problem.needs;
 }

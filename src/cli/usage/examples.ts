@@ -192,6 +192,7 @@ export const examples: Readonly<Record<string, readonly string[]>> = {
   volume: [
     "muster volume ls",
     "muster volume move db --to n2",
+    "muster volume verify db",
     "muster volume rm db/data",
     "muster volume forget db n1",
   ],

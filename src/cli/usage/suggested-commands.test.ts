@@ -61,6 +61,7 @@ const samples: readonly Advice[] = [
   { kind: "undo", deployment, version: 4 },
   { kind: "move-data", deployment, replica: 1, to: "n2" },
   { kind: "forget-data", deployment, nodeName: "n2" },
+  { kind: "keep-copy", deployment, replica: 1, nodeName: "n2" },
 ];
 
 /** Arguments that the user must add, for hints that name only the command. */

@@ -5,10 +5,11 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { allVolumeMountsOf, dataVolumesOf, volumeName } from "../../model/deployment/template.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { storageBytesDefault } from "../../model/storage/replication.ts";
+import { storageBytesDefault, type CopiesView } from "../../model/storage/replication.ts";
 import { hasWritesOf, type VolumeCopyView } from "../../model/storage/volume-copy.ts";
 import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.ts";
 import { formatBytes } from "../../format/bytes.ts";
+import type { CopyView } from "../../model/problems/copies-diagnosis.ts";
 
 export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
   readonly node: string;
@@ -20,6 +21,7 @@ export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
       readonly state: string;
       readonly isNodeUp: boolean;
       readonly outdatedSinceMs?: number;
+      readonly problems?: readonly string[];
     };
 }
 
@@ -72,13 +74,17 @@ function loggedRows(
     dataVolumesOf(spec.template).includes(volume),
   );
   const own = listed.filter((one) => one.namespace === namespace && one.name === name);
-  return slots.flatMap(({ replica, copies, isUnusable }) =>
-    copies.flatMap(({ node, isPrimary, state, outdatedSinceMs }): readonly CopyRow[] => {
+  return slots.flatMap((slot) =>
+    slot.copies.flatMap((logged): readonly CopyRow[] => {
+      const { replica, isUnusable } = slot;
+      const { node, isPrimary, state, outdatedSinceMs } = logged;
+      const problems = problemsOfCopy(slot, logged);
       const facts = {
         role: isPrimary ? "primary" : "secondary",
         state: isUnusable === true && state === "current" ? "unusable" : state,
         isNodeUp: isUp(node),
         ...omitUndefined({ outdatedSinceMs }),
+        ...(problems.length === 0 ? {} : { problems }),
       };
       const found = own.filter((one) => one.node === node && one.copy.replica === replica);
       if (found.length > 0 || (isUp(node) && state !== "current"))
@@ -89,6 +95,17 @@ function loggedRows(
       return [...volumes].map((volume) => ({ namespace, name, volume, node, isInUse: false, copy }));
     }),
   );
+}
+
+/** The primary's row also has the problems of the whole volume. */
+function problemsOfCopy(
+  { difference, verification, warnings = [] }: CopiesView,
+  { nodeName, isPrimary }: CopyView,
+): readonly string[] {
+  const own = difference?.nodeNames.includes(nodeName) === true ? ["differs"] : [];
+  if (!isPrimary) return own;
+  const failed = verification?.error === undefined ? [] : ["comparison failed"];
+  return [...own, ...failed, ...warnings.map(({ kind }) => (kind === "disk" ? "disk at risk" : kind))];
 }
 
 /** Compares a copy with the others of its slot, for lack of a log. */
@@ -108,11 +125,11 @@ export function formatCopyCells({
   isInUse,
   usedAtMs,
 }: CopyRow): readonly [size: string, lastUsed: string, status: string] {
-  const { role, state, isNodeUp, sizeBytes, usedBytes, outdatedSinceMs } = copy;
+  const { role, state, isNodeUp, sizeBytes, usedBytes, outdatedSinceMs, problems = [] } = copy;
   const atMs = usedAtMs ?? outdatedSinceMs;
   return [
     `${usedBytes === undefined ? "" : `${formatBytes(usedBytes)} of `}${formatBytes(sizeBytes)}`,
     isInUse ? "now" : atMs === undefined ? "?" : `${formatAge(Date.now() - atMs)} ago`,
-    `${role ?? "copy"}: ${state}${isNodeUp ? "" : ", machine down"}`,
+    `${role ?? "copy"}: ${[state, ...problems].join(", ")}${isNodeUp ? "" : ", machine down"}`,
   ];
 }

@@ -46,7 +46,7 @@ export function parseWithin(text: string): Outcome<number, string> {
   return duration.ok && duration.value === 0 ? refused("must be greater than zero") : duration;
 }
 
-function parseMachine(text: string): Outcome<string, string> {
+export function parseMachine(text: string): Outcome<string, string> {
   return text === "" ? refused("must be a machine name") : ok(text);
 }
 

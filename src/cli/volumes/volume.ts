@@ -14,6 +14,7 @@ import { formatAge } from "../../format/duration.ts";
 import { formatTable } from "../terminal/table.ts";
 import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";
+import { registerVerify } from "./volume-verify.ts";
 import type { CsiVolumeView } from "../../model/storage/csi.ts";
 import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
 import { afterOption, limitOption, noteNextPage, pageFrom } from "../terminal/page-flags.ts";
@@ -68,6 +69,7 @@ export function registerVolume(program: Program, context: CliContext): void {
         );
     });
   registerMove(volume, context);
+  registerVerify(volume, context);
   registerForget(volume, context);
   registerRemove(volume, context);
 }

@@ -99,13 +99,14 @@ function isSameRun({ object: before }: ObjectRecord, { object: after }: ObjectRe
 
 /** Returns `running` with those fields of `wanted` that do not depend on the template. */
 function withTemplateOf(running: DeploymentSpec, wanted: DeploymentSpec): DeploymentSpec {
-  const { template, place, guarantee, storageBytes, syncEveryMs, scale, update } = running;
+  const { template, place, guarantee, storageBytes, syncEveryMs, verifyEveryMs, scale, update } = running;
   const { namespace, name, replicas, programs, job } = wanted;
   const optional = omitUndefined({
     place,
     guarantee,
     storageBytes,
     syncEveryMs,
+    verifyEveryMs,
     scale,
     update,
     programs,

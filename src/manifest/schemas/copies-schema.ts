@@ -1,4 +1,4 @@
-/** The manifest syntax of `copies`, `storage` and `syncEvery`. */
+/** The manifest syntax of `copies`, `storage`, `syncEvery` and `verifyEvery`. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -19,6 +19,13 @@ import type { Form } from "../tables/field.ts";
 import { optional } from "../tables/forms.ts";
 import { parseBytes, parseDuration } from "../values/quantity.ts";
 import { parsedText } from "./text-schemas.ts";
+import {
+  formatVerifyEvery,
+  isVerifyInterval,
+  verifyEveryMsMax,
+  verifyEveryMsMin,
+  verifyOff,
+} from "../../model/storage/verification.ts";
 
 /** One copy is a plain volume, which the spec expresses by omitting the field. */
 export function parseCopies(text: string): Outcome<2 | undefined, string> {
@@ -45,6 +52,15 @@ export function parseSyncEvery(text: string): Outcome<number, string> {
   );
 }
 
+export function parseVerifyEvery(text: string): Outcome<number, string> {
+  if (text === "off" || text === "false") return ok(verifyOff);
+  const interval = parseDuration(text);
+  if (interval.ok && isVerifyInterval(interval.value)) return interval;
+  return refused(
+    `is not a duration from ${formatVerifyEvery(verifyEveryMsMin)} to ${formatVerifyEvery(verifyEveryMsMax)}, or off`,
+  );
+}
+
 export const copiesForm: Form<2 | undefined> = {
   schema: v.optional(parsedText("1 or 2", parseCopies), "1"),
   write: String,
@@ -61,4 +77,9 @@ export const storageForm: Form<number | undefined> = {
 export const syncEveryForm: Form<number | undefined> = optional(
   parsedText("a duration such as 1s, or off", parseSyncEvery),
   formatSyncEvery,
+);
+
+export const verifyEveryForm: Form<number | undefined> = optional(
+  parsedText("a duration such as 1d, or off", parseVerifyEvery),
+  formatVerifyEvery,
 );

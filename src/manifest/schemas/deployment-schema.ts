@@ -29,6 +29,7 @@ import {
   copiesConflict,
   storageWithoutCopies,
   syncEveryWithoutCopies,
+  verifyEveryWithoutCopies,
   type CopiesWording,
 } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
@@ -233,6 +234,7 @@ function copiesCheck(written: unknown, wording: CopiesWording | undefined) {
     if (spec.template.copies === undefined) {
       if (spec.storageBytes !== undefined) refuse("storage", storageWithoutCopies(wording));
       if (spec.syncEveryMs !== undefined) refuse("syncEvery", syncEveryWithoutCopies(wording));
+      if (spec.verifyEveryMs !== undefined) refuse("verifyEvery", verifyEveryWithoutCopies(wording));
     }
     const conflict = copiesConflict(
       hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec,

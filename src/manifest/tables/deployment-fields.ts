@@ -17,10 +17,18 @@ import { updateForm } from "../schemas/update-schema.ts";
 import type { Table } from "./field.ts";
 import { defaulted, optionalTrueForm, optional, required } from "./forms.ts";
 import { scaleFlags, scaleForm, type Scaling } from "../schemas/scale-schema.ts";
-import { parseStorage, parseSyncEvery, storageForm, syncEveryForm } from "../schemas/copies-schema.ts";
+import {
+  parseStorage,
+  parseSyncEvery,
+  parseVerifyEvery,
+  storageForm,
+  syncEveryForm,
+  verifyEveryForm,
+} from "../schemas/copies-schema.ts";
 import { exactBytes } from "../../format/bytes.ts";
 import { storageBytesDefault } from "../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../model/storage/sync-interval.ts";
+import { formatVerifyEvery, verifyEveryMsDefault } from "../../model/storage/verification.ts";
 
 /**
  * Deployment fields as written in a manifest. Unlike in a spec, the namespace is optional, both for the
@@ -277,5 +285,22 @@ export const deploymentFields: Table<DeploymentFields> = {
       },
     ],
     compose: { key: "x-muster-sync-every", as: "text" },
+  },
+  verifyEveryMs: {
+    name: "verifyEvery",
+    form: verifyEveryForm,
+    type: "duration, or off",
+    meaning:
+      "With `copies: 2`, how often Muster compares the two copies while the replica runs, from 1m to 365d. Changing this field does not replace replicas.",
+    example: "1d",
+    absent: formatVerifyEvery(verifyEveryMsDefault),
+    flags: [
+      {
+        usage: "--verify-every <duration>",
+        help: `with --copies 2: how often to compare the copies, or off (default: ${formatVerifyEvery(verifyEveryMsDefault)})`,
+        check: parseVerifyEvery,
+      },
+    ],
+    compose: { key: "x-muster-verify-every", as: "text" },
   },
 };

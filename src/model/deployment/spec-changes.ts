@@ -10,6 +10,7 @@ import { formatScale } from "./autoscaling.ts";
 import { formatSleep } from "./sleep.ts";
 import { changedOwnConfigs } from "../storage/own-config.ts";
 import { formatSyncEvery } from "../storage/sync-interval.ts";
+import { formatVerifyEvery } from "../storage/verification.ts";
 
 type Beside = Exclude<keyof DeploymentSpec, "namespace" | "name" | "replicas" | "template" | keyof Reach>;
 
@@ -35,6 +36,9 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     syncEveryMs:
       syncEveryMs !== before.syncEveryMs &&
       `syncEvery ${syncEveryMs === undefined ? "default" : formatSyncEvery(syncEveryMs)}`,
+    verifyEveryMs:
+      spec.verifyEveryMs !== before.verifyEveryMs &&
+      `verifyEvery ${spec.verifyEveryMs === undefined ? "default" : formatVerifyEvery(spec.verifyEveryMs)}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
     configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",

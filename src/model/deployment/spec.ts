@@ -413,6 +413,8 @@ export interface DeploymentSpec extends Reach {
   readonly storageBytes?: number;
   /** With `copies`: how often the primary syncs the volumes, or `syncOff`. Defaults to `syncEveryMsDefault`. */
   readonly syncEveryMs?: number;
+  /** With `copies`: how often the primary compares the copies, or `verifyOff`. Defaults to `verifyEveryMsDefault`. */
+  readonly verifyEveryMs?: number;
   /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
 }
@@ -500,6 +502,7 @@ export const deploymentSince: Since<DeploymentSpec> = {
   guarantee: 2,
   storageBytes: 4,
   syncEveryMs: 5,
+  verifyEveryMs: 5,
   job: 3,
 };
 

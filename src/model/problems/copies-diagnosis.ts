@@ -1,8 +1,10 @@
-/** The diagnosis of replicated volumes that lack a second current copy, or cannot grow. */
+/** The diagnosis of replicated volumes and their copies. */
 import { omitUndefined } from "../omit-undefined.ts";
-import { growthProblemPrefix, type CopiesView } from "../storage/replication.ts";
+import { growthProblemPrefix, type CopiesView, type VolumeWarning } from "../storage/replication.ts";
 import type { DeploymentView } from "../views.ts";
 import type { DeploymentProblem, Help } from "./diagnosis.ts";
+import type { DeploymentName } from "../ids.ts";
+import type { DifferenceView } from "../storage/verification.ts";
 
 export type ViewWithCopies = Pick<DeploymentView, "copies" | "desired" | "replicas">;
 export type CopyView = CopiesView["copies"][number];
@@ -17,13 +19,20 @@ export interface OneCopySymptom {
   readonly cause?: string;
 }
 
-export interface GrowthSymptom {
-  readonly kind: "cannot-grow";
+interface OfPrimary {
   readonly replica: number;
   /** The primary's node. */
   readonly nodeName: string;
   readonly message: string;
 }
+
+export type CopiesSymptom =
+  | OneCopySymptom
+  | (OfPrimary & { readonly kind: "cannot-grow" | "verify-failed" })
+  | (OfPrimary & { readonly kind: "volume-warning"; readonly warning: VolumeWarning["kind"] })
+  /** Two copies are current, but the copy on `nodeName`, which should replace the second, does not sync. */
+  | { readonly kind: "new-copy"; readonly replica: number; readonly nodeName: string; readonly cause: string }
+  | { readonly kind: "copies-differ"; readonly replica: number; readonly difference: DifferenceView };
 
 /** Every start of a replica includes a resync, so a resync needs attention only after this time. */
 const resyncGraceMs = 60_000;
@@ -56,42 +65,120 @@ export function outdatedNodes(
     .map(({ nodeName }) => nodeName);
 }
 
-/** A slot without any available copy is not reported here, because its replica is lost or waits for its data. */
-export function copiesProblems(view: ViewWithCopies, nowMs: number): readonly DeploymentProblem[] {
-  return activeCopies(view).flatMap((slot): readonly DeploymentProblem[] => {
-    const [only, another] = availableCopies(slot);
-    if (only === undefined) return [];
-    if (another !== undefined) return growthProblems(slot);
-    const { replica, copies, problem: cause } = slot;
-    const second = copies.find(({ state }) => state === "syncing") ?? copies.find((one) => one !== only);
-    const outdatedMs = copies.flatMap(({ outdatedSinceMs }) => outdatedSinceMs ?? []);
-    const startedMs = view.replicas.find((one) => one.replica === replica)?.sinceMs ?? nowMs;
-    const sinceMs = outdatedMs.length === 0 ? startedMs : Math.max(...outdatedMs);
-    const helps = helpsFor(slot, second);
-    const isStuck = slot.lacksNode === true || second?.isNodeUp === false;
-    // Never `person`, which would fail `apply --wait` although the replica runs.
-    const needs = isStuck || Math.abs(nowMs - sinceMs) >= resyncGraceMs ? "attention" : "time";
-    return [
-      {
-        kind: "one-copy",
-        replica,
-        nodeName: only.nodeName,
-        ...omitUndefined({ second, cause }),
-        needs,
-        helps,
-      },
-    ];
+/**
+ * No problem needs a `person`, which would fail `apply --wait` although the replica runs. A slot without any
+ * available copy reports only a difference, because its replica is lost or waits for its data.
+ */
+export function copiesProblems(
+  deployment: DeploymentName,
+  view: ViewWithCopies,
+  nowMs: number,
+): readonly DeploymentProblem[] {
+  const available = activeCopies(view).filter((slot) => availableCopies(slot).length > 0);
+  return [
+    ...differenceProblems(deployment, view),
+    ...available.flatMap((slot) => [
+      ...primaryProblems(slot),
+      ...oneCopyProblems(view, slot, nowMs),
+      ...newCopyProblems(slot, nowMs),
+    ]),
+  ];
+}
+
+function differenceProblems(
+  deployment: DeploymentName,
+  { copies: slots = [] }: ViewWithCopies,
+): readonly DeploymentProblem[] {
+  return slots.flatMap(({ replica, difference, copies, isStale }) => {
+    if (difference === undefined || isStale === true) return [];
+    const target = { deployment, ...(slots.length > 1 ? { replica } : {}) };
+    const differing = copies.filter(({ nodeName }) => difference.nodeNames.includes(nodeName));
+    const other = differing.find(
+      ({ isPrimary, state, isNodeUp }) => !isPrimary && state === "current" && isNodeUp,
+    );
+    const helps: Help[] = difference.nodeNames.map((nodeName) => ({
+      kind: "keep-copy",
+      ...target,
+      nodeName,
+    }));
+    if (difference.kind === "blocks")
+      helps.unshift({
+        kind: "check-data",
+        ...(other && { swap: { kind: "move-data", ...target, to: other.nodeName } }),
+      });
+    return { kind: "copies-differ", replica, difference, needs: "attention", helps };
   });
 }
 
-export function growthProblems({
-  replica,
-  copies,
-  problem: message,
-}: CopiesView): readonly DeploymentProblem[] {
+function primaryProblems(slot: CopiesView): readonly DeploymentProblem[] {
+  const { replica, copies, verification, warnings = [] } = slot;
   const nodeName = copies.find(({ isPrimary }) => isPrimary)?.nodeName;
-  if (nodeName === undefined || message?.startsWith(growthProblemPrefix) !== true) return [];
-  return [{ kind: "cannot-grow", replica, nodeName, message, needs: "attention", helps: [] }];
+  if (nodeName === undefined) return [];
+  const common = { replica, nodeName, needs: "attention", helps: [] } as const;
+  const problems = warnings.map(({ kind, message }): DeploymentProblem => ({
+    kind: "volume-warning",
+    warning: kind,
+    message,
+    ...common,
+  }));
+  const growth = growthProblemOf(slot);
+  if (growth !== undefined) problems.push({ kind: "cannot-grow", message: growth, ...common });
+  if (verification?.error !== undefined)
+    problems.push({
+      kind: "verify-failed",
+      message: verification.error,
+      ...common,
+      helps: [{ kind: "verify-again" }],
+    });
+  return problems;
+}
+
+function oneCopyProblems(
+  view: ViewWithCopies,
+  slot: CopiesView,
+  nowMs: number,
+): readonly DeploymentProblem[] {
+  const [only, another] = availableCopies(slot);
+  if (only === undefined || another !== undefined) return [];
+  const { replica, copies } = slot;
+  const second = copies.find(({ state }) => state === "syncing") ?? copies.find((one) => one !== only);
+  const outdatedMs = copies.flatMap(({ outdatedSinceMs }) => outdatedSinceMs ?? []);
+  const startedMs = view.replicas.find((one) => one.replica === replica)?.sinceMs ?? nowMs;
+  const sinceMs = outdatedMs.length === 0 ? startedMs : Math.max(...outdatedMs);
+  const isStuck = slot.lacksNode === true || second?.isNodeUp === false;
+  return [
+    {
+      kind: "one-copy",
+      replica,
+      nodeName: only.nodeName,
+      ...omitUndefined({ second, cause: secondCopyProblem(slot) }),
+      needs: isStuck ? "attention" : needOfResync(sinceMs, nowMs),
+      helps: helpsFor(slot, second),
+    },
+  ];
+}
+
+function newCopyProblems(slot: CopiesView, nowMs: number): readonly DeploymentProblem[] {
+  const { replica, replacement } = slot;
+  const cause = secondCopyProblem(slot);
+  if (replacement === undefined || cause === undefined || availableCopies(slot).length < 2) return [];
+  const { nodeName, sinceMs } = replacement;
+  return [{ kind: "new-copy", replica, nodeName, cause, needs: needOfResync(sinceMs, nowMs), helps: [] }];
+}
+
+function needOfResync(sinceMs: number, nowMs: number): DeploymentProblem["needs"] {
+  return Math.abs(nowMs - sinceMs) >= resyncGraceMs ? "attention" : "time";
+}
+
+/** A leader of release 0.3.0 sends only `problem`. */
+function growthProblemOf({ growthProblem, problem }: CopiesView): string | undefined {
+  return growthProblem ?? (problem?.startsWith(growthProblemPrefix) === true ? problem : undefined);
+}
+
+/** Returns `problem` without its part about growth. */
+export function secondCopyProblem(slot: CopiesView): string | undefined {
+  const growth = growthProblemOf(slot);
+  return growth === undefined ? slot.problem : slot.problem?.slice(`${growth}; `.length) || undefined;
 }
 
 function helpsFor({ lacksNode }: CopiesView, second: CopyView | undefined): readonly Help[] {

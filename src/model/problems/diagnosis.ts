@@ -20,12 +20,7 @@ import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import {
-  copiesProblems,
-  type GrowthSymptom,
-  type OneCopySymptom,
-  outdatedNodes,
-} from "./copies-diagnosis.ts";
+import { copiesProblems, type CopiesSymptom, outdatedNodes } from "./copies-diagnosis.ts";
 
 /**
  * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
@@ -37,7 +32,9 @@ export type Need = (typeof needs)[number];
 /** A suggested fix that is not a single command. */
 export type ManualStep =
   | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
-  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" }
+  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" | "verify-again" }
+  /** Finds the intact one of two differing copies. `swap` makes the replica read the other copy. */
+  | { readonly kind: "check-data"; readonly swap?: Advice }
   /** The fix (`next`) that a program suggests for a problem that it reports. */
   | { readonly kind: "follow-program"; readonly text: string }
   | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
@@ -78,8 +75,7 @@ export type Symptom =
   | RunSymptom
   | OpenRun
   | ReportedSymptom
-  | OneCopySymptom
-  | GrowthSymptom
+  | CopiesSymptom
   | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
   | { readonly kind: "overloaded"; readonly max: number }
   | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
@@ -199,7 +195,7 @@ export function problemsOfWatched(
     ...missingProblems(view),
     ...own,
     ...(isExplained || isComplete(view) ? [] : [problem({ kind: "changing" }, "time")]),
-    ...copiesProblems(view, around.nowMs),
+    ...copiesProblems(deployment, view, around.nowMs),
     ...problemsOfReports(deployment, view.replicas.filter(mayReport)),
     ...view.replicas.flatMap((replica) => limitProblems(replica, around.nowMs)),
     ...(view.scale?.isOverloaded === true

@@ -4,6 +4,7 @@ import { type DeploymentSpec, type ReplicaTemplate, deploymentName } from "../de
 import { allVolumeMountsOf, dataVolumesOf } from "../deployment/template.ts";
 import type { Problem } from "../problems/problem.ts";
 import { growthProblemPrefix, storageBytesDefault } from "./replication.ts";
+import { advise } from "../problems/advice-text.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
 
@@ -23,6 +24,10 @@ const manifestWording: CopiesWording = {
   everywhere: "place.everywhere",
   severalReplicas: "give each its own volume (perReplica: true)",
 };
+
+export function verifyEveryWithoutCopies({ key }: CopiesWording = manifestWording): string {
+  return `requires ${key}: 2, because a plain volume has no second copy to compare; add ${key}: 2, or remove this field`;
+}
 
 export function syncEveryWithoutCopies({ key }: CopiesWording = manifestWording): string {
   return `requires ${key}: 2, because Muster syncs only replicated volumes; add ${key}: 2, or remove this field`;
@@ -103,5 +108,21 @@ export function resizeProblem(
     code: "conflict",
     message: `the storage of ${deploymentName(spec)} cannot shrink from ${format(size)} to ${format(wanted)}`,
     next: `set storage to ${format(size)} or more; to shrink it, apply once without copies, and then with the new size`,
+  };
+}
+
+/** Refuses a request about copies that the Raft log does not list. The log stores this text. */
+export function noCopiesProblem(spec: DeploymentSpec, replica: number): Problem {
+  const deployment = deploymentName(spec);
+  if (spec.template.copies === undefined)
+    return {
+      code: "conflict",
+      message: `${deployment} has no replicated volumes`,
+      next: "to keep a second copy of its volumes, add copies: 2 to its manifest",
+    };
+  return {
+    code: "conflict",
+    message: `replica ${replica} of ${deployment} does not exist, or has not mounted its replicated volumes yet`,
+    ...advise`${{ kind: "inspect", deployment }} shows the replicas and their copies`,
   };
 }

@@ -5,7 +5,7 @@
 import type { DeploymentId, NodeId } from "../ids.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import type { CopiesDifference, Verification } from "./verification.ts";
+import type { CopiesDifference, DifferenceView, Verification } from "./verification.ts";
 
 export const storageBytesDefault = 10 * 1024 ** 3;
 export const storageBytesMin = 64 * 1024 ** 2;
@@ -225,6 +225,14 @@ export interface CopiesView {
   /** No leader has confirmed this view. `current` is then only the last known state, and other copies are `unknown`. */
   readonly isStale?: true;
   readonly problem?: string;
+  /** Why the file system is smaller than `storage`. `problem` starts with the same text. */
+  readonly growthProblem?: string;
+  /** The node whose copy replaces the second current copy once it is complete, and when it was chosen. */
+  readonly replacement?: { readonly nodeName: string; readonly sinceMs: number };
+  /** Only while the replica runs. */
+  readonly warnings?: readonly VolumeWarning[];
+  readonly verification?: Omit<Verification, "round">;
+  readonly difference?: DifferenceView;
 }
 
 /** The disk space that one copy needs on a node. */

@@ -3,10 +3,24 @@ import type { NodeId } from "../ids.ts";
 
 /** The primary applies this default, so no spec stores it. */
 export const verifyEveryMsDefault = 7 * 24 * 3_600_000;
+export const verifyEveryMsMin = 60_000;
+export const verifyEveryMsMax = 365 * 24 * 3_600_000;
 /** The value of `verifyEvery: off`. */
 export const verifyOff = 0;
 /** The maximum number of paths in a difference. */
 export const differingFilesMax = 5;
+
+export function isVerifyInterval(intervalMs: number): boolean {
+  return intervalMs >= verifyEveryMsMin && intervalMs <= verifyEveryMsMax;
+}
+
+/** Histories store this text, so it must not change. */
+export function formatVerifyEvery(intervalMs: number): string {
+  if (intervalMs === verifyOff) return "off";
+  for (const [unit, unitMs] of Object.entries({ d: 86_400_000, h: 3_600_000, m: 60_000 }))
+    if (intervalMs % unitMs === 0) return `${intervalMs / unitMs}${unit}`;
+  return `${intervalMs / 1_000}s`;
+}
 
 export interface Verification {
   /** Rises with each request and each result. The log ignores the result of an earlier round. */
@@ -40,4 +54,10 @@ export type CopiesDifference = {
       readonly restoredMs: number;
       readonly laterMs: number;
     }
+);
+
+/** A `CopiesDifference` for clients. Viewers do not see `differingFiles`. */
+export type DifferenceView = { readonly nodeNames: readonly [string, string] } & (
+  | { readonly kind: "blocks"; readonly bytes: number; readonly differingFiles: readonly string[] }
+  | { readonly kind: "history"; readonly restoredMs: number; readonly laterMs: number }
 );

@@ -8,11 +8,12 @@ import { ok, type Outcome } from "../../model/outcome.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Clock } from "../../ports/clock.ts";
-import { formatCopyTime, surveyCopies } from "../cohorts/copy-survey.ts";
+import { surveyCopies } from "../cohorts/copy-survey.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import { formatLastContact, type NamingPorts } from "./recovery-messages.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import { formatCopyTime } from "../../format/copies-status.ts";
 
 export async function recoverVolumes(
   ports: NamingPorts & { readonly peers: Peers; readonly clock: Clock; readonly discovery: Discovery },

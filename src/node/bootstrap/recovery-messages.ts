@@ -14,9 +14,9 @@ import { formatImages } from "../../model/deployment/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { nodeNameOf, type FleetView, mayRespond } from "../cohorts/views/deployment-views.ts";
 import { formatCohortName, isStore, recoveryLoss, storeKeyOf, storeName } from "../../model/storage/store.ts";
-import { formatCopyTime } from "../cohorts/copy-survey.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
+import { formatCopyTime } from "../../format/copies-status.ts";
 
 export interface NamingPorts {
   readonly view: FleetView;

@@ -41,8 +41,3 @@ export async function surveyCopies(
     next: "run the command again in a moment",
   });
 }
-
-/** Formats a wall-clock time for a note, such as `2026-03-01 12:00:05 UTC`. */
-export function formatCopyTime(wallMs: number): string {
-  return `${new Date(wallMs).toISOString().slice(0, 19).replace("T", " ")} UTC`;
-}

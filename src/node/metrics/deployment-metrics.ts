@@ -144,6 +144,15 @@ function copiesMetrics(views: readonly DiagnosedDeployment[]): readonly MetricFa
     },
     {
       type: "gauge",
+      name: "muster_volume_last_verification_timestamp_seconds",
+      help: "Time when the last comparison of a replica's copies ended, with any result; 0 if there is none.",
+      samples: slots.map(({ slot, labels }) => ({
+        labels,
+        value: (slot.verification?.endedMs ?? 0) / 1_000,
+      })),
+    },
+    {
+      type: "gauge",
       name: "muster_deployment_stops_without",
       help: "1 for each node whose loss alone would stop a replica that has replicated volumes.",
       samples: views.flatMap((view) =>

@@ -20,6 +20,8 @@ import type { NotifyCohortsPorts } from "./notify-cohorts.ts";
 import { assertMovable, refuseUnnamedData, type PlanningPorts } from "./planning.ts";
 import { offerTimeoutMs } from "./targets.ts";
 import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
+import { advise } from "../../model/problems/advice-text.ts";
+import { secondCopyProblem } from "../../model/problems/copies-diagnosis.ts";
 
 export interface PrimaryMovesPorts extends LocatingPorts, PlanningPorts, NotifyCohortsPorts {
   readonly peers: Peers;
@@ -114,10 +116,18 @@ export class PrimaryMoves {
         message: `replica ${replica} of ${deploymentName(spec)} cannot move: ${reason}`,
         next: "choose another node, or change the node or the spec so that the replica fits",
       });
+    // A syncing copy is listed after the current copy that it replaces.
     const to =
       wanted ??
-      slot?.copies.find((copy) => !copy.isPrimary && copy.isNodeUp && copy.state !== "outdated")?.node;
+      slot?.copies.findLast((copy) => !copy.isPrimary && copy.isNodeUp && copy.state !== "outdated")?.node;
     if (to === undefined) throw refuse(slot?.problem ?? "no running machine has its second copy");
+    const target = slot?.copies.find(({ node }) => node === to);
+    if (target?.state === "outdated" && slot?.difference?.nodeNames.includes(target.nodeName) === true)
+      throw new ProblemError({
+        code: "conflict",
+        message: `replica ${replica} of ${deploymentName(spec)} cannot move: the copy on ${target.nodeName} differs, and is not overwritten until you choose a copy`,
+        ...advise`${{ kind: "inspect", deployment: deploymentName(spec) }} shows how to choose`,
+      });
     const request = { deployment: id, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, replica) };
     const response = await peers.call(to, methods.call, request, offerTimeoutMs).catch(() => undefined);
     if (response?.kind === "offer") return to;
@@ -165,7 +175,7 @@ function progressOf(
   if (replica >= desired)
     return { stage: "given-up", reason: "the replica was stopped; the move continues when it starts" };
   if (target?.state !== "current")
-    return { stage: "waiting", reason: slot.problem ?? `the copy on ${move.toName} is syncing` };
+    return { stage: "waiting", reason: secondCopyProblem(slot) ?? `the copy on ${move.toName} is syncing` };
   const isServing = replicas.some(
     (one) => one.replica === replica && one.node === move.from && one.phase !== "releasing",
   );

@@ -10,6 +10,7 @@ import type { NodeApi } from "../../node/node-api.ts";
 import {
   bodyBytesMax,
   eventsQuery,
+  keepCopyBody,
   listQuery,
   nodeQuery,
   recoverySchema,
@@ -17,6 +18,7 @@ import {
   rolloutSchema,
   scaleSchema,
   specSchema,
+  verifyCopiesBody,
 } from "../requests/request-schemas.ts";
 import { body, endpoint, events, json, noInput, query, type HeaderDoc } from "../http/endpoint.ts";
 import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
@@ -155,6 +157,28 @@ export const deploymentEndpoints = [
           isDryRun: true,
         }),
       ),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/deployments/:namespace/:name/copies/verify",
+    needs: "change",
+    summary: "Start to compare the two copies of replicated volumes",
+    takes: body(verifyCopiesBody),
+    headers: [idempotent],
+    response: json("verifyStarted"),
+    handle: async ({ api, caller, key, given: { replica }, headers, isGivenUp }) =>
+      valueOf(await api.deployments.verifyCopies(key, replica, writeOptions({ caller, headers, isGivenUp }))),
+  }),
+  endpoint({
+    method: "POST",
+    path: "/v1/deployments/:namespace/:name/copies/keep",
+    needs: "change",
+    summary: "Choose the copy of a replicated volume that a replica continues from",
+    takes: body(keepCopyBody),
+    headers: [idempotent],
+    response: json("keptCopy"),
+    handle: async ({ api, caller, key, given, headers, isGivenUp }) =>
+      valueOf(await api.deployments.keepCopy(key, given, writeOptions({ caller, headers, isGivenUp }))),
   }),
   endpoint({
     method: "POST",

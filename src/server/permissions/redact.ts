@@ -26,8 +26,8 @@ const otherNamePatterns = [
   /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
 ];
 
-/** Fields that may hold a password, wherever they occur. */
-const privateFields = ["command", "entrypoint", "args", "env", "headers", "content"];
+/** Fields that may hold a password or the names of a volume's files, wherever they occur. */
+const privateFields = ["command", "entrypoint", "args", "env", "headers", "content", "differingFiles"];
 /** Fields that are maps with user-defined keys. Only the password hashes in these maps are redacted. */
 const userMaps = ["labels", "programs"];
 

@@ -158,6 +158,8 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "DELETE …": { name: "absent" },
     "POST …/data/dry-run": { query: "node=absent" },
     "DELETE …/data": { query: "node=absent" },
+    "POST …/copies/verify": { body: {} },
+    "POST …/copies/keep": { body: { node: "absent" } },
     "POST …/restart": { name: "absent" },
     "POST …/rollout": { body: { kind: "resume" } },
     "POST …/recovery": { body: {} },

@@ -182,6 +182,10 @@ function deploymentsFor({ deployments: api, quotas }: NodeApi, caller: Caller): 
     delete: (key, options) => written(api.delete(key, { ...options, ...confined })),
     forgetData: (key, node, options) =>
       withCallerErrors(caller, api.forgetData(key, node, { ...options, ...confined })),
+    verifyCopies: (key, replica, options) =>
+      withCallerErrors(caller, api.verifyCopies(key, replica, { ...options, ...confined })),
+    keepCopy: (key, request, options) =>
+      withCallerErrors(caller, api.keepCopy(key, request, { ...options, ...confined })),
     tags: (references) => api.tags(references),
     async list(namespace, options) {
       requirePermission(caller, "look", namespace);

@@ -1,18 +1,22 @@
-/** Validation of a spec's `template.copies`, `storageBytes` and `syncEveryMs` in a request body. */
+/** Validation of a spec's `template.copies`, and of the fields that require it, in a request body. */
 import {
   copiesConflict,
   storageWithoutCopies,
   syncEveryWithoutCopies,
+  verifyEveryWithoutCopies,
   type CopiesFields,
 } from "../../model/storage/copies-conflicts.ts";
+import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 export function copiesValidationErrors(
-  spec: CopiesFields & { readonly storageBytes?: number; readonly syncEveryMs?: number },
+  spec: CopiesFields & Pick<DeploymentSpec, "storageBytes" | "syncEveryMs" | "verifyEveryMs">,
 ): readonly string[] {
   if (spec.template.copies === undefined && spec.storageBytes !== undefined)
     return [`storageBytes ${storageWithoutCopies()}`];
   if (spec.template.copies === undefined && spec.syncEveryMs !== undefined)
     return [`syncEveryMs ${syncEveryWithoutCopies()}`];
+  if (spec.template.copies === undefined && spec.verifyEveryMs !== undefined)
+    return [`verifyEveryMs ${verifyEveryWithoutCopies()}`];
   const conflict = copiesConflict(spec);
   return conflict === undefined ? [] : [`template.copies ${conflict}`];
 }

@@ -1,4 +1,4 @@
-/** Tests that manifests and request bodies agree on `copies`, `storage` and `syncEvery`. */
+/** Tests that manifests and request bodies agree on `copies`, `storage`, `syncEvery` and `verifyEvery`. */
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { manifestText, shortManifest } from "../../manifest/manifest-text.ts";
@@ -82,4 +82,24 @@ test("syncEvery is refused outside its limits, and without copies", () => {
     expect(v.is(specSchema, { ...parse({ copies: "2" }), syncEveryMs })).toBe(false);
   expect(() => parse({ syncEvery: "1s" })).toThrow("requires copies: 2");
   expect(() => v.parse(specSchema, { ...parse({}), syncEveryMs: 0 })).toThrow("requires copies: 2");
+});
+
+test.each([
+  ["1m", 60_000],
+  ["36h", 129_600_000],
+  ["30d1ms", 2_592_000_001],
+  ["off", 0],
+])("verifyEvery: %s survives the API and an export, and needs protocol 5", (verifyEvery, verifyEveryMs) => {
+  const spec = parse({ copies: "2", verifyEvery });
+  expect(spec).toEqual({ ...parse({ copies: "2" }), verifyEveryMs });
+  expect([v.parse(specSchema, spec), parse(shortManifest(spec))]).toEqual([spec, spec]);
+  expect(protocolOfSpec(spec)).toBe(5);
+});
+
+test("verifyEvery is refused outside its limits, and without copies", () => {
+  for (const verifyEvery of ["0", "59s", "366d", "on"])
+    expect(() => parse({ copies: "2", verifyEvery })).toThrow("from 1m to 365d, or off");
+  expect(v.is(specSchema, { ...parse({ copies: "2" }), verifyEveryMs: 59_999 })).toBe(false);
+  expect(() => parse({ verifyEvery: "1d" })).toThrow("requires copies: 2");
+  expect(() => v.parse(specSchema, { ...parse({}), verifyEveryMs: 0 })).toThrow("requires copies: 2");
 });

@@ -42,6 +42,12 @@ import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import { copiesValidationErrors } from "./copies-body.ts";
 import { specBytesOf } from "../../manifest/schemas/document-schema.ts";
+import {
+  isVerifyInterval,
+  verifyEveryMsMax,
+  verifyEveryMsMin,
+  verifyOff,
+} from "../../model/storage/verification.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -113,6 +119,15 @@ export const storedSpecSchema = v.pipe(
         v.check(
           (ms) => ms === syncOff || isSyncInterval(ms),
           `must be ${syncOff} (off) or at least ${syncEveryMsMin}`,
+        ),
+      ),
+    ),
+    verifyEveryMs: v.exactOptional(
+      v.pipe(
+        integerInRange(verifyOff, verifyEveryMsMax),
+        v.check(
+          (ms) => ms === verifyOff || isVerifyInterval(ms),
+          `must be ${verifyOff} (off) or at least ${verifyEveryMsMin}`,
         ),
       ),
     ),
@@ -221,6 +236,14 @@ export const listQuery = closedObject({
 /** A node name or a prefix of a node id. */
 export const nodeQuery = closedObject({ node: nodeText });
 export const forgetQuery = closedObject({ node: nodeText, force: v.optional(queryFlag, "false") });
+const optionalReplica = v.exactOptional(integerInRange(0, 2 * replicasMax));
+export const verifyCopiesBody = closedObject({ replica: optionalReplica });
+export const keepCopyBody = closedObject({
+  node: nodeText,
+  replica: optionalReplica,
+  mayLoseWrites: v.exactOptional(v.boolean("expected true or false")),
+  dryRun: v.exactOptional(v.boolean("expected true or false")),
+});
 export const availabilityBody = closedObject({
   node: nodeText,
   availability: v.picklist(availabilities, expected(availabilities.join(", "))),

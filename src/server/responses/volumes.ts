@@ -1,10 +1,11 @@
 /** Response schemas for volumes and volume moves. */
-import { array, exactOptional, literal, number, strictObject, string } from "valibot";
+import { array, boolean, exactOptional, literal, number, strictObject, string } from "valibot";
 import type { VolumesView } from "../../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
 import { volumeViewOf, type ViewRules } from "../../wire/views/deployments.ts";
 import { pageEntries } from "../../wire/views/page.ts";
+import type { KeptCopyView, VerifyResponse } from "../../api/volumes.ts";
 
 export function volumeResponsesOf(rules: ViewRules) {
   const volumes = array(volumeViewOf(rules));
@@ -31,5 +32,17 @@ export function volumeResponsesOf(rules: ViewRules) {
     unreachable,
     ...pageEntries,
   });
-  return { volumes, move, moves: strictObject({ moves: array(move), unreachable }), allVolumes };
+  const verifyStarted: Checked<VerifyResponse> = strictObject({
+    replicas: array(rules.count),
+    index: rules.count,
+  });
+  const keptCopy: Checked<KeptCopyView> = strictObject({
+    replica: rules.count,
+    node: string(),
+    nodeName: string(),
+    isCurrent: boolean(),
+    notes: array(string()),
+  });
+  const moves = strictObject({ moves: array(move), unreachable });
+  return { volumes, move, moves, allVolumes, verifyStarted, keptCopy };
 }

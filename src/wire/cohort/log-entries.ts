@@ -150,6 +150,14 @@ const movePrimaryChange = {
   replica: countSchema,
   to: v.exactOptional(idSchema),
 };
+const verifyCopiesChange = { kind: v.literal("verify-copies"), ...confinement, replicas: slotsSchema };
+const keepCopyChange = {
+  kind: v.literal("keep-copy"),
+  ...confinement,
+  replica: countSchema,
+  node: idSchema,
+  mayLoseWrites: v.exactOptional(v.literal(true)),
+};
 const holdChange = { kind: v.literal("hold"), epoch: countSchema };
 
 /** A user's change to an existing deployment, forwarded to the cohort's leader. */
@@ -160,6 +168,8 @@ export const userChangeSchema = v.variant("kind", [
   v.object(forgetDataChange),
   v.object(moveChange),
   v.object(movePrimaryChange),
+  v.object(verifyCopiesChange),
+  v.object(keepCopyChange),
   v.object(storageChange),
   v.object(undoChange),
   v.object(configsChange),
@@ -180,6 +190,8 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({ ...forgetDataChange, ...request }),
   v.object({ ...moveChange, ...request }),
   v.object({ ...movePrimaryChange, ...request }),
+  v.object({ ...verifyCopiesChange, ...request }),
+  v.object({ ...keepCopyChange, ...request }),
   v.object({ ...storageChange, ...request }),
   v.object({ ...undoChange, ...request }),
   v.object({ ...configsChange, ...request }),
@@ -340,6 +352,7 @@ const rolloutSchema = v.object({
       wasAvailable: v.exactOptional(v.literal(true)),
       storageBytes: v.exactOptional(countSchema),
       syncEveryMs: v.exactOptional(countSchema),
+      verifyEveryMs: v.exactOptional(countSchema),
     }),
   ),
   failure: v.exactOptional(

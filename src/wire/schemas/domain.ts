@@ -68,6 +68,7 @@ export const specSchema = v.object({
   guarantee: v.exactOptional(v.literal("exclusive")),
   storageBytes: v.exactOptional(positiveSchema),
   syncEveryMs: v.exactOptional(countSchema),
+  verifyEveryMs: v.exactOptional(countSchema),
   job: v.exactOptional(jobSchema),
 } satisfies FieldsOf<DeploymentSpec>);
 

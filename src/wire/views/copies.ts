@@ -6,6 +6,7 @@ import type { Checked, FieldsOf } from "../schemas/template.ts";
 import type { ViewRules } from "./deployments.ts";
 
 const text = v.string();
+const nodeNames = v.strictTuple([text, text]);
 
 export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
   return is.object({
@@ -39,6 +40,22 @@ export function copiesViewOf(is: ViewRules): Checked<CopiesView> {
     ),
     isStale: v.exactOptional(
       v.pipe(v.literal(true), v.description("No leader responds, so current is only the last known state.")),
+    ),
+    growthProblem: v.exactOptional(text),
+    replacement: v.exactOptional(is.object({ nodeName: text, sinceMs: is.count })),
+    warnings: v.exactOptional(v.array(is.object({ kind: is.word(["slow", "full", "disk"]), message: text }))),
+    verification: v.exactOptional(
+      is.object({
+        isRequested: v.exactOptional(v.literal(true)),
+        endedMs: v.exactOptional(is.count),
+        error: v.exactOptional(text),
+      }),
+    ),
+    difference: v.exactOptional(
+      v.union([
+        is.object({ kind: v.literal("blocks"), nodeNames, bytes: is.count, differingFiles: v.array(text) }),
+        is.object({ kind: v.literal("history"), nodeNames, restoredMs: is.count, laterMs: is.count }),
+      ]),
     ),
   } satisfies FieldsOf<CopiesView>);
 }

@@ -286,7 +286,11 @@ function replicaRow(
   const isEnding = ["releasing", "stopping", "stopped", "completed"].includes(view.phase);
   const hasFailed = problems.some(
     (one) =>
-      failures.has(one.kind) && "replica" in one && one.replica === replica && one.nodeName === nodeName,
+      failures.has(one.kind) &&
+      "replica" in one &&
+      "nodeName" in one &&
+      one.replica === replica &&
+      one.nodeName === nodeName,
   );
   return {
     ...of,

@@ -33,6 +33,7 @@ import { formatCopies } from "../../../format/copies-status.ts";
 import { storageBytesDefault } from "../../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync-interval.ts";
 import { formatReach } from "../../../model/network/reach.ts";
+import { formatVerifyEvery, verifyEveryMsDefault } from "../../../model/storage/verification.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
@@ -121,6 +122,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
     facts.push(
       ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
       ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
+      ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
     );
   for (const text of formatCopies(view, Date.now())) facts.push(["copies", text]);
   const { job } = view.spec;

@@ -50,6 +50,7 @@ import { hasUnleasedReplica, rolledBack, shrinkProblem, conflictProblem } from "
 import { applyPrimaryMove } from "../storage/apply-roles.ts";
 import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 import { documentDigestOf } from "../../../model/deployment/template-document.ts";
+import { applyKeepCopy, applyVerifyCopies } from "../storage/apply-verification.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -106,43 +107,13 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     const run = applyRunChange(draft, change);
     return run.ok ? ok({ ...receiptOf(draft, true), run: run.value }) : run;
   }
-  if (change.kind === "scale") {
-    if (workloadOf(draft.spec).kind === "job" && change.replicas > 1)
-      return refused({
-        code: "invalid-request",
-        message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
-        next: "say by job.parallel how many work at a time",
-      });
-    const { missing } = draft.spec.template;
-    if (missing !== undefined && isStopped(draft.spec) && change.replicas > 0)
-      return refused({
-        code: "invalid-request",
-        message: `${name} cannot start without ${missing}`,
-        next: "apply what is missing, or remove the reference to it",
-      });
-    if (isAutoscaled(draft.spec) && change.replicas > 0)
-      return refused({
-        code: "invalid-request",
-        message: formatAutoscaled(name, draft.spec.scale),
-        ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
-      });
-    if (scalesFromZeroToOne(draft.spec) && change.replicas > 1)
-      return refused({
-        code: "invalid-request",
-        message: formatZeroToOne(name),
-        next: "apply it with a higher scale.max and a scale.cpu, or with replicas instead of scale",
-      });
-    if (isEverywhere(draft.spec.place) && change.replicas > 0 && !isStopped(draft.spec))
-      return refused({
-        code: "invalid-request",
-        message: `${name} has one replica on each machine for it, however many there are`,
-        ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
-      });
-    const conflict = conflictProblem({ ...draft.spec, replicas: change.replicas });
-    if (conflict !== undefined) return refused(conflict);
-    return replicasProblem(change.replicas) ?? scale(draft, change);
-  }
+  if (change.kind === "scale") return applyScale(draft, change);
   if (change.kind === "forget-data") return forgetData(draft, change);
+  if (change.kind === "verify-copies" || change.kind === "keep-copy") {
+    const changed =
+      change.kind === "keep-copy" ? applyKeepCopy(draft, change) : applyVerifyCopies(draft, change);
+    return changed.ok ? receipt(draft, changed.value) : changed;
+  }
   if (change.kind === "move-primary") {
     const problem = applyPrimaryMove(draft, change);
     return problem === undefined ? receipt(draft, true) : refused(problem);
@@ -184,6 +155,44 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
       next: "look at it again, and repeat what is still wanted",
     });
   return replicasProblem(change.spec.replicas) ?? declare(draft, change);
+}
+
+function applyScale(draft: Draft, change: Extract<UserChange, { readonly kind: "scale" }>): RequestOutcome {
+  const name = deploymentName(draft.spec);
+  if (workloadOf(draft.spec).kind === "job" && change.replicas > 1)
+    return refused({
+      code: "invalid-request",
+      message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
+      next: "say by job.parallel how many work at a time",
+    });
+  const { missing } = draft.spec.template;
+  if (missing !== undefined && isStopped(draft.spec) && change.replicas > 0)
+    return refused({
+      code: "invalid-request",
+      message: `${name} cannot start without ${missing}`,
+      next: "apply what is missing, or remove the reference to it",
+    });
+  if (isAutoscaled(draft.spec) && change.replicas > 0)
+    return refused({
+      code: "invalid-request",
+      message: formatAutoscaled(name, draft.spec.scale),
+      ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+    });
+  if (scalesFromZeroToOne(draft.spec) && change.replicas > 1)
+    return refused({
+      code: "invalid-request",
+      message: formatZeroToOne(name),
+      next: "apply it with a higher scale.max and a scale.cpu, or with replicas instead of scale",
+    });
+  if (isEverywhere(draft.spec.place) && change.replicas > 0 && !isStopped(draft.spec))
+    return refused({
+      code: "invalid-request",
+      message: `${name} has one replica on each machine for it, however many there are`,
+      ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+    });
+  const conflict = conflictProblem({ ...draft.spec, replicas: change.replicas });
+  if (conflict !== undefined) return refused(conflict);
+  return replicasProblem(change.replicas) ?? scale(draft, change);
 }
 
 function applyStore(draft: Draft, change: StoreChange): RequestOutcome {

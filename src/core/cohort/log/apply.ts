@@ -59,6 +59,8 @@ export function applyCommand(
     case "forget-data":
     case "move":
     case "move-primary":
+    case "verify-copies":
+    case "keep-copy":
     case "storage":
     case "configs":
     case "undo":

@@ -15,7 +15,7 @@ import type { Prerequisites } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import { oldestProtocol, protocolOfSpec } from "../../../model/fleet/protocol.ts";
+import { copyChecksSince, oldestProtocol, protocolOfSpec } from "../../../model/fleet/protocol.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
@@ -28,6 +28,7 @@ import type { StorageChange } from "../storage/slot-storage.ts";
 import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
 import type { CopyFallback } from "../storage/forget-copies.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
+import type { KeepCopy, VerifyCopies } from "../storage/apply-verification.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -75,6 +76,8 @@ type RequestedChange =
    */
   | { readonly kind: "forget-data"; readonly node: NodeId; readonly fallbacks?: readonly CopyFallback[] }
   | PrimaryMove
+  | VerifyCopies
+  | KeepCopy
   | DataMove
   /** Sent by a promise's node, not by a user. */
   | StorageChange
@@ -119,6 +122,7 @@ type RequestedChange =
 
 /** Returns the protocol version that all nodes must support before this change may be logged. */
 export function protocolOfChange(change: UserChange): number {
+  if (change.kind === "verify-copies" || change.kind === "keep-copy") return copyChecksSince;
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 

@@ -4,10 +4,10 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { CopiesRequest } from "../../../model/storage/replication.ts";
 import { applyCommand } from "../log/apply.ts";
-import type { StewardChange, UserChange } from "../log/commands.ts";
+import { protocolOfChange, type StewardChange, type UserChange } from "../log/commands.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { Harness, specOf } from "../testing/harness.ts";
-import { needsEntry } from "./slot-storage.ts";
+import { needsEntry, storageResponse } from "./slot-storage.ts";
 
 const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
 const plain: DeploymentSpec = { ...specOf(1), template: singleContainer({ image: "web:1", mounts }) };
@@ -16,6 +16,7 @@ const replicated: DeploymentSpec = {
   guarantee: "exclusive",
   storageBytes: 2 ** 35,
   syncEveryMs: 500,
+  verifyEveryMs: 60_000,
   template: { ...plain.template, copies: 2 },
 };
 const generation = (number: number) => ({ lineage: "x", number });
@@ -196,5 +197,59 @@ describe("a spec change", () => {
     expect(cohort.change({ kind: "scale", replicas: 2 })?.ok).toBe(false);
     expect(cohort.declare({ ...replicated, storageBytes: 2 ** 36 }, "web:1")?.ok).toBe(true);
     expect(cohort.places()).toEqual(["g/1 0@b promised"]);
+  });
+});
+
+describe("volume verify", () => {
+  const verify = { kind: "verify-copies", replicas: [0] } as const;
+  const keep = (node: string) => ({ kind: "keep-copy", replica: 0, node }) as const;
+  const difference = { kind: "blocks", nodes: ["b", "c"], bytes: 4_096, files: [] } as const;
+  const verified = (round: number) => ({ kind: "verified", basis, node: "c", round, difference }) as const;
+
+  test("needs protocol 5, and the primary receives verifyEvery", () => {
+    expect([verify, keep("b")].map(protocolOfChange)).toEqual([5, 5]);
+    const poll = { kind: "storage", node: "b", promise: "g/1", request: { kind: "status" } } as const;
+    expect(storageResponse(new Cohort().state, poll).verifyEveryMs).toBe(60_000);
+  });
+
+  test("starts one round for repeated requests, and ignores a comparison that began earlier", () => {
+    const cohort = new Cohort();
+    expect([cohort.change(verify), cohort.change(verify)]).toMatchObject([
+      { value: { changed: true } },
+      { value: { changed: false } },
+    ]);
+    expect(cohort.send(verified(0)).record?.verification).toEqual({ round: 1, isRequested: true });
+    expect(cohort.send(verified(1)).record?.difference).toEqual(difference);
+  });
+
+  test("changes nothing if one of the replicas cannot be verified", () => {
+    const cohort = new Cohort();
+    expect(cohort.change({ ...verify, replicas: [0, 1] })?.ok).toBe(false);
+    expect(cohort.send({ kind: "begin", basis, stored: basis }).change(verify)?.ok).toBe(false);
+    expect(cohort.record?.verification).toBeUndefined();
+  });
+
+  test("--keep on the primary clears the difference, and ignores a late result", () => {
+    const cohort = new Cohort().send(verified(0));
+    cohort.change(keep("b"));
+    expect(cohort.send(verified(0)).send(verified(1)).record?.difference).toBeUndefined();
+    expect(cohort.record).toMatchObject({ current: ["b"], secondary: "c", isForced: true });
+    expect(cohort.places()).toEqual(["g/1 0@b promised"]);
+  });
+
+  test("--keep on the secondary moves the slot there, and the old primary cannot begin again", () => {
+    const cohort = new Cohort();
+    cohort.change(keep("c"));
+    expect(cohort.send({ kind: "begin", basis, stored: basis }).places()).toEqual(["g/1 0@b releasing"]);
+    expect(cohort.record).toMatchObject({ primary: "c", current: ["c"], secondary: "b", isForced: true });
+    expect(cohort.report("b", "g/1", 2, "stopped").places()).toEqual(["g/2 0@c awarded"]);
+  });
+
+  test("--keep accepts an outdated copy only with mayLoseWrites, and clears the failure", () => {
+    const cohort = new Cohort().send({ kind: "begin", basis, stored: basis });
+    const { record } = cohort.send({ kind: "unusable", basis: generation(2), cause: "I/O error" });
+    expect([cohort.change(keep("c"))?.ok, cohort.record]).toEqual([false, record]);
+    cohort.change({ ...keep("c"), mayLoseWrites: true });
+    expect([cohort.record?.current, cohort.record?.failure]).toEqual([["c"], undefined]);
   });
 });

@@ -28,9 +28,10 @@ export function needsEntry(state: CohortState, change: StorageChange): boolean {
 
 export function storageResponse(state: CohortState, change: StorageChange): StorageResponse {
   const slot = state.promises.get(change.promise)?.replica ?? -1;
+  const { syncEveryMs, verifyEveryMs } = state.spec;
   return {
     isHolder: holderOf(state, change) !== undefined,
-    ...omitUndefined({ copies: state.copies.get(slot), syncEveryMs: state.spec.syncEveryMs }),
+    ...omitUndefined({ copies: state.copies.get(slot), syncEveryMs, verifyEveryMs }),
     storageBytes: state.spec.storageBytes ?? storageBytesDefault,
   };
 }

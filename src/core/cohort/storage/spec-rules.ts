@@ -37,15 +37,22 @@ export function hasUnleasedReplica({ rollout, promises, base }: Draft): boolean 
 /** Returns what a later rollback needs to know about the spec that `declared` replaces. */
 export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec): Rollout["aroundCopies"] {
   if (spec.template.copies === declared.template.copies) return rollout?.aroundCopies;
+  const { storageBytes, syncEveryMs, verifyEveryMs } = spec;
   return spec.guarantee === undefined
     ? { wasAvailable: true }
-    : omitUndefined({ storageBytes: spec.storageBytes, syncEveryMs: spec.syncEveryMs });
+    : omitUndefined({ storageBytes, syncEveryMs, verifyEveryMs });
 }
 
 /** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
 export function rolledBack({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
   if (spec.template.copies === template.copies) return withFormerTemplate(spec, template);
-  const { guarantee: _guarantee, storageBytes: _storageBytes, syncEveryMs: _syncEveryMs, ...rest } = spec;
+  const {
+    guarantee: _guarantee,
+    storageBytes: _storageBytes,
+    syncEveryMs: _syncEveryMs,
+    verifyEveryMs: _verifyEveryMs,
+    ...rest
+  } = spec;
   const { wasAvailable, ...settings } = rollout?.aroundCopies ?? {};
   const isExclusive = template.copies !== undefined || wasAvailable !== true;
   return withFormerTemplate(isExclusive ? { ...rest, guarantee: "exclusive", ...settings } : rest, template);

@@ -34,6 +34,7 @@ export interface Rollout extends Version {
     readonly wasAvailable?: true;
     readonly storageBytes?: number;
     readonly syncEveryMs?: number;
+    readonly verifyEveryMs?: number;
   };
   /** The rollout is in progress: the replicas of this version have not all run for long enough. */
   readonly isUnderWay: boolean;

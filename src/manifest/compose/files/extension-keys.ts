@@ -19,7 +19,18 @@ import {
 const prefix = "x-muster-";
 /** Names that work both as `x-muster-NAME` and as `x-NAME`. New keys get only the long form. */
 const shortNames = ["api", "hosts", "programs"];
-const names = [...shortNames, "copies", "job", "scale", "schedule", "storage", "sync-every", "vm", "warm"];
+const names = [
+  ...shortNames,
+  "copies",
+  "job",
+  "scale",
+  "schedule",
+  "storage",
+  "sync-every",
+  "verify-every",
+  "vm",
+  "warm",
+];
 const shortKeys = shortNames.map((name) => `x-${name}`);
 const longKeys = names.map((name) => `${prefix}${name}`);
 const ownKeys = [...shortKeys, ...longKeys];

@@ -3,10 +3,11 @@ import type { CohortState } from "../../../core/cohort/state.ts";
 import { holderOfSlot } from "../../../core/cohort/storage/records.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { CopiesView, SlotCopies } from "../../../model/storage/replication.ts";
+import { growthProblemPrefix, type CopiesView, type SlotCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView, Freshness } from "../../../model/views.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { CopiesDifference, DifferenceView } from "../../../model/storage/verification.ts";
 
 interface Nodes {
   readonly nameOf: (node: NodeId) => string;
@@ -37,31 +38,65 @@ function asStale(view: CopiesView): CopiesView {
 
 function copiesView(state: CohortState, replica: number, record: SlotCopies, nodes: Nodes): CopiesView {
   const { nameOf, isUp } = nodes;
-  const { current, secondary, outdated, moveTo } = record;
+  const { current, secondary, outdated, moveTo, difference, failure } = record;
   const primary = state.homes.get(replica) ?? record.primary;
   const isRunning = holderOfSlot(state, replica)?.node === primary && isUp(primary);
   // Former secondaries matter only while the second copy is missing.
   const former = current.length > 1 ? [] : outdated.map(({ node }) => node);
-  const shown = new Set([primary, ...current, secondary ?? primary, ...former]);
+  const differing: readonly NodeId[] = difference?.nodes ?? [];
+  const shown = new Set([primary, ...current, secondary ?? primary, ...former, ...differing]);
+  const isSyncing = (node: NodeId): boolean =>
+    node === secondary && isUp(node) && isRunning && failure === undefined && !differing.includes(node);
   return {
     replica,
     copies: [...shown].map((node) => ({
       node,
       nodeName: nameOf(node),
       isPrimary: node === primary,
-      state: current.includes(node)
-        ? "current"
-        : node === secondary && isUp(node) && isRunning
-          ? "syncing"
-          : "outdated",
+      state: current.includes(node) ? "current" : isSyncing(node) ? "syncing" : "outdated",
       isNodeUp: isUp(node),
       ...omitUndefined({ outdatedSinceMs: outdated.find((copy) => copy.node === node)?.sinceMs }),
     })),
     stopsWithout: indispensable(state.voters, record, isUp).map(nameOf).toSorted(),
-    ...omitUndefined({ problem: problemOf(state, record, nodes), moveTo }),
+    ...omitUndefined({
+      problem: problemOf(state, replica, record, nodes),
+      moveTo,
+      growthProblem: growthProblemOf(record),
+      replacement: isRunning ? replacementOf(state, record, nodes) : undefined,
+      warnings: isRunning && primary === record.primary ? record.warnings : undefined,
+      verification: verificationOf(record),
+      difference: difference && differenceView(difference, nodes),
+    }),
     ...(record.placementProblem === undefined ? {} : { lacksNode: true }),
-    ...(record.failure === undefined ? {} : { isUnusable: true }),
+    ...(failure === undefined ? {} : { isUnusable: true }),
   };
+}
+
+function growthProblemOf({ problem, failure }: SlotCopies): string | undefined {
+  return failure === undefined && problem?.startsWith(growthProblemPrefix) === true ? problem : undefined;
+}
+
+function replacementOf(
+  { history }: CohortState,
+  { current, secondary }: SlotCopies,
+  { nameOf }: Nodes,
+): CopiesView["replacement"] {
+  if (current.length < 2 || secondary === undefined || current.includes(secondary)) return undefined;
+  const chosen = history.findLast(({ kind, node }) => kind === "copies" && node === secondary) ?? history[0];
+  return { nodeName: nameOf(secondary), sinceMs: chosen?.atMs ?? 0 };
+}
+
+function verificationOf({ verification }: SlotCopies): CopiesView["verification"] {
+  if (verification === undefined) return undefined;
+  const { round: _round, ...view } = verification;
+  return view;
+}
+
+function differenceView(difference: CopiesDifference, { nameOf }: Nodes): DifferenceView {
+  const nodeNames = [nameOf(difference.nodes[0]), nameOf(difference.nodes[1])] as const;
+  return difference.kind === "blocks"
+    ? { kind: "blocks", nodeNames, bytes: difference.bytes, differingFiles: difference.files }
+    : { kind: "history", nodeNames, restoredMs: difference.restoredMs, laterMs: difference.laterMs };
 }
 
 function indispensable(
@@ -76,16 +111,23 @@ function indispensable(
   return [...new Set([...(able.length === 1 ? able : []), ...(hasSpareVoter ? [] : liveVoters)])];
 }
 
-function problemOf({ spec }: CohortState, record: SlotCopies, { nameOf }: Nodes): string | undefined {
+function problemOf(
+  { spec, copies }: CohortState,
+  replica: number,
+  record: SlotCopies,
+  { nameOf }: Nodes,
+): string | undefined {
   const { current, secondary, failure, problem, refusal, placementProblem } = record;
   if (failure !== undefined) {
     const nodeName = current.map(nameOf).join();
-    const forget = commandOf({ kind: "forget-data", deployment: deploymentName(spec), nodeName });
-    return `the only current copy, on ${nodeName}, is unusable: ${failure}; repair it, or abandon it with ${forget}`;
+    const target = { deployment: deploymentName(spec), nodeName };
+    const keep = commandOf({ kind: "keep-copy", ...target, ...(copies.size > 1 ? { replica } : {}) });
+    const forget = commandOf({ kind: "forget-data", ...target });
+    return `the only current copy, on ${nodeName}, is unusable: ${failure}; repair it (see "Repair an image" in docs/guides/repair-volumes.md) and run ${keep}, or abandon it with ${forget}`;
   }
   const parts =
     secondary === undefined
-      ? [placementProblem]
+      ? [growthProblemOf(record), placementProblem]
       : [problem, refusal && `${nameOf(secondary)} could not take over: ${refusal}`, placementProblem];
   return parts.filter((part) => part !== undefined).join("; ") || undefined;
 }

@@ -72,6 +72,8 @@ import { deleteLost, isLost } from "./lost-deployment.ts";
 import { placementProblem } from "./placement-check.ts";
 import { verifyEvents } from "./history-requests.ts";
 import { noLeader } from "./no-leader.ts";
+import type { KeepCopyRequest } from "../../../api/volumes.ts";
+import { keepCopy, verifyCopies } from "../volumes/verify-requests.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -392,6 +394,14 @@ export class DeploymentRequests implements DeploymentsApi {
     options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
     return this.givingUp.forgetData(key, node, options);
+  }
+
+  verifyCopies(key: DeploymentKey, replica: number | undefined, options: WriteOptions) {
+    return verifyCopies({ ...this.#ports, deployments: this }, key, replica, options);
+  }
+
+  keepCopy(key: DeploymentKey, request: KeepCopyRequest, options: WriteOptions) {
+    return keepCopy({ ...this.#ports, deployments: this }, key, request, options);
   }
 
   /** Sends a change that is not subject to quotas. */

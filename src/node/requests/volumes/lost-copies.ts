@@ -8,13 +8,14 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { latestCopy, type FoundCopy } from "../../../model/storage/found-copies.ts";
 import type { DeploymentView } from "../../../model/views.ts";
-import { formatCopyTime, surveyCopies } from "../../cohorts/copy-survey.ts";
+import { surveyCopies } from "../../cohorts/copy-survey.ts";
 import { mayRespond, nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocation } from "../../fleet/directory/data-locations.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 import { hasDataAmong, type LostDataPorts } from "./lost-data.ts";
 import { confirmedView } from "../../cohorts/views/located-view.ts";
+import { formatCopyTime } from "../../../format/copies-status.ts";
 
 export interface LostCopiesPorts extends LostDataPorts {
   readonly view: FleetView;

@@ -1,5 +1,10 @@
 /** A deployment's host names and ports, its volumes with their copies, and the names of its secrets. */
-import { displayedCopies, formatCopyState, formatDependence } from "../../../../format/copies-status.ts";
+import {
+  displayedCopies,
+  formatCopyState,
+  formatDependence,
+  formatVerification,
+} from "../../../../format/copies-status.ts";
 import { formatPublishedPorts } from "../../../../format/published-ports.ts";
 import { anyPort } from "../../../../model/deployment/spec.ts";
 import { activeCopies } from "../../../../model/problems/copies-diagnosis.ts";
@@ -100,7 +105,7 @@ function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly nowMs:
   const remarks = slots.some(({ isStale }) => isStale)
     ? ["only a leader knows which copies are current"]
     : activeCopies(is).flatMap((slot) =>
-        [formatDependence(slot), slot.problem ?? []]
+        [formatDependence(slot), slot.problem ?? [], formatVerification(slot, nowMs)]
           .flat()
           .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : text)),
       );
