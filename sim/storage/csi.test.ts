@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { CsiError } from "../../src/ports/csi.ts";
 import { CsiFleet, db, dbSpec, deleteDb, driverSpec, remove, started } from "./csi-harness.ts";
+import { jobDefaults, restartOfJob } from "../../src/model/jobs/job.ts";
 
 const listed = async (fleet: CsiFleet) => (await fleet.call((agent) => agent.volumes.listAll())).csi;
 
@@ -207,4 +208,13 @@ test("a driver without attach and stage never fences, even with fences: true", a
     ["info", "create", "publish", "unpublish"],
     [],
   ]);
+});
+
+test("the volume of a job is kept between its runs", async () => {
+  await using fleet = await started(true);
+  await deleteDb(fleet);
+  const { template } = dbSpec();
+  const job = { ...jobDefaults, schedule: "0 0 1 7 *" };
+  await fleet.declare(dbSpec({}, { job, template: { ...template, restart: restartOfJob(job) } }));
+  expect(await remove(fleet)).toContain("declared by job db");
 });

@@ -130,7 +130,11 @@ async function applyCommit(
       const { writes, refusals } = await apply(
         client,
         { ...projects, declarations: [...pending, ...declarations], fullyDeclared, kept },
-        { prune, areRunning: async () => starting.length === 0 },
+        {
+          prune,
+          areRunning: async () => starting.length === 0,
+          onDataLoss: async (all) => all.forEach((one) => log(one)),
+        },
       );
       await recordVersions(running, checkout, writes, views);
       const isUntouched = isNew && !writes.some(({ response }) => response.changed);

@@ -12,6 +12,7 @@ import type { SelfView } from "../../model/permissions/caller.ts";
 import type { WatchLine } from "../../model/watch/stream.ts";
 import type { CommandPrefixes } from "./command-prefixes.ts";
 import type { ApplicationsLine, IngressLine, NetworkLine } from "./state/dashboard-state.ts";
+import type { UnnamedDataReport } from "../../model/storage/unnamed-data.ts";
 
 export interface Named {
   readonly namespace: string;
@@ -30,6 +31,8 @@ export interface PageRequests {
   readonly details: { readonly given: Named; readonly answer: DeploymentDetails };
   /** Returns a warning if GitOps or Helm can revert a manual change. */
   readonly management: { readonly given: Named; readonly answer: Notes };
+  /** Returns the files that would be deleted with the replicas. */
+  readonly unnamedData: { readonly given: Named; readonly answer: UnnamedDataReport };
   readonly rollback: { readonly given: Named & { readonly to: number }; readonly answer: Notes };
   /** Requests a run of a job. */
   readonly run: { readonly given: Named; readonly answer: Notes };

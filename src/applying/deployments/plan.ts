@@ -27,6 +27,8 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
 import { exactBytes } from "../../format/bytes.ts";
+import { removedByScaling } from "../../client/queries/unnamed-data.ts";
+import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 
 export interface DeploymentChange {
   readonly kind: "deployment";
@@ -67,6 +69,7 @@ export async function planDeployments(
       spec: specs.find((spec) => deploymentName(spec) === deploymentName(view)) ?? view.spec,
     }));
   const refusals = [...quota.refusals];
+  const removed = [...toPrune];
   const changes = new Map<DeploymentSpec, DeploymentChange>();
   /** The step of each deployment that gets a new version. */
   const steps = new Map<string, number>();
@@ -74,6 +77,7 @@ export async function planDeployments(
     const spec = await asDeclared(client, written);
     const { view, doubts = [] } = await existing(client, spec);
     const tags = tagsOf(written);
+    if (view !== undefined) removed.push(removedBy(spec, view, tags));
     const takenPorts = conflictingPorts(spec, view, sharers);
     // A new deployment with zero replicas may declare a port that is in use, because the port is not needed
     // until the deployment is scaled up.
@@ -106,6 +110,13 @@ export async function planDeployments(
       ],
     });
   }
+  const warnings = await unnamedDataWarnings(client, removed);
+  const withWarning = (change: DeploymentChange): DeploymentChange => {
+    const reason = warnings.get(deploymentName(change));
+    return reason === undefined
+      ? change
+      : { ...change, notes: [...change.notes, { kind: "unnamed-data", reason }] };
+  };
   return {
     changes: [
       ...numbered(
@@ -113,7 +124,7 @@ export async function planDeployments(
         steps,
       ),
       ...toPrune.map(deletionOf),
-    ],
+    ].map(withWarning),
     left: options.prune === true ? [] : left,
     refusals,
   };
@@ -166,6 +177,13 @@ function replacedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags)
     return haveSameDigests(tags.pins, former.pins) && (former.contents ?? contents) === contents;
   };
   return view.replicas.filter((replica) => !isKept(replica));
+}
+
+/** Returns the view with only the replicas that `spec` replaces or scales away. */
+export function removedBy(spec: DeploymentSpec, view: DeploymentView, tags: MovedTags): DeploymentView {
+  return isOtherVersion(spec, view, tags)
+    ? { ...view, replicas: replacedBy(spec, view, tags) }
+    : removedByScaling({ ...view, spec }, spec.replicas);
 }
 
 function outageNotes(

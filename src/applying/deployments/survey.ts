@@ -26,14 +26,15 @@ import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { guestNotes } from "./notes/guests.ts";
 import { refuseChangedOwners } from "./volume-owners.ts";
-import { taggedOf } from "../../model/images/pin.ts";
-import { allVolumeMountsOf } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 
 export interface Survey {
   /** The specs, adapted to the current state of the fleet. */
   readonly specs: readonly DeploymentSpec[];
   readonly left: readonly DeploymentView[];
+  /** The active deployments among `specs` that have images or volumes, by name. */
+  readonly views: ReadonlyMap<string, DeploymentView>;
   readonly there: ExistingSpecs;
   readonly quota: WithinQuota;
   readonly sequence: Sequence;
@@ -97,16 +98,16 @@ export async function survey(
     ...hosts.notesOf(spec),
     ...(colocation.get(deploymentName(spec)) ?? []),
   ];
-  return { specs, left, there, quota, sequence, hosts, tagsOf, notesOf };
+  return { specs, left, views, there, quota, sequence, hosts, tagsOf, notesOf };
 }
 
-/** Reads the active deployments whose image tags or volumes are compared with those of `specs`. */
+/** Reads the active deployments whose images or volumes are compared with those of `specs`. */
 async function currentViews(
   client: MusterClient,
   specs: readonly DeploymentSpec[],
 ): Promise<ReadonlyMap<string, DeploymentView>> {
   const compared = specs.filter(
-    ({ template }) => taggedOf(template).length + allVolumeMountsOf(template).length > 0,
+    ({ template }) => imagesOf(template).length + allVolumeMountsOf(template).length > 0,
   );
   const views = await Promise.all(compared.map((spec) => client.inspect(spec).catch(ignoreRefusal)));
   return new Map(

@@ -1,5 +1,5 @@
 /** Builds the ordered steps that write and prune deployments. */
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { type DeploymentSpec, deploymentName } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, AreRunning, Work } from "../kind.ts";
@@ -7,24 +7,24 @@ import { handOver, handoverOf, blockedErrors } from "./handover.ts";
 import { HostMoves, hostMovesOf } from "./host-moves.ts";
 import { withMountSources } from "./mount-sources.ts";
 import { tagNotes } from "./moved-tags.ts";
-import { survey } from "./survey.ts";
+import { survey, type Survey } from "./survey.ts";
 import { pathsToCreate } from "./existing-specs.ts";
 import { deletion, type DeploymentWrite } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
-import { asDeclared, isOtherVersion } from "./plan.ts";
+import { asDeclared, isOtherVersion, removedBy } from "./plan.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 
 export async function workOfDeployments(
   client: MusterClient,
   declared: Declared,
   options: ApplyOptions,
 ): Promise<Work> {
-  const { specs, left, there, quota, sequence, hosts, tagsOf, notesOf } = await survey(
-    client,
-    declared,
-    options,
-  );
+  const found = await survey(client, declared, options);
+  const { specs, left, there, quota, sequence, hosts, tagsOf, notesOf } = found;
+  await reportDataLoss(client, found, options);
   const facts = { specs, left, afterDeletions: quota.afterDeletions, isPruning: options.prune === true };
   const handover = await handoverOf(client, facts);
   const { successors, last } = handover;
@@ -93,4 +93,20 @@ export async function workOfDeployments(
     prune,
     heldUp: blockedErrors(handover, facts),
   };
+}
+
+async function reportDataLoss(
+  client: MusterClient,
+  { specs, left, views, tagsOf }: Survey,
+  { prune, onDataLoss }: ApplyOptions,
+): Promise<void> {
+  if (onDataLoss === undefined) return;
+  const removed = prune === true ? [...left] : [];
+  for (const spec of specs) {
+    const view = views.get(deploymentName(spec));
+    // The write reports a spec that is refused.
+    const sealed = view && (await asDeclared(client, spec).catch(ignoreRefusal));
+    if (view !== undefined && sealed !== undefined) removed.push(removedBy(sealed, view, tagsOf(spec)));
+  }
+  await onDataLoss([...new Set((await unnamedDataWarnings(client, removed)).values())]);
 }

@@ -16,6 +16,12 @@ import { declaredKeys } from "../../applying/declared.ts";
 import { asBuiltOption, envFileOption, fileOption, profileOption, readFiles } from "./apply/file-flags.ts";
 import { messageOutput } from "./apply/file-messages.ts";
 import { deleteDeclared } from "../../applying/delete.ts";
+import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
+import { findUnnamedData } from "../../client/queries/unnamed-data.ts";
+import { announceLoss } from "../terminal/confirm.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
+import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
+import { discardOption } from "../terminal/discard-option.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -27,6 +33,7 @@ export function registerDelete(program: Program, context: CliContext): void {
     .option(...profileOption)
     .option(...asBuiltOption)
     .option("--yes", "confirm --all; without this flag, --all only lists what it would delete")
+    .option(...discardOption)
     .option("--wait", "wait until the deployment is completely removed")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
@@ -39,6 +46,10 @@ export function registerDelete(program: Program, context: CliContext): void {
           );
         const declared = await readFiles(flags, explicitNamespace(command, flags, context), context);
         const client = connect(flags, context);
+        await warnOfUnnamedData(context, client, flags, {
+          action: "the deletion",
+          keys: declaredKeys(declared),
+        });
         const noteGitops = await prepareGitopsNotes(context, flags, client, declaredKeys(declared));
         const output = messageOutput(context, flags);
         const { writes, ...rest } = await deleteDeclared(client, declared, output);
@@ -52,6 +63,11 @@ export function registerDelete(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);
+        const warning = unnamedDataWarning(
+          "the deletion",
+          await findUnnamedData(client, all.filter(isKnown)),
+        );
+        await announceLoss(context.console, flags, warning === undefined ? [] : [warning]);
         if (options.yes !== true)
           throw usageFailure(
             `this would permanently delete ${all.length === 1 ? "1 deployment" : `${all.length} deployments`}: ${all.map(deploymentName).join(", ")}`,
@@ -64,6 +80,7 @@ export function registerDelete(program: Program, context: CliContext): void {
         return;
       }
       const key = deploymentTarget(name, flags.namespace);
+      await warnOfUnnamedData(context, client, flags, { action: "the deletion", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.delete(key);
       await noteGitops([{ key, response }]);

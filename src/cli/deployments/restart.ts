@@ -1,13 +1,7 @@
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
-import { allKnown, isKnown } from "../../model/deployment/listed-deployment.ts";
-import { ProblemError } from "../../model/problems/problem.ts";
-import {
-  uncheckedDataProblem,
-  unnamedDataProblem,
-  type DiscardOption,
-} from "../../model/storage/unnamed-data.ts";
-import { sanitize } from "../../model/sanitize.ts";
+import { allKnown } from "../../model/deployment/listed-deployment.ts";
+import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import {
   tagNotes,
@@ -17,12 +11,10 @@ import {
 } from "../../applying/deployments/moved-tags.ts";
 import type { Write } from "../../applying/kind.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
-import { unresponsiveNodes } from "../../client/queries/unresponsive-nodes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/values/fields.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import type { CliContext } from "../terminal/console.ts";
-import { confirm } from "../terminal/confirm.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { usageFailure } from "../terminal/failure.ts";
 import { flag } from "../terminal/flags.ts";
@@ -33,6 +25,7 @@ import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { pullOption } from "./apply/file-flags.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
+import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 
 interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
   readonly pull?: "always";
@@ -69,57 +62,7 @@ export function registerRestart(program: Program, context: CliContext): void {
     });
 }
 
-/**
- * Warns if the restart would discard files in unnamed volumes (an image's `VOLUME` paths that have no mount).
- * On a terminal it prompts for confirmation. In a script it prints a note and continues, because the script
- * has explicitly requested new replicas.
- */
-async function warnOfUnnamedData(
-  { console }: CliContext,
-  client: MusterClient,
-  keys: readonly Target["key"][],
-  { discardUnnamed }: DiscardOption,
-): Promise<void> {
-  if (discardUnnamed === true) return;
-  const names = new Set(keys.map(deploymentName));
-  // A program that may only restart its own deployment is not allowed to list promises, so skip the check if
-  // the request is rejected.
-  const { promises, unreachable } = await client
-    .promises("fleet", selectionFor(keys))
-    .catch((error: unknown) => {
-      if (error instanceof ProblemError) return { promises: [], unreachable: [] };
-      throw error;
-    });
-  const loss =
-    unnamedDataProblem(
-      "the restart",
-      promises.filter((one) => names.has(deploymentName(one))),
-    ) ?? uncheckedDataProblem("the restart", await unresponsiveHosts(client, keys, unreachable));
-  if (loss === undefined) return;
-  const warning = sanitize(`${loss.message}; muster restart NAME/REPLICA keeps them`);
-  if (console.terminal === undefined) await console.writeError(`note: ${warning}\n`);
-  else await confirm(console, warning, discardOption[0]);
-}
-
-/** Returns the names of the live machines among `unreachable` that have replicas of these deployments. */
-async function unresponsiveHosts(
-  client: MusterClient,
-  keys: readonly Target["key"][],
-  unreachable: readonly string[],
-): Promise<readonly string[]> {
-  const unresponsive = await unresponsiveNodes(client, unreachable, selectionFor(keys));
-  if (unresponsive.length === 0) return [];
-  const names = new Set(keys.map(deploymentName));
-  const views = (await client.deployments(undefined)).filter(isKnown);
-  const replicas = views.flatMap((view) =>
-    names.has(deploymentName(view)) && workloadOf(view.spec).kind !== "job" ? view.replicas : [],
-  );
-  return unresponsive.filter(({ id }) => replicas.some(({ node }) => node === id)).map(({ name }) => name);
-}
-
-function selectionFor([first, ...others]: readonly Target["key"][]): Partial<Target["key"]> {
-  return others.length === 0 ? { ...first } : {};
-}
+const restartWarning = { action: "the restart", advice: "muster restart NAME/REPLICA keeps them" };
 
 function containerWithoutReplicaError(): Error {
   return usageFailure("--container requires a single replica", "specify the replica as NAME/REPLICA");
@@ -138,7 +81,7 @@ async function restartNamespace(
         `note: ${name} has completed and was skipped; muster restart ${name} runs it again\n`,
       );
   const others = all.filter((view) => !ended.includes(view));
-  await warnOfUnnamedData(context, client, others, flags);
+  await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: others });
   const tagsOf = await tagsOfRestarts(client, others, flags);
   const { writes, ...rest } = await writeEach(others, (view) => restarted(client, view, tagsOf(view)));
   await showWrites(context, client, writes, flags, rest);
@@ -182,7 +125,7 @@ async function restartOne(
 /** Replaces all replicas with a rolling update. */
 async function restartAll(context: CliContext, key: Target["key"], flags: RestartFlags): Promise<void> {
   const client = connect(flags, context);
-  await warnOfUnnamedData(context, client, [key], flags);
+  await warnOfUnnamedData(context, client, flags, { ...restartWarning, keys: [key] });
   const tags = await tagsOfRestart(client, key, flags);
   await showWrites(context, client, [await restarted(client, key, tags)], flags);
 }

@@ -25,6 +25,10 @@ import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { formatFailedVersionOutput } from "./status/crash-output.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
+import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
+import { removedByRollback } from "../../client/queries/unnamed-data.ts";
+import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
+import { discardOption } from "../terminal/discard-option.ts";
 
 const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 
@@ -46,11 +50,17 @@ export function registerRollout(program: Program, context: CliContext): void {
   };
   const changeRollout = async (
     name: string,
-    flags: Parameters<typeof connect>[0] & WriteFlags & { readonly namespace: string },
+    flags: Parameters<typeof connect>[0] & WriteFlags & DiscardOption & { readonly namespace: string },
     change: RolloutChange,
   ): Promise<void> => {
     const client = connect(flags, context);
     const key = deploymentTarget(name, flags.namespace);
+    if (change.kind === "undo")
+      await warnOfUnnamedData(context, client, flags, {
+        action: "the rollback",
+        keys: [key],
+        select: (view) => removedByRollback(view, change.to),
+      });
     const noteGitops = await prepareGitopsNotes(context, flags, client, change.kind === "undo" ? [key] : []);
     const response = await client.steer(key, change);
     await noteGitops([{ key, response }]);
@@ -88,6 +98,7 @@ export function registerRollout(program: Program, context: CliContext): void {
       "roll back to this version from the history, with the current secrets and configs",
       flag(parseVersion),
     )
+    .option(...discardOption)
     .option("--wait", "wait until all replicas run that version")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action((name, { to }, command) =>

@@ -12,12 +12,15 @@ import { allOf, allOption, nameUnlessAll } from "./all-flag.ts";
 import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, stopLine, waitTimeoutMsDefault } from "./writes.ts";
+import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
+import { discardOption } from "../terminal/discard-option.ts";
 
 export function registerStop(program: Program, context: CliContext): void {
   program
     .command("stop")
     .argument("[name]", "NAME or NAMESPACE/NAME")
     .option(...allOption)
+    .option(...discardOption)
     .option("--wait", "wait until all replicas have stopped")
     .option("--timeout <duration>", "how long to wait", flag(parseDuration), waitTimeoutMsDefault)
     .action(async (nameArgument, options, command) => {
@@ -26,6 +29,7 @@ export function registerStop(program: Program, context: CliContext): void {
       const client = connect(flags, context);
       if (name === undefined) {
         const all = await allOf(client, flags.namespace);
+        await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: all });
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);
         const { writes, ...rest } = await writeEach(all, async (key) => {
           const replicasBefore = replicasOf(isKnown(key) ? key : await client.inspect(key));
@@ -37,6 +41,7 @@ export function registerStop(program: Program, context: CliContext): void {
       }
       const key = deploymentTarget(name, flags.namespace);
       const desired = replicasOf(await client.inspect(key));
+      await warnOfUnnamedData(context, client, flags, { action: "stopping", keys: [key] });
       const noteGitops = await prepareGitopsNotes(context, flags, client, [key]);
       const response = await client.scale(key, 0);
       await noteGitops([{ key, response }]);

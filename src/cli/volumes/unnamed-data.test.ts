@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, spyOn, test } from "bun:test";
 import { createMemoryNode, type MemoryNode, MemoryRuntime } from "../../../test/memory-node.ts";
 import { pause } from "../../ports/clock.ts";
 import { defined } from "../../model/assert.ts";
+import { runAgainst } from "../testing/cli-harness.ts";
 
 let node: MemoryNode;
 
@@ -106,4 +107,54 @@ test("commands that leave the replica in place are not refused", async () => {
   expect(await node.muster("secret set word --again", "first")).toMatchObject({ code: 0 });
   expect(await node.muster("secret set other", "first")).toMatchObject({ code: 0 });
   expect(await node.muster("node drain n2")).toMatchObject({ code: 0 });
+});
+
+test("commands that remove the replica ask on a terminal, and only warn a script", async () => {
+  const wiki = (version: number): string =>
+    `{ name: wiki, image: web, env: { V: ${version} }, place: { on: [node=n1] } }`;
+  for (const version of [1, 2]) await node.muster("apply -f - --wait", wiki(version));
+  for (const container of node.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
+  const terminal = { size: () => ({ columns: 80, rows: 24 }), raw: () => () => {}, onResize: () => () => {} };
+  for (const command of [
+    "delete wiki",
+    "stop wiki",
+    "stop --all",
+    "scale wiki 0",
+    "rollout undo wiki",
+    "down",
+  ]) {
+    const { errors } = await runAgainst(node.socketPath, command.split(" "), "n\n", { terminal });
+    expect(`${command}: ${errors}`).toMatch(/destroy the files in "\/uploads".*nothing was changed/s);
+  }
+  expect((await node.muster("delete --all")).errors).toContain('"/uploads"');
+  expect(await node.muster("scale wiki 2")).toMatchObject({
+    code: 0,
+    errors: expect.not.stringContaining("uploads"),
+  });
+  expect(await node.muster("delete -f -", wiki(2))).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining('"/uploads"'),
+  });
+});
+
+test.each([
+  ["an update", "name: wiki, env: { A: b }"],
+  ["a scale-down", "name: wiki, replicas: 0"],
+  ["pruning", "name: other"],
+])("plan and apply name the files that %s destroys", async (_change, fields) => {
+  await start("application: shop");
+  const run = (command: string, more: string) =>
+    node.muster(
+      `${command} -f - --application shop --prune`,
+      `{ image: web, place: { prefer: [node=n2] }, ${more} }`,
+    );
+  expect(await run("apply", "name: wiki")).toMatchObject({
+    code: 0,
+    errors: expect.not.stringContaining("uploads"),
+  });
+  expect((await run("plan", fields)).out).toContain('"/uploads" of default/wiki/0');
+  expect(await run("apply", fields)).toMatchObject({
+    code: 0,
+    errors: expect.stringContaining('"/uploads" of default/wiki/0'),
+  });
 });

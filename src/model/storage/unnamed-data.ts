@@ -44,3 +44,20 @@ export function uncheckedDataProblem(action: string, machines: readonly string[]
     next: "try again when each machine responds or counts as dead; or add --discard-unnamed to lose any such files",
   };
 }
+
+export interface UnnamedDataReport {
+  /** The replicas that have unnamed data. */
+  readonly holders: readonly UnnamedDataHolder[];
+  /** The names of the live machines that did not respond. */
+  readonly unchecked: readonly string[];
+}
+
+/** Returns the warning for an action that removes all replicas except the first `kept`. */
+export function unnamedDataWarning(
+  action: string,
+  { holders, unchecked }: UnnamedDataReport,
+  kept = 0,
+): string | undefined {
+  const removed = holders.filter(({ replica }) => replica >= kept);
+  return (unnamedDataProblem(action, removed) ?? uncheckedDataProblem(action, unchecked))?.message;
+}

@@ -157,3 +157,11 @@ test("a page of one namespace sees no data or replicas of another on a node", as
     expect(JSON.stringify(await ask(root, name, { node }, { namespace: "bank" }))).not.toContain("shop");
   }
 });
+
+test("the dialogs can read the paths of a deployment's unnamed data", async () => {
+  await apply(root, "name: wiki");
+  for (const container of fleet.world.node(1).machine.all()) container.writtenVolumes = ["/uploads"];
+  expect((await ask(editor, "unnamedData", named("wiki"))).holders).toEqual([
+    { ...named("wiki"), replica: 0, unnamedData: ["/uploads"] },
+  ]);
+});

@@ -7,7 +7,7 @@ import { tagsOfRestart } from "../../../applying/deployments/moved-tags.ts";
 import { readAtMost } from "../../../client/bounded-input.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { pageBytesMax, type Named, type PageRequests } from "../page-messages.ts";
-import { managementNotes, readDetails } from "./deployment-details.ts";
+import { managementNotes, readDetails, readUnnamedData } from "./deployment-details.ts";
 import { drain, findNode, readDrainStatus, readNodeData } from "./node-requests.ts";
 import {
   countSchema,
@@ -67,6 +67,7 @@ const handlers: { readonly [Name in keyof PageRequests]: Handler<PageRequests[Na
     readDetails(client, key, signal),
   ),
   management: handlerOf("look", v.object(namedEntries), managementNotes),
+  unnamedData: handlerOf("look", v.object(namedEntries), readUnnamedData),
   rollback: handlerOf(
     "change",
     v.object({ ...namedEntries, to: countSchema }),

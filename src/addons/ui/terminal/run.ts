@@ -4,7 +4,7 @@
  */
 import { Interrupted } from "../../../client/failures.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { managementNotes } from "../server/deployment-details.ts";
+import { managementNotes, readUnnamedData } from "../server/deployment-details.ts";
 import { sendChange } from "./changes.ts";
 import { formatFailure } from "./format-failure.ts";
 import { followLog } from "./logs/follow.ts";
@@ -13,7 +13,7 @@ import { frameOf } from "./screens/frame.ts";
 import { manifestOf } from "./screens/manifest.ts";
 import { undoOf } from "./undo.ts";
 import { runShell } from "./shell.ts";
-import { firstState, withFleet, type Effect, type Load, type State } from "./state.ts";
+import { firstState, withFleet, type Effect, type Load, type State, isChange, type Change } from "./state.ts";
 import { step } from "./step.ts";
 import { Tty, type Device } from "./tty.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
@@ -134,6 +134,13 @@ class View {
     return undo.ok ? { prompt: undo.value } : { notice: { text: undo.error, isBad: true } };
   }
 
+  async #loadUnnamedData({ key }: Change): Promise<void> {
+    // If the agent does not respond, the change itself fails and reports that.
+    const unnamedData = await readUnnamedData(this.#options.client, key).catch(() => undefined);
+    const { prompt } = this.#state;
+    if (isChange(prompt) && prompt.key === key) this.#show({ ...this.#state, unnamedData });
+  }
+
   async #listNamespaces(): Promise<void> {
     const listed = await this.#options.client.deployments(undefined).catch(this.#failure);
     const { prompt } = this.#state;
@@ -154,7 +161,8 @@ class View {
   /** Sets the state, and starts or stops the log stream if the log page's source has changed. */
   #setState(state: State): void {
     const before = this.#state;
-    this.#state = state;
+    this.#state = isChange(state.prompt) ? state : { ...state, unnamedData: undefined };
+    if (isChange(state.prompt) && !isChange(before.prompt)) void this.#loadUnnamedData(state.prompt);
     const { notice } = state;
     if (notice !== before.notice && notice?.isBad === false)
       setTimeout(

@@ -10,6 +10,7 @@ import type { PagerState } from "./logs/pager.ts";
 import type { NamespacePrompt } from "./namespaces.ts";
 import { sorted, type Sort } from "./sorting.ts";
 import type { Undo } from "./undo.ts";
+import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
 
 type Key = DeploymentRow["key"];
 
@@ -55,6 +56,8 @@ export interface State {
   readonly logs: Logs | undefined;
   /** The active prompt, which occupies the footer and receives all keys. */
   readonly prompt: Prompt | undefined;
+  /** For the prompt of a change: the files in unnamed volumes, once they are known. */
+  readonly unnamedData?: UnnamedDataReport | undefined;
   /** A message that occupies the footer until the next key. */
   readonly notice: Notice | undefined;
 }

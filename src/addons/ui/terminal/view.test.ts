@@ -559,3 +559,14 @@ test("y does not confirm a rollback before its prompt is shown", () => {
   expect(effects).toMatchObject([{ kind: "load", purpose: "undo" }]);
   expect(state.prompt).toBeUndefined();
 });
+
+test.each([
+  ["r", true],
+  ["-", true],
+  ["+", false],
+])("the prompt for %s names unnamed data only if its replica is removed", (key, isNamed) => {
+  const harness = new Harness(usual).press("G", key);
+  const holders = [{ namespace: "default", name: "web", replica: 2, unnamedData: ["/uploads"] }];
+  harness.state = { ...harness.state, unnamedData: { holders, unchecked: [] } };
+  expect(harness.lines.join().includes("/uploads")).toBe(isNamed);
+});

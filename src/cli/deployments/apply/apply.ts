@@ -26,6 +26,7 @@ import { waitWithProgress } from "../wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault } from "../writes.ts";
 import { messageOutput } from "./file-messages.ts";
 import { declaredKeys } from "../../../applying/declared.ts";
+import { announceLoss } from "../../terminal/confirm.ts";
 
 export function registerApply(program: Program, context: CliContext): void {
   program
@@ -80,7 +81,13 @@ export function registerApply(program: Program, context: CliContext): void {
         missed.push(...waited.missed);
         return missed.length === 0;
       };
-      const { left, ...rest } = await apply(client, declared, { ...options, built, areRunning, onMessages });
+      const { left, ...rest } = await apply(client, declared, {
+        ...options,
+        built,
+        areRunning,
+        onMessages,
+        onDataLoss: (warnings) => announceLoss(context.console, flags, warnings),
+      });
       const writes = withMessages(rest.writes);
       await noteGitops(writes);
       await printOrphanNotes(context, flags, left);

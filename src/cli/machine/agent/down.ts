@@ -1,6 +1,6 @@
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
-import { ProblemError } from "../../../model/problems/problem.ts";
+import { ProblemError, ignoreRefusal } from "../../../model/problems/problem.ts";
 import type { NodeView } from "../../../model/views.ts";
 import { hasIdentity } from "../../../node/data-directory.ts";
 import { AgentUnreachable } from "../../../client/failures.ts";
@@ -9,6 +9,10 @@ import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../../root.ts";
 import { isShuttingDown } from "../systemd/halt-unit.ts";
+import type { MusterClient } from "../../../client/muster-client.ts";
+import { unnamedDataProblem, type DiscardOption } from "../../../model/storage/unnamed-data.ts";
+import { announceLoss } from "../../terminal/confirm.ts";
+import { discardOption } from "../../terminal/discard-option.ts";
 
 export function registerDown(program: Program, context: CliContext): void {
   program
@@ -24,6 +28,7 @@ export function registerDown(program: Program, context: CliContext): void {
       "leave even if deployments lose their quorum and can no longer be changed, or lose their only current copy",
     )
     .option("--forget", "leave permanently, and remove the fleet's keys from this machine")
+    .option(...discardOption)
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const kept = options.keep === true;
@@ -62,6 +67,7 @@ export function registerDown(program: Program, context: CliContext): void {
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
+      if (!kept) await warnOfLocalUnnamedData(context, client, flags);
       try {
         await client.down(kept, options.force === true);
       } catch (error) {
@@ -88,6 +94,18 @@ export function registerDown(program: Program, context: CliContext): void {
           "note: the fleet's keys stay on this machine, and muster up makes it a member again; muster down --forget removes them\n",
         );
     });
+}
+
+async function warnOfLocalUnnamedData(
+  { console }: CliContext,
+  client: MusterClient,
+  flags: DiscardOption & { readonly json?: true; readonly force?: true },
+): Promise<void> {
+  if (flags.discardUnnamed === true) return;
+  const own = await client.promises("node", {}).catch(ignoreRefusal);
+  const loss = unnamedDataProblem("leaving", own?.promises ?? []);
+  if (loss !== undefined)
+    await announceLoss(console, flags, [loss.message], flags.force === true ? undefined : discardOption[0]);
 }
 
 async function halt(context: CliContext, flags: AgentFlags & { readonly json?: true }): Promise<void> {
