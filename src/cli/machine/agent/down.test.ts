@@ -6,6 +6,8 @@ import { createMemoryNode } from "../../../../test/memory-node.ts";
 import { bootstrapFleet } from "../../../node/identity/bootstrap-fleet.ts";
 import { MusterClient } from "../../../client/muster-client.ts";
 import type { CliResult } from "../../testing/cli-harness.ts";
+import { defined } from "../../../model/assert.ts";
+import { loadIdentity } from "../../../node/identity/identity.ts";
 
 const web = { namespace: "default", name: "web" };
 
@@ -95,5 +97,25 @@ test("down --forget changes nothing if the keys belong to another agent", async 
   } finally {
     await node.close();
     rmSync(directory, { recursive: true });
+  }
+});
+
+test("down --forget on the last machine names the deployments whose specs it deletes", async () => {
+  const node = await createMemoryNode();
+  try {
+    const directory = mkdtempSync(join(node.directory, "data-"));
+    await bootstrapFleet(directory, { name: "muster", nowMs: Date.now() });
+    await node.muster("run web --wait");
+    const { id } = defined(await loadIdentity(directory), "an identity");
+    const status = { ...(await new MusterClient(node.socketPath).status()), id };
+    using _status = spyOn(MusterClient.prototype, "status").mockResolvedValue(status);
+    expect(
+      await node.muster(`--socket ${node.socketPath} --data-dir ${directory} down --forget`),
+    ).toMatchObject({
+      code: 0,
+      errors: expect.stringContaining("specs and histories of default/web"),
+    });
+  } finally {
+    await node.close();
   }
 });

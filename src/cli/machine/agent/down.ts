@@ -13,6 +13,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { unnamedDataProblem, type DiscardOption } from "../../../model/storage/unnamed-data.ts";
 import { announceLoss } from "../../terminal/confirm.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 
 export function registerDown(program: Program, context: CliContext): void {
   program
@@ -67,6 +68,7 @@ export function registerDown(program: Program, context: CliContext): void {
       const isAlone = !kept && nodes.every(({ self, status }) => self || status !== "alive");
       const stores = isAlone ? await storesNeeding(client, name) : [];
       if (stores.length > 0 && isToForget && options.force !== true) throw lastCopyError(name, stores);
+      if (isAlone && isToForget) await noteLostSpecs(context, client, flags);
       if (!kept) await warnOfLocalUnnamedData(context, client, flags);
       try {
         await client.down(kept, options.force === true);
@@ -106,6 +108,19 @@ async function warnOfLocalUnnamedData(
   const loss = unnamedDataProblem("leaving", own?.promises ?? []);
   if (loss !== undefined)
     await announceLoss(console, flags, [loss.message], flags.force === true ? undefined : discardOption[0]);
+}
+
+/** `--forget` deletes the machine's Raft logs, which no other machine can take over now. */
+async function noteLostSpecs(
+  { console }: CliContext,
+  client: MusterClient,
+  flags: { readonly json?: true },
+): Promise<void> {
+  const names = ((await client.deployments(undefined).catch(ignoreRefusal)) ?? []).map(deploymentName);
+  if (names.length === 0) return;
+  await announceLoss(console, flags, [
+    `no other machine is up, so --forget may delete the last copy of the specs and histories of ${names.join(", ")}`,
+  ]);
 }
 
 async function halt(context: CliContext, flags: AgentFlags & { readonly json?: true }): Promise<void> {
