@@ -133,3 +133,15 @@ test("an editor's dry run of volume forget gives the time of the outdated copy, 
     await editor.close();
   }
 });
+
+test("an editor's dry run is refused for a deployment that only operators may change", async () => {
+  node = await createMemoryNode();
+  await apply("name: db, mounts: [data:/d], network: host");
+  const editor = userAt(node, { name: "bob", role: "editor" });
+  try {
+    const { errors } = await editor.muster("volume forget db n1 --dry-run --json");
+    expect(JSON.parse(errors).problem.code).toBe("forbidden");
+  } finally {
+    await editor.close();
+  }
+});
