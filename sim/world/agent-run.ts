@@ -215,6 +215,7 @@ export function mortalOverlay(overlay: Overlay, life: AgentRun): Overlay {
     removeService: async (deployment) => call(async () => overlay.removeService(deployment)),
     setAlias: async (alias) => call(async () => overlay.setAlias(alias)),
     removeAlias: async (id) => call(async () => overlay.removeAlias(id)),
+    closeConnections: async (addresses) => call(async () => overlay.closeConnections(addresses)),
     serviceNetwork: () => overlay.serviceNetwork(),
     setPrivateDeployments: async (deployments) =>
       call(async () => overlay.setPrivateDeployments(deployments)),

@@ -283,6 +283,11 @@ export interface Overlay {
   setAlias(alias: OverlayAlias): Promise<ServicePlace>;
   removeAlias(id: string): Promise<void>;
   /**
+   * Closes the TCP connections to these addresses of lost replicas, whether direct or through a service. Clients
+   * on this machine get an error at once, if the kernel supports that. Logs a failure instead of rejecting.
+   */
+  closeConnections(addresses: readonly string[]): Promise<void>;
+  /**
    * Returns the IPv4 range of services on this node, such as `10.223.0.0/16`, or undefined until it has been
    * chosen.
    */

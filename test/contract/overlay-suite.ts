@@ -55,6 +55,13 @@ export function runOverlaySuite(name: string, setup: () => Promise<OverlayHarnes
       await harness.dispose();
     });
 
+    test("closing a replica's connections leaves its service routed", async () => {
+      const service = serviceOf("a");
+      const { ipv4 } = await harness.overlay.setService(service);
+      await harness.overlay.closeConnections(service.replicas.flatMap((one) => [one.ipv4, one.ipv6]));
+      expect(await harness.routedAddresses()).toEqual([ipv4]);
+    });
+
     test("each service gets a unique, stable address", async () => {
       const { overlay } = harness;
       const first = await overlay.setService(serviceOf("a"));

@@ -195,6 +195,40 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setService", serviceOf(replicas));
   });
 
+  test("closing the connections to a lost replica ends its waiting clients, and no others", async () => {
+    const machine = defined(rig.machines[0], "a machine");
+    const from = defined(endpoints[1], "a replica").networkNamespace;
+    const replicaAt = (index: number): OverlayReplica => defined(replicas[index], "a replica");
+    const [local, live, lost] = [replicaAt(0), replicaAt(2), replicaAt(4)];
+    const open = async (namespace: string, host: string | undefined, port = 80): Promise<Caller> => {
+      const caller = rig.caller(namespace);
+      expect(Object.keys(await caller.request(`open ${host} ${port}`))[0]).toMatch(/^r\d /);
+      return caller;
+    };
+    await machine.overlayCall("setService", serviceOf([live]));
+    const kept = await Promise.all([services[0], service6, local.ipv6].map((host) => open(from, host)));
+    await machine.overlayCall("setService", serviceOf([lost]));
+    const waiting = await Promise.all([
+      ...[services[0], `::ffff:${services[0]}`, service6, lost.ipv4, lost.ipv6].map((host) =>
+        open(from, host),
+      ),
+      ...[services[0], service6].map((host) => open(machine.namespace, host)),
+    ]);
+    const external = await open(rig.outside, machine.ipv4, 8080);
+    await machine.overlayCall("setService", serviceOf([live]));
+    await machine.overlayCall("closeConnections", [lost.ipv4, lost.ipv6, local.ipv6]);
+    for (const caller of waiting) expect(await caller.request("wait")).toEqual({ closed: 1 });
+    for (const caller of kept) expect(Object.keys(await caller.request("again"))[0]).toMatch(/^r[02] /);
+    expect(await external.request("again")).toEqual({ ECONNRESET: 1 });
+    await machine.overlayCall("setService", serviceOf(replicas));
+  });
+
+  test("a replica's TCP keepalive starts after 30 s, and repeats every 10 s", async () => {
+    const { networkNamespace } = defined(endpoints[1], "a replica");
+    const files = ["time", "intvl"].map((name) => `/proc/sys/net/ipv4/tcp_keepalive_${name}`);
+    expect(await rig.in(networkNamespace, "cat", ...files)).toBe("30\n10\n");
+  });
+
   test("a replica's MTU fits the tunnel", async () => {
     const { networkNamespace } = defined(endpoints[1], "a replica");
     expect(await rig.in(networkNamespace, "ip", "link", "show", "eth0")).toContain("mtu 1430");

@@ -3,6 +3,7 @@
  * - `tcp|udp HOST PORT TIMES` sends TIMES requests, each from a new port.
  * - `open HOST PORT [LOCAL_PORT]` opens a TCP connection and keeps it. `again` sends another request on it,
  *   and `drop` closes it.
+ * - `wait` sends nothing, and waits until that connection ends.
  * - `much` requests a large response on that connection, which is not read until `read`.
  * - `udp-from LOCAL_PORT HOST PORT` sends a datagram from that port.
  * - `later HOST PORT` half-closes a TCP connection and waits for the response.
@@ -50,6 +51,10 @@ function over(socket: Socket): Promise<string> {
     socket.on("close", () => answer("closed"));
     socket.write("?");
   });
+}
+
+function untilClosed(socket: Socket): Promise<string> {
+  return responseOf((answer) => socket.on("close", () => answer("closed")));
 }
 
 function later(host: string, port: number): Promise<string> {
@@ -106,6 +111,7 @@ async function runCommand(line: string): Promise<Readonly<Record<string, number>
     kept = connect({ host: rest[0] ?? "", port: Number(rest[1]), localPort: Number(rest[2] ?? 0) });
     count(await over(kept));
   } else if (verb === "again") count(kept === undefined ? "closed" : await over(kept));
+  else if (verb === "wait") count(kept === undefined || kept.destroyed ? "closed" : await untilClosed(kept));
   else if (verb === "drop") kept?.destroy();
   else if (verb === "much") kept?.pause().write("much");
   else if (verb === "read") count(kept === undefined ? "closed" : await readAll(kept));

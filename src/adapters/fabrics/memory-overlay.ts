@@ -20,6 +20,8 @@ export class MemoryRoutes {
   privateDeployments: readonly DeploymentName[] = [];
   readonly services = new Map<DeploymentId, OverlayService & ServicePlace>();
   readonly aliases = new Map<string, OverlayAlias & ServicePlace>();
+  /** The replica addresses whose connections were closed. */
+  readonly closedAddresses = new Set<string>();
   /** Machines that do not reply. */
   readonly silent = new Set<NodeId>();
   /** Notifies the running agent that a peer became unresponsive or recovered. */
@@ -84,6 +86,10 @@ export class MemoryOverlay implements Overlay {
   async removeService(deployment: DeploymentId): Promise<void> {
     this.#routes.services.delete(deployment);
     this.#configured.delete(deployment);
+  }
+
+  async closeConnections(addresses: readonly string[]): Promise<void> {
+    for (const address of addresses) this.#routes.closedAddresses.add(address);
   }
 
   serviceNetwork(): string {

@@ -143,6 +143,7 @@ export class Network {
     const aliases = new AliasTable({ overlay, reach: this.#reach });
     this.#services = new ServiceTable(
       {
+        clock,
         aliases,
         overlay,
         clientWaits: this.#clientWaits,
@@ -508,7 +509,7 @@ export class Network {
   }
 
   #deadline(): Instant {
-    const parts = [this.#own, this.#hosts, this.#cleanup, this.nat];
+    const parts = [this.#own, this.#hosts, this.#cleanup, this.#services, this.nat];
     return Math.min(this.#recheckAt, ...parts.map(({ deadline }) => deadline ?? Infinity));
   }
 }

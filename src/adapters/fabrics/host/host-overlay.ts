@@ -39,6 +39,7 @@ import { Gate, removeGate } from "./rules/gate.ts";
 import { NamespaceRules } from "./rules/namespace-rules.ts";
 import type { LocalReplica } from "./rules/rule-elements.ts";
 import { Balancer, serviceRanges } from "./services/balancer.ts";
+import { closeConnections } from "./services/close-connections.ts";
 import { PacketTrace } from "./trace/packet-trace.ts";
 import { machineIpv4 } from "./tunnel/tunnel-entries.ts";
 import { Tunnel, tunnelDefaults } from "./tunnel/tunnel.ts";
@@ -171,6 +172,15 @@ export class HostOverlay implements Overlay {
   async removeAlias(id: string): Promise<void> {
     this.#aliases.delete(id);
     await this.#joined().balancer.removeAlias(id);
+  }
+
+  async closeConnections(addresses: readonly string[]): Promise<void> {
+    const { clock, log, fabric } = this.#ports;
+    try {
+      await closeConnections({ clock, log, kernel: fabric.kernel(), records: fabric.records }, addresses);
+    } catch (error) {
+      log.warn("could not close the connections to lost replicas", { detail: errorMessage(error) });
+    }
   }
 
   serviceNetwork(): string | undefined {

@@ -1,6 +1,8 @@
 import { expect, test } from "bun:test";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import type { OverlayService } from "../../../ports/overlay.ts";
+import { replicaAddress } from "../../../model/network/address.ts";
+import { deadGraceMs } from "./lost-backends.ts";
 import { ServiceTable } from "./service-table.ts";
 
 const [self, near, far] = ["0", "1", "2"].map((digit) => digit.repeat(32)) as [string, string, string];
@@ -26,8 +28,12 @@ function table() {
   const told: OverlayService[] = [];
   const removed: string[] = [];
   let failures = 0;
+  let now = 0;
+  /** Each closed address, with the nodes that were backends at that time. */
+  const closed = new Map<string, readonly string[] | undefined>();
   const services = new ServiceTable(
     {
+      clock: { now: () => now },
       overlay: {
         setService: async (service) => {
           if (failures-- > 0) throw new Error("as told");
@@ -35,6 +41,13 @@ function table() {
           return { ipv4: "10.223.0.1" };
         },
         removeService: async (id) => void removed.push(id),
+        closeConnections: async (addresses) => {
+          for (const address of addresses)
+            closed.set(
+              address,
+              told.at(-1)?.replicas.map(({ node }) => node),
+            );
+        },
       },
       clientWaits: { update: () => false, remove: () => {} },
       aliases: { set() {}, async sync() {} },
@@ -58,6 +71,11 @@ function table() {
     removed,
     replicas,
     fail: () => (failures = 1),
+    closed,
+    pass: (milliseconds: number): Promise<void> => {
+      now += milliseconds;
+      return services.sync();
+    },
   };
 }
 
@@ -186,4 +204,63 @@ test("when two replicas share an address after a block conflict, the block owner
   services.set(other.deployment, undefined);
   await services.sync();
   expect(replicas()).toEqual({ a: 1, b: 1 });
+});
+
+const farAddresses = ["10.208.4.0", replicaAddress("fd000001", deployment, 0)] as const;
+
+/** Returns a table whose only replica is on `far`, which has just been declared dead. */
+async function withDeadNode(): Promise<ReturnType<typeof table>> {
+  const made = table();
+  made.services.set(deployment, endpointsOf(replicaAt(0, far)));
+  await made.pass(10 * deadGraceMs);
+  made.reached.delete(far);
+  made.services.markNodes(new Set([far]));
+  await made.pass(0);
+  return made;
+}
+
+test("connections to a dead node's replica stay until its cohort removes it", async () => {
+  const { services, closed, pass } = await withDeadNode();
+  services.set(deployment, endpointsOf(replicaAt(0, far)));
+  await pass(10 * deadGraceMs);
+  expect(closed.size).toBe(0);
+  services.set(deployment, endpointsOf());
+  await pass(0);
+  expect([...closed.keys()]).toEqual([...farAddresses]);
+});
+
+test("connections to a removed replica stay if its node returns within the grace period", async () => {
+  const { services, reached, closed, pass } = await withDeadNode();
+  services.set(deployment, endpointsOf());
+  await pass(deadGraceMs - 1);
+  reached.add(far);
+  services.markNodes(new Set([far]));
+  await pass(deadGraceMs);
+  reached.delete(far);
+  services.markNodes(new Set([far]));
+  await pass(deadGraceMs - 1);
+  expect(closed.size).toBe(0);
+  await pass(1);
+  expect(closed.size).toBe(2);
+});
+
+test("connections to a slot's IPv6 address are closed before its replacement becomes a backend", async () => {
+  const { services, closed, pass } = await withDeadNode();
+  services.set(deployment, endpointsOf(replicaAt(0, near)));
+  await pass(deadGraceMs / 2);
+  await pass(deadGraceMs / 2);
+  expect([...closed]).toEqual([
+    [farAddresses[1], []],
+    [farAddresses[0], [near]],
+  ]);
+});
+
+test("a node that dies after its replica has moved costs the replacement no connection", async () => {
+  const { services, reached, closed, pass } = table();
+  for (const node of [far, near]) services.set(deployment, endpointsOf(replicaAt(0, node)));
+  await pass(0);
+  reached.delete(far);
+  services.markNodes(new Set([far]));
+  await pass(deadGraceMs);
+  expect([...closed.keys()]).toEqual([farAddresses[0]]);
 });

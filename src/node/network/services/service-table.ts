@@ -3,6 +3,7 @@
  * deployment's cohort reports, and drops the replicas that this node already knows to be dead, unreachable or
  * not ready.
  */
+import type { Instant } from "../../../core/machine.ts";
 import { replicaAddress, serviceAddress } from "../../../model/network/address.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
@@ -12,14 +13,13 @@ import type { ClientWaits } from "../../endpoints/client-waits.ts";
 import { isInBlock } from "../blocks/address-blocks.ts";
 import type { PortTable } from "./port-table.ts";
 import type { AliasTable } from "./alias-table.ts";
+import { LostBackends, type LostBackendsPorts } from "./lost-backends.ts";
 
-export interface ServiceTablePorts {
-  readonly overlay: Pick<Overlay, "setService" | "removeService">;
+export interface ServiceTablePorts extends LostBackendsPorts {
+  readonly overlay: Pick<Overlay, "setService" | "removeService" | "closeConnections">;
   readonly aliases: Pick<AliasTable, "set" | "sync">;
   readonly clientWaits: Pick<ClientWaits, "update" | "remove">;
   readonly published: Pick<PortTable, "portsOf">;
-  /** Returns whether a node, including this one, is part of the overlay and is not dead. */
-  readonly isReached: (node: NodeId) => boolean;
   /** Returns whether a node is alive but unreachable from this node. */
   readonly isCutOff: (node: NodeId) => boolean;
   /** Returns a node's block, or undefined if it has none. */
@@ -36,6 +36,7 @@ export class ServiceTable {
   readonly #ports: ServiceTablePorts;
   readonly #self: NodeId;
   readonly #fleetPrefix: string;
+  readonly #lost: LostBackends;
   readonly #known = new Map<DeploymentId, DeploymentEndpoints>();
   readonly #synced = new Map<DeploymentId, SyncedService>();
   /**
@@ -53,6 +54,12 @@ export class ServiceTable {
     this.#ports = ports;
     this.#self = self;
     this.#fleetPrefix = fleetPrefix;
+    this.#lost = new LostBackends(ports, fleetPrefix);
+  }
+
+  /** When to call `sync` again, even if nothing changes. */
+  get deadline(): Instant | undefined {
+    return this.#lost.deadline;
   }
 
   /**
@@ -60,6 +67,7 @@ export class ServiceTable {
    * longer subscribes to its endpoints.
    */
   set(deployment: DeploymentId, endpoints: DeploymentEndpoints | undefined): void {
+    this.#lost.endpointsChanged(this.#known.get(deployment), endpoints);
     if (endpoints === undefined) this.#known.delete(deployment);
     else this.#known.set(deployment, endpoints);
     this.#marked.add(deployment);
@@ -72,6 +80,7 @@ export class ServiceTable {
   /** Schedules an update for the deployments that have a replica on any of these nodes. */
   markNodes(nodes: ReadonlySet<NodeId>): void {
     if (nodes.size === 0) return;
+    this.#lost.nodesChanged(nodes);
     for (const { deployment, replicas, unready = [] } of this.#known.values())
       if ([...replicas, ...unready].some(({ node }) => nodes.has(node))) this.#marked.add(deployment);
   }
@@ -99,6 +108,9 @@ export class ServiceTable {
    * the first error is thrown.
    */
   async sync(): Promise<void> {
+    // Connections are closed first, because a replacement has the same IPv6 address.
+    for (let lost = this.#lost.takeDue(); lost.length > 0; lost = this.#lost.takeDue())
+      await this.#ports.overlay.closeConnections(lost);
     const marked = this.#marked.union(this.#marked.size === 0 ? this.#marked : this.#outsideBlock);
     this.#marked = new Set();
     const failures: unknown[] = [];

@@ -47,6 +47,9 @@ const replicaSettings: readonly (readonly [string, string])[] = [
   // without capabilities.
   ["ipv4/ip_unprivileged_port_start", "0"],
   ["ipv4/ping_group_range", "0 2147483647"],
+  // By default, a socket with SO_KEEPALIVE notices a lost peer only after two hours.
+  ["ipv4/tcp_keepalive_time", "30"],
+  ["ipv4/tcp_keepalive_intvl", "10"],
 ];
 
 export interface EndpointWiringPorts {

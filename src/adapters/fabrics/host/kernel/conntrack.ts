@@ -62,6 +62,9 @@ export const originalDestinationOf = (connection: Buffer): string =>
 export const originalSourceOf = (connection: Buffer): string =>
   addressOf(connection, attributes.original, "source");
 
+export const originalSourcePortOf = (connection: Buffer): number | undefined =>
+  partOf(connection, attributes.original, 2, 2)?.readUInt16BE(0);
+
 export const originalPortOf = (connection: Buffer): number | undefined =>
   partOf(connection, attributes.original, 2, 3)?.readUInt16BE(0);
 

@@ -1,0 +1,38 @@
+/** Tests when the nodes of a fleet close their connections to a replica. */
+import { expect, test } from "bun:test";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import { deadGraceMs } from "../../src/node/network/services/lost-backends.ts";
+import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
+import { key, OneVolume } from "../storage/one-volume.ts";
+
+async function follow(fleet: OneVolume): Promise<void> {
+  for (const { agent } of fleet.world.nodes) agent?.following.follow(deploymentIdOf(key.namespace, key.name));
+  await fleet.world.run(2 * deadGraceMs);
+}
+
+function closedCounts({ world }: OneVolume): readonly number[] {
+  return world.live.map(({ routes }) => routes.closedAddresses.size);
+}
+
+test("a short stall of the primary's agent closes no connection, and a failover closes all", async () => {
+  await using fleet = await OneVolume.start();
+  await follow(fleet);
+  fleet.world.stopAgent(fleet.primary, 4_000);
+  await fleet.world.run(3 * deadGraceMs);
+  expect(closedCounts(fleet)).toEqual([0, 0, 0]);
+  await fleet.failOver();
+  await fleet.world.run(1_000);
+  expect(closedCounts(fleet)).toEqual([2, 2]);
+});
+
+test("IPv4 connections to a replaced stateless replica are closed when the grace period ends", async () => {
+  await using fleet = await OneVolume.start();
+  await fleet.delete();
+  await fleet.apply({ ...key, replicas: 1, template: singleContainer({ image: "web" }) });
+  await follow(fleet);
+  fleet.world.powerOff(fleet.primary);
+  await fleet.world.run(deadGraceMs);
+  expect(closedCounts(fleet)).toEqual([1, 1]);
+  await fleet.world.run(2_000);
+  expect(closedCounts(fleet)).toEqual([2, 2]);
+});
