@@ -1,24 +1,40 @@
 /**
  * Measures the cost of `copies: 2` to PostgreSQL, and the time of a failover, each against a baseline in the
  * same run. Run as root: `bun bench/replicated-volumes.ts [--rounds 3] [--seconds 8]`.
+ * With `--against BINARY`, only compares the transaction rate with that of another build.
  */
 import { mkdirSync } from "node:fs";
-import { join } from "node:path";
+import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 import { killProcess } from "../src/lab/processes.ts";
 import { machineAddress4 } from "../src/lab/switch.ts";
 import { until } from "../src/lab/until.ts";
 import { DatabaseWriters } from "../test/e2e/database-writers.ts";
-import { Fleet, registryHost } from "../test/e2e/fleet.ts";
+import { Fleet } from "../test/e2e/fleet.ts";
 import { labOf, untilCurrent, type Roles } from "../test/e2e/replicated-lab.ts";
 import { deadlineMs, waitFor } from "../test/wait-for.ts";
 import { median } from "./node/measure.ts";
+import { compareBuilds } from "./replicated-volumes/compare-builds.ts";
+import {
+  createTables,
+  exec,
+  formatSeries,
+  replicatedFlags,
+  runPgbench,
+  startPostgres,
+  storageMiB,
+  verdict,
+} from "./replicated-volumes/postgres.ts";
 
 const { values } = parseArgs({
-  options: { rounds: { type: "string", default: "3" }, seconds: { type: "string", default: "8" } },
+  options: { rounds: { type: "string" }, seconds: { type: "string" }, against: { type: "string" } },
 });
-const rounds = Number(values.rounds);
-const storageMiB = 1024;
+if (values.against !== undefined) {
+  await compareBuilds(resolve(values.against), Number(values.rounds ?? 6), Number(values.seconds ?? 4));
+  process.exit();
+}
+const rounds = Number(values.rounds ?? 3);
+const seconds = Number(values.seconds ?? 8);
 const kinds = ["plain", "replicated", "manual"] as const;
 type Kind = (typeof kinds)[number];
 
@@ -26,40 +42,18 @@ const fleet = await Fleet.up("brep", 3, { productionTimers: true });
 const lab = labOf(fleet);
 try {
   const writers = await DatabaseWriters.prepare(fleet, ["postgresql"]);
-  await startPostgres("replicated", "--volume=data:/data", "--copies=2", `--storage=${storageMiB}Mi`);
+  await startPostgres(fleet, "replicated", ...replicatedFlags);
   const roles = await untilCurrent(fleet, "replicated");
   await measureReads(roles);
   const place = `--constraint=node=${roles.primary}`;
-  await startPostgres("plain", "--volume=data:/data", place);
-  await startPostgres("manual", `--volume=${await mountManually(roles)}:/data`, place);
-  for (const kind of kinds)
-    await exec(kind, "pgbench --initialize --scale 8 --quiet; postgresql-sql -c CHECKPOINT");
+  await startPostgres(fleet, "plain", "--volume=data:/data", place);
+  await startPostgres(fleet, "manual", `--volume=${await mountManually(roles)}:/data`, place);
+  for (const kind of kinds) await createTables(fleet, kind);
   for (const clients of [8, 1]) await measureThroughput(clients);
   await fleet.text("n1", "delete", "--all", "--yes", "--wait", "-n", "default");
   await measureFailover(writers);
 } finally {
   await fleet.down();
-}
-
-function exec(kind: Kind, script: string): Promise<string> {
-  return fleet.text("n1", "exec", kind, "--", "sh", "-ec", script);
-}
-
-function formatSeries(series: readonly number[]): string {
-  return `${Math.round(median(series))} (${series.map(Math.round).join(", ")})`;
-}
-
-function verdict(isMet: boolean): string {
-  if (!isMet) process.exitCode = 1;
-  return isMet ? "met" : "MISSED";
-}
-
-async function startPostgres(kind: Kind, ...flags: readonly string[]): Promise<void> {
-  const server = [`${registryHost}/databases:1`, "--", "postgresql-serve", "-c", "max_wal_size=512MB"];
-  await fleet.text("n1", "run", "--name", kind, "--wait", ...flags, ...server);
-  await waitFor(`${kind} accepts queries`, () =>
-    exec(kind, "postgresql-sql -c 'SELECT 1'").catch(() => false),
-  );
 }
 
 /** Mounts a volume that Muster does not manage, and returns its directory on the primary. */
@@ -89,12 +83,7 @@ async function measureThroughput(clients: number): Promise<void> {
   for (let round = 0; round < rounds; round++)
     for (const kind of round % 2 === 0 ? kinds : kinds.toReversed()) {
       await untilCurrent(fleet, "replicated");
-      // The checkpoint keeps this run's writeback out of the next run.
-      const output = await exec(
-        kind,
-        `pgbench -n -c ${clients} -T ${Number(values.seconds)}; postgresql-sql -c CHECKPOINT`,
-      );
-      rates[kind].push(Number(/^tps = ([\d.]+)/m.exec(output)?.[1]));
+      rates[kind].push(await runPgbench(fleet, kind, clients, seconds));
     }
   console.log(`pgbench --client=${clients}, transactions per second`);
   for (const kind of kinds) console.log(`  ${kind}: ${formatSeries(rates[kind])}`);
@@ -130,15 +119,15 @@ async function linkBytes(secondary: string): Promise<number> {
 }
 
 async function measureReads({ secondary }: Roles): Promise<void> {
-  await exec("replicated", "dd if=/dev/urandom of=/data/file bs=1M count=64");
+  await exec(fleet, "replicated", "dd if=/dev/urandom of=/data/file bs=1M count=64");
   const sent: number[] = [];
   for (let round = 0; round < rounds; round++) {
-    await exec("replicated", "sync -f /data");
+    await exec(fleet, "replicated", "sync -f /data");
     const before = await linkBytes(secondary);
-    await exec("replicated", "dd if=/data/file of=/dev/null bs=64k iflag=direct");
+    await exec(fleet, "replicated", "dd if=/data/file of=/dev/null bs=64k iflag=direct");
     sent.push((await linkBytes(secondary)) - before);
   }
-  await exec("replicated", "rm /data/file");
+  await exec(fleet, "replicated", "rm /data/file");
   console.log(
     `bytes over the link for 64 MiB of uncached reads: ${formatSeries(sent)}; none: ${verdict(median(sent) === 0)}`,
   );
