@@ -223,6 +223,17 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     await machine.overlayCall("setService", serviceOf(replicas));
   });
 
+  test("a connection survives when the replica's machine drops the client's machine for a while", async () => {
+    const [entry, server] = [defined(rig.machines[0], "a machine"), defined(rig.machines[1], "a machine")];
+    await entry.overlayCall("setService", serviceOf(replicas.slice(2, 3)));
+    const caller = rig.caller(rig.outside);
+    const response = { "r2 10.77.0.100": 1 };
+    expect(await caller.request(`open ${entry.ipv4} 8080`)).toEqual(response);
+    await server.overlayCall("setPeers", []);
+    await rig.connect(replicas);
+    expect(await caller.request("again")).toEqual(response);
+  });
+
   test("a replica's TCP keepalive starts after 30 s, and repeats every 10 s", async () => {
     const { networkNamespace } = defined(endpoints[1], "a replica");
     const files = ["time", "intvl"].map((name) => `/proc/sys/net/ipv4/tcp_keepalive_${name}`);
