@@ -323,7 +323,13 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await expectReads(release, last);
     });
 
-    // A field of a later protocol version must be rejected here, with the name of the machine to upgrade.
+    test("refuses a field of the new protocol version, and names the machine to upgrade", async () => {
+      const fields = { replicas: 1, copies: 2, storage: "64Mi", mounts: ["data:/data"], syncEvery: "1s" };
+      const { code, errors } = await apply(binaryPath, second, "early", fields);
+      expect(errors).toContain(`${last} runs an earlier release`);
+      expect(code).not.toBe(0);
+    });
+
     test("allows every feature that a machine of the base release supports", async () => {
       await expectRestarts("turned", second, [release, binaryPath]);
       expect(
