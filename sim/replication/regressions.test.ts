@@ -83,7 +83,7 @@ test("a new copy counts although the node's clock is behind the removal of its e
     await expectConverged(fleet);
   };
   await moveTo(third);
-  expect(secondary.disks.copies.size).toBe(0);
+  expect(fleet.copyOn(secondary, 0)).toBeUndefined();
   secondary.skewMs = 0;
   await moveTo(secondary);
   powerOff(fleet, third, 8_000);

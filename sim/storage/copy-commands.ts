@@ -47,3 +47,12 @@ export function rolesOf({
     world.nodes.find((node) => node !== primary && node !== secondary) ?? secondary,
   ];
 }
+
+/** Returns the state of each of a node's copies, sorted. */
+export function copyKindsOn({ disks }: SimulatedNode): readonly string[] {
+  return [...disks.copies.values()]
+    .map(({ setAsideMs, expires }) =>
+      setAsideMs === undefined ? "copy" : expires === true ? "expiring" : "old",
+    )
+    .toSorted();
+}

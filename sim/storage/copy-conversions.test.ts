@@ -3,6 +3,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import { isLong } from "../../test/rounds.ts";
 import type { SimulatedNode } from "../world/world.ts";
+import { copyKindsOn } from "./copy-commands.ts";
 import { data, key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
 
 const sharedSpec = plainSpec([{ ...data, shared: true }]);
@@ -22,7 +23,7 @@ test.each(plainSpecs)("data survives adding, removing and adding copies (%s volu
   await fleet.apply(plain);
   await fleet.write("third");
   await world.run(15_000);
-  expect(secondary.disks.copies.size).toBe(0);
+  expect(copyKindsOn(secondary)).toEqual(["expiring"]);
   await fleet.apply(replicatedSpec());
   expect(await fleet.failOver()).toEqual(["first", "second", "third"]);
 });
@@ -172,12 +173,12 @@ test("a shared volume is replicated again while the copy from before its export 
   expect(fleet.files()).toEqual(["first", "second"]);
 });
 
-test("a copy that missed the removal of copies is removed when its node returns", async () => {
+test("a copy that missed the removal of copies becomes an old copy when its node returns", async () => {
   await using fleet = await OneVolume.start();
   const { secondary, world } = fleet;
   world.powerOff(secondary);
   await fleet.apply(plainSpec());
   await world.run(15_000);
   await world.startAgent(secondary);
-  expect(await world.until(() => secondary.disks.copies.size === 0, 310_000, 1_000)).toBe(true);
+  expect(await world.until(() => copyKindsOn(secondary).join() === "expiring", 310_000, 1_000)).toBe(true);
 });

@@ -31,13 +31,15 @@ test("a disk that needs 8 s for each flush keeps a second copy, and a dead secon
   expect(await fleet.write("third")).toBeLessThan(6_000);
 });
 
-test("a copy that cannot be mounted can be abandoned for the other copy", async () => {
+test("an only current copy that cannot be mounted can be abandoned for the outdated one", async () => {
   let damaged: SimulatedNode | undefined;
   const options = withDiskHook("mount", async (node) => {
     if (node === damaged) throw new Error("the file system needs a manual e2fsck");
   });
   await using fleet = await OneVolume.start(replicatedSpec(), options);
   const { name } = (damaged = fleet.primary);
+  fleet.world.diskLinks.blocked.add(damaged.host);
+  await fleet.write("alone");
   damaged.disks.killDaemons();
   await fleet.shows("abandon it with muster volume forget");
   await fleet.world.run(20_000);

@@ -4,6 +4,7 @@ import { pause } from "../../src/ports/clock.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import type { SimulatedNode } from "../world/world.ts";
+import { copyKindsOn } from "./copy-commands.ts";
 import { key, OneVolume, replicatedSpec } from "./one-volume.ts";
 
 const copyOn = ({ disks }: SimulatedNode) => defined([...disks.copies.values()][0], "a copy");
@@ -123,13 +124,13 @@ test("a failed disk moves the replica to the other copy, and a failed daemon res
   expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
 });
 
-test("a replaced secondary's copy is removed once two others are current", async () => {
+test("a replaced secondary's copy becomes an old copy once two others are current", async () => {
   await using fleet = await OneVolume.start();
   const { secondary, world } = fleet;
   world.powerOff(secondary);
   await world.until(() => fleet.resyncs.length === 2, 400_000, 1_000);
   await world.startAgent(secondary);
-  await fleet.until("the removal", () => secondary.disks.copies.size === 0);
+  await fleet.until("the old copy", () => copyKindsOn(secondary).join() === "expiring");
   expect(await fleet.failOver()).toEqual(["first"]);
 });
 

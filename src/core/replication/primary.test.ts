@@ -19,6 +19,7 @@ class Harness {
   readonly effects: PrimaryEffect[] = [];
   readonly machine: PrimaryMachine;
   #now = 0;
+  #checks = 0;
 
   constructor(options: Partial<PrimaryOptions> = {}) {
     this.machine = new PrimaryMachine({ self: "p", generation, waitsForSecondary: false, ...options }, 0);
@@ -62,7 +63,15 @@ class Harness {
 
   stall(): this {
     const observed = { kind: "observed", status: { link: "connected", inFlight: 1, completed: 0 } } as const;
-    return this.feed(observed).wait(timing.stallMs).feed(observed);
+    this.feed(observed).wait(timing.observeMs).feed(observed).prove();
+    return this.wait(timing.stallMs).prove().feed(observed).prove();
+  }
+
+  /** Ends all checks that are due. */
+  prove(): this {
+    for (; this.#checks < this.effects.filter(({ kind }) => kind === "check").length; this.#checks++)
+      this.feed({ kind: "checked", fault: undefined });
+    return this;
   }
 }
 
@@ -78,7 +87,7 @@ test("a link that fails before finish is ended without a new generation", () => 
 });
 
 test("a lost response to finish needs a new generation before the unlink", () => {
-  const primary = new Harness().reach("finish").endTask({ error: "timeout" });
+  const primary = new Harness().reach("finish").endTask({ error: "timeout" }).prove();
   expect([primary.task, primary.last("request")?.request.kind]).toEqual(["finish", "begin"]);
 });
 
@@ -101,12 +110,12 @@ test.each([
 test("an adopted link stays only if the log lists the secondary as current", () => {
   const adopt = (): Harness => new Harness({ adopted: { peer: "s" } });
   expect(adopt().respond(both).task).toBe("checkpoint");
-  expect(adopt().respond().last("request")?.request.kind).toBe("begin");
+  expect(adopt().respond().prove().last("request")?.request.kind).toBe("begin");
 });
 
 test("the end of the link during an unmount keeps the secondary current", () => {
   const primary = new Harness({ adopted: { peer: "s" } }).respond(both).feed({ kind: "closing" });
-  expect(primary.feed({ kind: "observed", status: undefined }).machine.mayCloseCopies).toBe(true);
+  expect(primary.feed({ kind: "observed", status: undefined }).machine.closablePeer).toBe("s");
 });
 
 test("an unmount without a secondary and a leader is aborted", () => {

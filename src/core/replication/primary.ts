@@ -1,7 +1,8 @@
 /**
  * The state machine of a mounted copy. Decides when to resync the secondary, and when writes may continue
- * without it. The invariants are in docs/internals/protocols/replication.md.
+ * without it, or it must take over. The invariants are in docs/internals/protocols/replication.md.
  */
+import { defined } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
@@ -12,12 +13,22 @@ import {
   type SlotCopies,
 } from "../../model/storage/replication.ts";
 import type { Instant, Machine } from "../machine.ts";
-import { timing, type Observation, type PrimaryEffect, type PrimaryInput, type Task } from "./protocol.ts";
-import { isSolePrimary } from "./start.ts";
+import { DiskHealth } from "./disk-health.ts";
+import {
+  timing,
+  type Observation,
+  type OwnFault,
+  type PeerHealth,
+  type PrimaryEffect,
+  type PrimaryInput,
+  type Task,
+} from "./protocol.ts";
 
 /**
  * The stages of a link, in order. A stage waits for the task of its name, except:
  * - `confirm` waits for the leader to confirm, after `inspect`, that the secondary's copy is not current.
+ * - `switch` waits for the log to commit a `begin` that keeps one of two linked copies current.
+ * - `prove` waits for a probe of this node's own disk.
  * - `propose` and `begin` wait for the log to commit `synced` and `begin`.
  * - `adopted` is a link of an earlier agent, until the leader says whether the secondary is current.
  */
@@ -28,28 +39,37 @@ const stages = [
   "prepare",
   "link",
   "finish",
+  "switch",
+  "store",
+  "advance",
   "propose",
   "adopted",
   "synced",
+  "prove",
   "begin",
   "unlink",
   "failed",
 ] as const;
 type Stage = (typeof stages)[number];
 
-type Activity = "observe" | "request" | "heartbeat" | "upkeep" | "task";
+type Activity = "observe" | "request" | "heartbeat" | "check" | "check-peer" | "upkeep" | "task";
+
+const movingCause = "the second copy moves to another node";
 
 export interface PrimaryOptions {
   readonly self: NodeId;
   /** The generation on this node's disk. */
   readonly generation: Generation;
-  /** Set for the mount of an earlier agent. `peer` is set if that mount has a link. */
+  /** Set for the mount of an earlier agent. `peer` is set if that mount has one link. */
   readonly adopted?: { readonly peer: NodeId | undefined };
   readonly waitsForSecondary: boolean;
+  /** The node whose copy the log has kept current through this start. */
+  readonly kept?: NodeId;
 }
 
 export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   readonly #self: NodeId;
+  readonly #health = new DiskHealth();
   #generation: Generation;
   #stage: Stage = "alone";
   #stageSince: Instant;
@@ -58,13 +78,19 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   /** The node at the other end of the link, and the node that the leader wants there. */
   #peer: NodeId | undefined;
   #wanted: NodeId | undefined;
+  /** The secondary that stays linked and current while `#peer` is resynced to replace it. */
+  #former: NodeId | undefined;
+  /** A copy that is current without a link. The replica must not start while there is one. */
+  #kept: NodeId | undefined;
+  /** The node of the other current copy, according to the last response. */
+  #other: NodeId | undefined;
+  #hasDifference = false;
+  #isFleetBehind = false;
   #sizeBytes: number | undefined;
   readonly #dueAt: Record<Activity, Instant>;
   /** The `#stageId` under which each activity in flight began. */
   readonly #inFlight = new Map<Activity, number>();
-  #completed = 0;
   #hasNewWrites = true;
-  #stalledSince: Instant | undefined;
   /** The limit of a stall during which the secondary responds. */
   #slowDiskMs: number = timing.stallMs;
   #servingAt: Instant = -Infinity;
@@ -72,6 +98,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #failures = 0;
   #prefersOverlay = true;
   #problem: { readonly rank: number; readonly text: string } | undefined;
+  #lastCause: string | undefined;
   #growthProblem: string | undefined;
   /** Set until the replica may start. */
   #start: { readonly at: Instant; waits: boolean } | undefined;
@@ -79,20 +106,46 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #now: Instant;
   #effects: PrimaryEffect[] = [];
 
-  constructor({ self, generation, adopted, waitsForSecondary }: PrimaryOptions, now: Instant) {
+  constructor({ self, generation, adopted, waitsForSecondary, kept }: PrimaryOptions, now: Instant) {
     this.#self = self;
     this.#generation = generation;
     this.#now = this.#stageSince = now;
-    this.#dueAt = { observe: now, request: now, heartbeat: now, upkeep: now, task: now };
+    this.#dueAt = {
+      observe: now,
+      request: now,
+      heartbeat: now,
+      check: now,
+      "check-peer": now,
+      upkeep: now,
+      task: now,
+    };
     this.#start = { at: now, waits: waitsForSecondary };
     this.#peer = adopted?.peer;
+    this.#kept = kept;
     // The earlier agent may have died in any step, so only a new generation makes `unlink` safe.
-    if (adopted !== undefined) this.#stage = adopted.peer === undefined ? "begin" : "adopted";
+    if (adopted !== undefined) this.#stage = adopted.peer === undefined ? "prove" : "adopted";
   }
 
-  /** True if a clean unmount may close both copies. The secondary refuses if its resync had not finished. */
-  get mayCloseCopies(): boolean {
-    return this.#isBetween("finish", "synced");
+  /** The node whose copy a clean unmount may close. That node refuses if its resync had not finished. */
+  get closablePeer(): NodeId | undefined {
+    if (this.#former !== undefined) return this.#isBetween("finish", "store") ? undefined : this.#former;
+    return this.#isBetween("finish", "synced") ? this.#peer : undefined;
+  }
+
+  /** The node whose copy is current and linked, unless the second copy is moving. */
+  get syncedPeer(): NodeId | undefined {
+    return this.#stage === "synced" && !this.#isClosing ? this.#peer : undefined;
+  }
+
+  /** A fault that has not led to a handover, because no other copy can take over. */
+  get ownFault(): OwnFault | undefined {
+    return this.#health.fault(this.#now);
+  }
+
+  /** The node on whose side requests are slow. */
+  get slowNode(): NodeId | undefined {
+    const { slowSide } = this.#health;
+    return slowSide && (slowSide === "own" ? this.#self : this.syncedPeer);
   }
 
   step(input: PrimaryInput, now: Instant): readonly PrimaryEffect[] {
@@ -100,10 +153,10 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     this.#now = now;
     this.#effects = [];
     this.#apply(input);
-    if (this.#isClosing && this.#stage === "begin" && now >= this.#stageSince + timing.closeWaitMs)
+    if (this.#isClosing && this.#needsGeneration() && now >= this.#stageSince + timing.closeWaitMs)
       this.#fail("neither the secondary nor the deployment's leader responds");
-    for (const activity of this.#idleActivities()) if (now >= this.#dueAt[activity]) this.#begin(activity);
     this.#endStartWait();
+    for (const activity of this.#idleActivities()) if (now >= this.#dueAt[activity]) this.#begin(activity);
     return this.#effects;
   }
 
@@ -119,9 +172,17 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       case "observed":
         return this.#observed(input.status, this.#end("observe", timing.observeMs));
       case "response":
+        this.#isFleetBehind = input.isFleetBehind === true;
         return this.#responded(input.response);
+      case "checked":
+        return this.#checked(input.fault);
+      case "peer-checked":
+        if (this.#end("check-peer", timing.checkMs)) this.#peerChecked(input.health);
+        return;
       case "heartbeat":
-        if (this.#end("heartbeat", timing.heartbeatMs)) this.#heartbeatEnded(input.result);
+        // The link to a former secondary outlasts the stages of an attempt.
+        if (this.#end("heartbeat", timing.heartbeatMs) || input.node === this.#former)
+          this.#heartbeatEnded(input.result);
         return;
       case "task-ended":
         if (input.id === this.#stageId) this.#taskEnded(input.error);
@@ -141,30 +202,56 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #idleActivities(): readonly Activity[] {
     const stage = this.#stage;
     if (stage === "failed") return [];
-    const needed: Activity[] = ["observe", "request"];
-    if (this.#isBetween("prepare", "synced")) needed.push("heartbeat");
+    const needed: Activity[] = ["observe", "request", "check"];
+    if (this.#former !== undefined || this.#isBetween("prepare", "synced")) needed.push("heartbeat");
+    if (this.ownFault !== undefined && this.#other !== undefined) needed.push("check-peer");
     if (!this.#isClosing && (stage === "alone" || stage === "synced")) {
-      if (this.#sizeBytes !== undefined) needed.push("upkeep");
-      if (stage === "alone" ? this.#wanted !== undefined : this.#hasNewWrites) needed.push("task");
+      if (this.#sizeBytes !== undefined && this.#kept === undefined) needed.push("upkeep");
+      if (stage === "alone" ? this.#target() !== undefined : this.#hasNewWrites) needed.push("task");
     }
     return needed.filter((activity) => !this.#inFlight.has(activity));
   }
 
   #begin(kind: Activity): void {
     this.#inFlight.set(kind, this.#stageId);
-    if (kind === "observe" || kind === "heartbeat") this.#effects.push({ kind });
-    else if (kind === "request") this.#effects.push({ kind, request: this.#request() });
-    else if (kind === "upkeep") {
-      this.#dueAt.upkeep = this.#now + timing.upkeepMs;
-      this.#effects.push({ kind, sizeBytes: this.#sizeBytes ?? 0, isSynced: this.#stage === "synced" });
-    } else if (this.#stage === "synced") {
-      this.#hasNewWrites = false;
-      this.#effects.push({ kind, id: this.#stageId, task: { kind: "checkpoint" } });
-    } else if (this.#wanted !== undefined) {
-      this.#peer = this.#wanted;
-      this.#silentSince = undefined;
-      this.#run({ kind: "inspect", node: this.#wanted, generation: this.#generation });
+    switch (kind) {
+      case "observe":
+        return void this.#effects.push({ kind });
+      case "request":
+        return void this.#effects.push({ kind, request: this.#request() });
+      case "heartbeat":
+        return void this.#effects.push({ kind, node: defined(this.#former ?? this.#peer, "the peer") });
+      case "check":
+        return void this.#effects.push({
+          kind,
+          probes: this.#health.beginCheck(this.#now, this.#stage === "prove"),
+        });
+      case "check-peer":
+        return void this.#effects.push({ kind, node: defined(this.#other, "the other copy") });
+      case "upkeep": {
+        this.#dueAt.upkeep = this.#now + timing.upkeepMs;
+        const node = this.#former ?? this.syncedPeer;
+        const discards = node !== undefined && node === this.#wanted && !this.#hasDifference;
+        return void this.#effects.push({ kind, sizeBytes: this.#sizeBytes ?? 0, node, discards });
+      }
+      case "task":
+        return this.#beginTask();
     }
+  }
+
+  #beginTask(): void {
+    if (this.#stage === "synced") {
+      this.#hasNewWrites = false;
+      return void this.#effects.push({ kind: "task", id: this.#stageId, task: { kind: "checkpoint" } });
+    }
+    this.#peer = defined(this.#target(), "the secondary");
+    if (this.#former === undefined) this.#silentSince = undefined;
+    this.#run({ kind: "inspect", node: this.#peer, generation: this.#generation });
+  }
+
+  /** Returns the node of the next resync. */
+  #target(): NodeId | undefined {
+    return this.#kept ?? (this.#wanted === this.#former ? undefined : this.#wanted);
   }
 
   /** Schedules the next run of an activity, and returns whether the one that ended began in this stage. */
@@ -178,6 +265,14 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #request(): CopiesRequest {
     const basis = this.#generation;
     if (this.#stage === "begin") return { kind: "begin", basis, stored: basis };
+    if (this.#stage === "switch")
+      return {
+        kind: "begin",
+        basis,
+        stored: basis,
+        keepsCurrent: true,
+        ...omitUndefined({ replacement: this.#peer }),
+      };
     if (this.#stage === "propose" && this.#peer !== undefined)
       return { kind: "synced", basis, node: this.#peer };
     // The leader replaces a secondary whose problem lasts, which must not interrupt a long resync.
@@ -192,9 +287,10 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     if (response === undefined) return;
     const { isHolder, copies, storageBytes } = response;
     // A working link stays, so that the replica can stop cleanly. A new primary ends it at the secondary.
-    if (!isHolder) {
-      this.#wanted = undefined;
-      if (this.#stage === "begin") this.#fail("this node is no longer the primary");
+    if (!isHolder || (copies?.isForced === true && copies.primary !== this.#self)) {
+      this.#wanted = this.#other = undefined;
+      if (this.#needsGeneration() || this.#kept !== undefined)
+        this.#fail("this node is no longer the primary");
       else if (this.#isBetween("inspect", "link")) this.#unlink();
       return;
     }
@@ -202,6 +298,8 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       return this.#fail("the deployment no longer lists this node as the primary");
     if (storageBytes !== this.#sizeBytes) this.#dueAt.upkeep = this.#now;
     this.#sizeBytes = storageBytes;
+    this.#other = copies.current.find((node) => node !== this.#self);
+    this.#hasDifference = copies.difference !== undefined;
     this.#want(copies.secondary);
     if (!isSameGeneration(copies.generation, this.#generation)) this.#generationChanged(copies);
     else if (isFresh) this.#follow(copies);
@@ -216,34 +314,52 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   }
 
   /** V1: a committed `begin` makes the secondary outdated, and voids any `synced` that is still under way. */
-  #generationChanged(copies: SlotCopies): void {
-    if (!isSolePrimary(copies, this.#self) || copies.generation.number <= this.#generation.number)
+  #generationChanged({ generation }: SlotCopies): void {
+    if (generation.number <= this.#generation.number)
       return this.#fail("the deployment's record of the copies does not match this node's copy");
-    this.#generation = copies.generation;
-    this.#unlink();
+    this.#generation = generation;
+    // Outside `switch`, the `begin` was an earlier agent's, and this one does not know the state of the links.
+    if (this.#stage !== "switch" || this.#other === undefined) this.#former = undefined;
+    if (this.#other === undefined) {
+      this.#kept = undefined;
+      return this.#unlink();
+    }
+    this.#peer = this.#other;
+    this.#run({ kind: "store", node: this.#other, generation });
   }
 
   /** Acts on a record of this generation, which the leader has read since the stage began. */
-  #follow({ current, secondary, isForced }: SlotCopies): void {
+  #follow({ current, secondary, isForced, isPending }: SlotCopies): void {
     const stage = this.#stage;
-    if (!this.#isBetween("alone", "synced")) return;
-    if (isForced === true) return this.#enter("begin");
-    if (stage === "alone") return;
-    if (secondary !== undefined && secondary !== this.#peer && !this.#isClosing)
-      return this.#lose("the second copy moves to another node");
-    const isCurrent = this.#peer !== undefined && current.includes(this.#peer);
-    if (stage === "confirm") {
-      if (isCurrent) this.#enter("begin");
-      else if (secondary === undefined) this.#rest();
-      else this.#run({ kind: "prepare", prefersOverlay: this.#prefersOverlay });
+    if (stage === "prove" && this.#other === undefined) return this.#enter("begin");
+    if (!this.#isBetween("alone", "synced") || this.#isBetween("switch", "store")) return;
+    const counted = this.#former ?? this.#kept;
+    if (isForced === true || (counted !== undefined && counted !== this.#other)) return this.#goAlone();
+    const isCurrent = this.#peer !== undefined && current.includes(this.#peer) && isPending !== true;
+    const isMoving =
+      secondary !== undefined && secondary !== this.#peer && this.#kept === undefined && !this.#isClosing;
+    if (stage === "alone") {
+      if (this.#former === undefined || (secondary ?? this.#former) !== this.#former) return;
+      [this.#peer, this.#former] = [this.#former, undefined];
+      this.#synced();
     } else if (this.#isBetween("propose", "synced")) {
       if (!isCurrent) this.#lose("the deployment does not list the second copy as current");
       else if (stage !== "synced") this.#synced();
+      else if (isMoving) {
+        this.#former = this.#peer;
+        this.#rest();
+      }
+    } else if (isMoving && stage !== "advance") this.#lose(movingCause);
+    else if (stage === "confirm") {
+      if (this.#other !== counted) this.#goAlone();
+      else if (this.#target() === undefined) this.#rest();
+      else this.#run({ kind: "prepare", prefersOverlay: this.#prefersOverlay });
     }
   }
 
   #synced(): void {
     this.#enter("synced");
+    this.#kept = undefined;
     this.#problem = undefined;
     this.#hasNewWrites = true;
     this.#dueAt.task = this.#dueAt.upkeep = this.#now;
@@ -254,36 +370,69 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     // An unmount ends the link and the processes, which must not count as a failure.
     if (!this.#isClosing) {
       if (status === undefined) return this.#fail("the volume is no longer mounted");
-      if (status.failure !== undefined)
-        return this.#fail(status.failure.detail, status.failure.source === "disk");
-      const isLost = this.#stage === "link" ? status.link === "broken" : status.link !== "connected";
-      if (isFresh && isLost && this.#isBetween("link", "synced"))
-        return this.#lose("the connection to the secondary broke");
+      if (status.failure !== undefined) {
+        const { detail, source } = status.failure;
+        return this.#fail(detail, source === "disk" ? { kind: "failed", detail } : undefined);
+      }
+      if (isFresh) this.#checkLinks(status);
     }
     if (status === undefined) return;
-    const hasProgressed = status.completed !== this.#completed;
-    this.#completed = status.completed;
-    this.#hasNewWrites ||= hasProgressed;
-    if (status.inFlight === 0 || !this.#isBetween("link", "synced")) this.#stalledSince = undefined;
-    else if (hasProgressed || this.#stalledSince === undefined) this.#stalledSince = this.#now;
-    else this.#checkStall(this.#now - this.#stalledSince);
+    if (this.#health.observe(status, this.#now)) this.#hasNewWrites = true;
+    const { stalledSince } = this.#health;
+    if (stalledSince !== undefined && (this.#former !== undefined || this.#isBetween("link", "synced")))
+      this.#checkStall(stalledSince);
   }
 
-  #checkStall(stalledMs: number): void {
+  #checkLinks({ link, nextLink }: Observation): void {
+    const cause = "the connection to the secondary broke";
+    if (this.#former !== undefined && link !== "connected") return this.#loseAll(cause);
+    const newest = this.#former === undefined ? link : nextLink;
+    const isLost = this.#stage === "link" ? newest === "broken" : newest !== "connected";
+    if (isLost && this.#isBetween("link", "synced") && this.#stage !== "advance") this.#lose(cause);
+  }
+
+  /** V9: a stall counts against the secondary only for the time that this node's own disk does not explain. */
+  #checkStall(since: Instant): void {
     const isResponding = this.#now < this.#servingAt + timing.stallMs;
-    const limitMs = isResponding ? this.#slowDiskMs : timing.stallMs;
-    if (stalledMs < limitMs) return;
+    // The end of the other link can hold writes for some seconds.
+    const isEnding = this.#stage === "unlink" || this.#stage === "advance";
+    const limitMs = isResponding ? (isEnding ? timing.stallMaxMs : this.#slowDiskMs) : timing.stallMs;
+    const probeMs = this.#health.probeMsSince(since);
+    if (probeMs === undefined || this.#now < since + probeMs + limitMs || this.#isBetween("switch", "store"))
+      return;
     if (isResponding) this.#slowDiskMs = Math.min(2 * limitMs, timing.stallMaxMs);
-    const hint = isResponding ? "; a disk of either node is slow, or the link is blocked" : "";
-    this.#lose(`no write completed for ${limitMs / 1_000} s${hint}`);
+    const hint = isResponding ? "; the secondary's disk is slow, or the link is blocked" : "";
+    const cause = `no write completed for ${limitMs / 1_000} s${hint}`;
+    if (isResponding && this.#isBetween("link", "finish")) this.#lose(cause);
+    else this.#loseAll(cause);
+  }
+
+  #checked(fault: OwnFault | undefined): void {
+    const isFresh = this.#end("check", timing.checkMs);
+    this.#health.endCheck(fault, this.#now);
+    if (fault?.kind === "lost" || fault?.kind === "replaced") this.#fail(fault.detail, fault);
+    else if (this.#stage !== "prove" || !isFresh) return;
+    else if (fault === undefined) this.#enter("begin");
+    else if (fault.kind !== "unlinked") this.#fail(fault.detail, fault);
+  }
+
+  /** V10. A deleted image lasts only as long as its mount, so it outdates only a copy that is damaged too. */
+  #peerChecked(health: PeerHealth): void {
+    const fault = this.ownFault;
+    if (fault === undefined || this.#other === undefined) return;
+    const mustChoose = this.#stage === "prove" && fault.kind === "unlinked";
+    if (mustChoose && health === "damaged") this.#enter("begin");
+    else if (mustChoose || health === "healthy") this.#fail(fault.detail, fault);
   }
 
   #heartbeatEnded(result: "serving" | "refused" | "silent"): void {
     if (result === "serving") this.#servingAt = this.#now;
     this.#silentSince = result === "silent" ? (this.#silentSince ?? this.#now) : undefined;
-    if (result === "refused" && this.#stage !== "prepare") this.#lose("the secondary has ended the link");
+    // A secondary also refuses before its server runs, and while the generations differ.
+    const mayRefuse = this.#stage === "advance" || (this.#stage === "prepare" && this.#former === undefined);
+    if (result === "refused" && !mayRefuse) this.#loseAll("the secondary has ended the link");
     else if (this.#now >= (this.#silentSince ?? Infinity) + timing.silenceMs)
-      this.#lose("the secondary does not respond");
+      this.#loseAll("the secondary does not respond");
   }
 
   #taskEnded(error: string | undefined): void {
@@ -291,35 +440,71 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     this.#end("task", timing.checkpointMs);
     // A failed checkpoint is only repeated. If the link is at fault, the heartbeat finds that out.
     if (stage === "synced") this.#hasNewWrites ||= error !== undefined;
-    else if (stage === "unlink") return error === undefined ? this.#rest() : this.#fail(error);
-    else if (error !== undefined) this.#lose(error);
-    else if (stage === "inspect") this.#enter("confirm");
-    else if (stage === "prepare") this.#run({ kind: "link" });
-    else if (stage === "link") this.#run({ kind: "finish" });
-    else if (stage === "finish") this.#enter("propose");
+    else if (error !== undefined)
+      return stage === "unlink" || stage === "store" ? this.#fail(error) : this.#lose(error);
+    else if (stage === "unlink") {
+      this.#health.linkEnded();
+      this.#rest();
+    } else if (stage === "inspect") this.#enter("confirm");
+    else if (stage === "prepare") {
+      if (this.#former !== undefined && this.#isFleetBehind) this.#loseAll(movingCause);
+      else this.#run({ kind: "link" });
+    } else if (stage === "link") this.#run({ kind: "finish" });
+    else if (stage === "finish") this.#enter(this.#former === undefined ? "propose" : "switch");
+    else if (stage === "advance") this.#enter("propose");
+    else if (stage === "store") {
+      if (this.#former === undefined) return this.#goAlone();
+      this.#former = undefined;
+      this.#run({ kind: "advance", node: defined(this.#peer, "the peer"), generation: this.#generation });
+    }
   }
 
-  /** Gives up the link, or the attempt to make one. */
+  /** Gives up the newest link, or the attempt to make one. A `begin` that is under way must end first. */
   #lose(cause: string): void {
+    if (this.#isBetween("switch", "store")) return;
+    this.#noteFailure(cause);
+    // V1: from `finish` on, the secondary's disk or the log may count its copy as complete in this generation.
+    const mayBeComplete = this.#isBetween("finish", "synced");
+    if (mayBeComplete && this.#former !== undefined) {
+      this.#peer = undefined;
+      this.#enter("switch");
+    } else if (mayBeComplete || this.#kept !== undefined) this.#goAlone();
+    else if (this.#isBetween("prepare", "link")) this.#unlink();
+    else this.#rest();
+  }
+
+  /** Also gives up the link to a former secondary. */
+  #loseAll(cause: string): void {
+    if (this.#former === undefined || this.#isBetween("switch", "store")) return this.#lose(cause);
+    this.#effects.push({ kind: "link-lost", cause });
+    this.#goAlone();
+  }
+
+  /** V9: begins the steps that outdate the other copy. */
+  #goAlone(): void {
+    this.#former = undefined;
+    this.#enter("prove");
+    this.#dueAt.check = this.#dueAt["check-peer"] = this.#now;
+  }
+
+  #noteFailure(cause: string): void {
     const stage = this.#stage;
     const wasStable = stage === "synced" && this.#now >= this.#stageSince + timing.stableMs;
     // `inspect` is cheap, so a node that was unreachable is resynced as soon as it returns.
     this.#failures = stage === "inspect" || wasStable ? 0 : this.#failures + 1;
     if (stage === "link") this.#prefersOverlay = !this.#prefersOverlay;
     if (this.#start !== undefined) this.#start.waits = false;
-    // Each new text is a log entry, so only an attempt that got further replaces the problem.
+    // Each new text is a log entry, so only an attempt that got further, or a repeated refusal, replaces the problem.
     const rank = this.#isBetween("adopted", "synced") ? 0 : stages.indexOf(stage);
-    const isNew = rank > (this.#problem?.rank ?? -1);
+    const isRepeated = stage === "prepare" && cause === this.#lastCause && cause !== this.#problem?.text;
+    const isNew = isRepeated || rank > (this.#problem?.rank ?? -1);
+    this.#lastCause = cause;
     if (isNew) this.#problem = { rank, text: cause };
     if (isNew || stage !== "inspect") this.#effects.push({ kind: "link-lost", cause });
-    // V1: from `finish` on, the secondary's disk or the log may count its copy as complete in this generation.
-    if (this.#isBetween("finish", "synced")) this.#enter("begin");
-    else if (this.#isBetween("prepare", "link")) this.#unlink();
-    else this.#rest();
   }
 
   #unlink(): void {
-    this.#run({ kind: "unlink", generation: this.#generation });
+    this.#run({ kind: "unlink", generation: this.#generation, ...omitUndefined({ except: this.#former }) });
   }
 
   #rest(): void {
@@ -341,14 +526,19 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     if (this.#waitsForLeader()) this.#dueAt.request = this.#now;
   }
 
-  #fail(cause: string, isDiskFault = false): void {
+  #fail(cause: string, fault?: OwnFault): void {
     this.#enter("failed");
     this.#start = undefined;
-    this.#effects.push({ kind: "fail", cause, isDiskFault });
+    this.#effects.push({ kind: "fail", cause, fault });
   }
 
   #endStartWait(): void {
     if (this.#start === undefined) return;
+    if (this.#kept !== undefined) {
+      const isLate = this.#now >= this.#start.at + timing.startWaitMs && this.#isBetween("alone", "link");
+      if (isLate && !this.#isClosing) this.#lose("the second copy did not catch up in time");
+      return;
+    }
     const waitMs = this.#wanted === undefined ? timing.choiceWaitMs : timing.startWaitMs;
     if (this.#start.waits && this.#now < this.#start.at + waitMs) return;
     this.#start = undefined;
@@ -356,7 +546,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   }
 
   #waitsForLeader(): boolean {
-    return ["confirm", "propose", "adopted", "begin"].includes(this.#stage);
+    return ["confirm", "propose", "adopted"].includes(this.#stage) || this.#needsGeneration();
+  }
+
+  #needsGeneration(): boolean {
+    return this.#stage === "switch" || this.#stage === "begin";
   }
 
   #isBetween(first: Stage, last: Stage): boolean {

@@ -15,6 +15,8 @@ export type ResyncPlan =
   | { readonly kind: "create" }
   /** V7: the copy may have writes that the primary lacks. */
   | { readonly kind: "set-aside" }
+  /** V7: one of the two copies is damaged, so this one stays for a while as an old copy. */
+  | { readonly kind: "replace" }
   /** V6: without `checkpoint`, the images must be compared. */
   | { readonly kind: "overwrite"; readonly checkpoint?: string };
 
@@ -22,11 +24,12 @@ export type ResyncPlan =
 export function resyncPlan(
   copy: CopyMetadata | undefined,
   generation: Generation,
-  checkpoints: readonly string[],
+  { checkpoints, isAnyDamaged }: { readonly checkpoints: readonly string[]; readonly isAnyDamaged: boolean },
 ): ResyncPlan {
   if (copy === undefined) return { kind: "create" };
   const isInterrupted = copy.state === "inconsistent" && isSameGeneration(copy.generation, generation);
   if (!isInterrupted && !isSupersededBy(copy, generation)) return { kind: "set-aside" };
+  if (isAnyDamaged) return { kind: "replace" };
   const checkpoint = checkpointOf(copy);
   return checkpoint !== undefined && checkpoints.includes(checkpoint)
     ? { kind: "overwrite", checkpoint }

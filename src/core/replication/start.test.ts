@@ -51,13 +51,22 @@ test.each<[string, Witness[], object]>([
   expect(adoptionOf(copy(3), witnesses)).toMatchObject(expected);
 });
 
+test("a start without a record waits for a silent node to which the second copy was moving", () => {
+  const witnesses = [
+    has("peer", { copy: copy(3, { nextPeer: "third" }) }),
+    { node: "third", atMs: 0, isGone: false },
+  ];
+  expect(adoptionOf(copy(3), witnesses)).toMatchObject({ kind: "wait", node: "third" });
+});
+
 test("an empty volume is created only if no other node may have data", () => {
   const cases = [silent("peer", true), silent("peer"), has("peer", { copy: copy(1) })];
   expect(cases.map((one) => adoptionOf(undefined, [one]).kind)).toEqual(["create", "wait", "redirect"]);
 });
 
 test("a resync overwrites only an earlier generation, and trusts only the mount's own checkpoints", () => {
-  const plan = (one: CopyMetadata) => resyncPlan(one, copy(4).generation, ["closed-3", "x"]);
+  const plan = (one: CopyMetadata) =>
+    resyncPlan(one, copy(4).generation, { checkpoints: ["closed-3", "x"], isAnyDamaged: false });
   for (const one of [copy(4), copy(5), copy(1, {}, "b")]) expect(plan(one).kind).toBe("set-aside");
   for (const one of [copy(3, { checkpoint: "y" }), copy(2, { state: "closed" })])
     expect(plan(one)).toEqual({ kind: "overwrite" });

@@ -1,6 +1,11 @@
 /** Decides whether a replica may start on this node's copy (V3). See docs/internals/protocols/replication.md. */
 import type { NodeId } from "../../model/ids.ts";
-import { isSameGeneration, type CopyMetadata, type SlotCopies } from "../../model/storage/replication.ts";
+import {
+  isSameGeneration,
+  type CopyMetadata,
+  type CopyVersion,
+  type SlotCopies,
+} from "../../model/storage/replication.ts";
 
 export function isSolePrimary({ primary, current }: SlotCopies, node: NodeId): boolean {
   return primary === node && current.length === 1 && current[0] === node;
@@ -27,6 +32,19 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
   return isForced || isExpected ? undefined : { cause: olderCopyCause, isUnusable: true };
 }
 
+/** Another node's copy, in its last consistent state if it has one. */
+export type ReportedCopy = Pick<CopyMetadata, "generation" | "state" | "peer" | "nextPeer" | "peerRevision">;
+
+/** V11: returns whether the other copy has seen a later revision of this node's copy, which was thus restored. */
+export function provesRestore(
+  other: ReportedCopy | undefined,
+  self: NodeId,
+  own: CopyVersion | undefined,
+): boolean {
+  if (other?.peer !== self || own === undefined) return false;
+  return isSameGeneration(other.generation, own.generation) && (other.peerRevision ?? 0) > own.revision;
+}
+
 /** Another node that may have data of a slot. */
 export interface Witness {
   readonly node: NodeId;
@@ -39,7 +57,7 @@ export interface Witness {
     readonly isPrimary: boolean;
     /** When a replica began to use plain volumes there. */
     readonly plainSinceMs?: number;
-    readonly copy?: Pick<CopyMetadata, "generation" | "state" | "peer">;
+    readonly copy?: ReportedCopy;
   };
 }
 
@@ -63,12 +81,16 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
   // Only this node or its peer can have begun the next generation, and would have stored it before mounting.
   const peerCopy = witnesses.find(({ node }) => node === own?.peer)?.report?.copy;
   const isConfirmed = usable !== undefined && (usable.peer === undefined || isCoveredBy(peerCopy, usable));
+  // While the second copy moved, a third node may have become current.
+  const thirds = [usable, peerCopy].flatMap((copy) =>
+    copy?.nextPeer === undefined ? [] : [copy.peer, copy.nextPeer],
+  );
   const gone = new Set(witnesses.filter(({ isGone }) => isGone).map(({ node }) => node));
   for (const { node, atMs, isGone, report } of witnesses) {
     if (isGone) continue;
     const wait = (doubt: Doubt): Adoption => ({ kind: "wait", node, doubt });
     if (report === undefined) {
-      if (isConfirmed && atMs <= usable.writtenMs) continue;
+      if (isConfirmed && atMs <= usable.writtenMs && !thirds.includes(node)) continue;
       return wait("unreachable");
     }
     const { copy, isPrimary, plainSinceMs } = report;

@@ -1,22 +1,35 @@
 /** Asks nodes which copies of a deployment's replicated volumes they have. */
+import type { OwnFault } from "../../core/replication/protocol.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { FoundCopy } from "../../model/storage/found-copies.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
-import type { CopyFiles } from "../../ports/replicated-disks.ts";
+import type { CopyFiles, StoredCopy } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Peers } from "../peers/peers.ts";
 import { nodeNameOf, type FleetView } from "./views/deployment-views.ts";
 
 const surveyTimeoutMs = 3_000;
 
+/** Returns the metadata of the state from which a replica could start. A lost image counts as inconsistent. */
+export function usableState(
+  { metadata, beforeResync }: StoredCopy,
+  fault: OwnFault | undefined,
+): CopyMetadata {
+  return fault?.kind === "lost" ? { ...metadata, state: "inconsistent" } : (beforeResync ?? metadata);
+}
+
 /** Returns this node's copies, without old copies. */
 export async function localCopies(
-  disks: Pick<CopyFiles, "list"> | undefined,
+  disks: Pick<CopyFiles, "list" | "check"> | undefined,
+  deployment?: DeploymentId,
 ): Promise<readonly CopyMetadata[]> {
-  const copies = (await disks?.list()) ?? [];
-  return copies.filter(({ setAsideMs }) => setAsideMs === undefined).map(({ metadata }) => metadata);
+  if (disks === undefined) return [];
+  const copies = (await disks.list(deployment)).filter(({ setAsideMs }) => setAsideMs === undefined);
+  return Promise.all(
+    copies.map(async (copy) => usableState(copy, await disks.check(copy.id).catch(() => undefined))),
+  );
 }
 
 /** Fails unless every node responds, because a silent node may have the latest copy. */

@@ -1,14 +1,16 @@
 /** The primary's operations for one resync attempt, and for the link that results from it. */
+import { provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Generation } from "../../model/storage/replication.ts";
+import type { CopiesDifference } from "../../model/storage/verification.ts";
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { defined } from "../../model/assert.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
+import { copyIdOf, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
 import { volumeNamesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
@@ -21,7 +23,7 @@ export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): s
   return entropy.bytes(12).toHex();
 }
 
-/** Asks the other nodes to remove their copies of earlier generations. Never rejects. */
+/** Asks the other nodes to turn their copies of earlier generations into old copies. Never rejects. */
 export async function discardCopies(
   { peers, dataPlaces }: ReplicationPorts,
   { deployment, replica, generation }: Slot & { readonly generation: Generation },
@@ -41,7 +43,7 @@ export class Link {
   readonly #copies: LocalCopies;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
-  readonly #call: Slot & { readonly generation: Generation };
+  #call: Slot & { readonly generation: Generation };
   readonly #cancelled = new AbortController();
   readonly #begunAt: number;
   #isPending = false;
@@ -51,6 +53,7 @@ export class Link {
   #connecting: Promise<void> | undefined;
   /** The checkpoint that the secondary has yet to confirm. */
   #unconfirmed: string | undefined;
+  #peerRevision: number | undefined;
   #kind: "full" | "incremental" = "incremental";
   #sentBytes = 0;
   #reservedBytes = 0;
@@ -69,6 +72,10 @@ export class Link {
     this.#begunAt = ports.clock.now();
   }
 
+  get generation(): Generation {
+    return this.#call.generation;
+  }
+
   /** True from `inspect` until the connection is made. */
   get isPending(): boolean {
     return this.#isPending;
@@ -80,23 +87,37 @@ export class Link {
     return this.#connecting?.catch(() => {});
   }
 
-  async inspect(): Promise<void> {
+  /** Returns a difference if the other copy has writes that this one lost when it was restored (V11). */
+  async inspect(): Promise<CopiesDifference | undefined> {
     const { peers, nameOf } = this.#ports;
     const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
     const report = await this.#result(peers.call(this.node, methods.inspectCopy, call, queryTimeoutMs));
     if (report.isPrimary) throw new Error(`an earlier replica on ${nameOf(this.node)} is still stopping`);
     this.#token = report.token;
     this.#isPending = true;
+    const { startedFrom } = (await this.#copies.get(this.#id)).metadata;
+    if (startedFrom?.generation.lineage !== this.generation.lineage) return undefined;
+    if (!provesRestore(report.copy, peers.self, startedFrom)) return undefined;
+    const times = { restoredMs: startedFrom.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };
+    return { kind: "history", nodes: [peers.self, this.node], ...times };
   }
 
-  async prepare(prefersOverlay: boolean): Promise<void> {
+  async prepare({
+    prefersOverlay,
+    hasDifference,
+  }: {
+    prefersOverlay: boolean;
+    hasDifference: boolean;
+  }): Promise<void> {
     const { peers, disks, addresses, cohortOf } = this.#ports;
     const { id, namespace, name } = this.#terms;
     const { group } = cohortOf(id) ?? this.#terms;
+    await this.#checkSource();
     const { metadata, sizeBytes } = await this.#copies.get(this.#id);
     const { checkpoints = [] } = (await this.#step(disks.status(this.#id))) ?? {};
     const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
-    const open = { ...this.#call, token: this.#token, group, namespace, name, ...image };
+    const doubts = { isRepaired: metadata.damage !== undefined, hasDifference };
+    const open = { ...this.#call, token: this.#token, group, namespace, name, ...image, ...doubts };
     const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));
     this.#session = opened.session;
     this.#reservedBytes = sizeBytes;
@@ -128,14 +149,15 @@ export class Link {
     return checkpoint;
   }
 
-  async connect(): Promise<void> {
+  /** `role` is `nextPeer` while the mount has a link to a former secondary. */
+  async connect(role: "peer" | "nextPeer"): Promise<void> {
     const { disks, nameOf } = this.#ports;
     const { target, checkpoint } = defined(this.#prepared, "the secondary's server");
     // A start without the log must ask this node, so store its ID before its copy can become consistent.
     await this.#step(
       this.#copies.locked(this.#id, async () => {
         const { metadata } = await this.#step(this.#copies.get(this.#id));
-        if (metadata.peer !== this.node) await this.#copies.update(this.#id, { peer: this.node });
+        if (metadata[role] !== this.node) await this.#copies.update(this.#id, { [role]: this.node });
       }),
     );
     try {
@@ -153,7 +175,11 @@ export class Link {
 
   async finish(): Promise<void> {
     const { peers, logger, clock, nameOf } = this.#ports;
-    await this.#result(peers.call(this.node, methods.finishResync, this.#inSession(), diskTimeoutMs));
+    // The secondary is about to drop its earlier state. The write rejects if the image was lost meanwhile.
+    const call = { ...this.#inSession(), ...(await this.#nextRevision({ damage: undefined })) };
+    this.#peerRevision = (
+      await this.#result(peers.call(this.node, methods.finishResync, call, diskTimeoutMs))
+    ).revision;
     logger.info("resynced the second copy", {
       deployment: deploymentName(this.#terms),
       replica: this.#terms.replica,
@@ -172,15 +198,36 @@ export class Link {
   }
 
   /** V6. `cancel` precedes every unlink, so the secondary only gets a checkpoint that began on the link. */
-  async checkpoint(): Promise<void> {
+  async checkpoint(isOnlyLink: () => boolean): Promise<void> {
     const { peers, disks } = this.#ports;
     const checkpoint = this.#unconfirmed ?? newCheckpoint(this.#ports);
     if (this.#unconfirmed === undefined) await this.#step(disks.addCheckpoint(this.#id, checkpoint));
     this.#unconfirmed = checkpoint;
-    const call = { ...this.#call, checkpoint };
-    await this.#result(peers.call(this.node, methods.checkpointCopy, call, diskTimeoutMs));
+    const call = { ...this.#call, checkpoint, ...(await this.#nextRevision()) };
+    this.#peerRevision = (
+      await this.#result(peers.call(this.node, methods.checkpointCopy, call, diskTimeoutMs))
+    ).revision;
     this.#unconfirmed = undefined;
-    await disks.dropCheckpointsBefore(this.#id, checkpoint);
+    if (isOnlyLink()) await disks.dropCheckpointsBefore(this.#id, checkpoint);
+  }
+
+  /** Has the secondary store a generation in which its copy stays current. */
+  async advance(next: Generation): Promise<void> {
+    const call = { ...this.#call, next };
+    await this.#result(this.#ports.peers.call(this.node, methods.advanceCopy, call, diskTimeoutMs));
+    this.#call = { ...this.#call, generation: next };
+  }
+
+  /** Compares one range of the linked copies. A write in flight can look like a mismatch. */
+  async mismatches(
+    offset: number,
+  ): Promise<{ readonly blocks: ReadonlyMap<number, string>; readonly next: number | undefined }> {
+    const { peers, disks } = this.#ports;
+    const call = { ...this.#call, offset };
+    const { digests, next } = await this.#result(
+      peers.call(this.node, methods.verifyCopy, call, diskTimeoutMs),
+    );
+    return { blocks: await this.#step(disks.mismatches(this.#id, digests)), next };
   }
 
   async reserve(sizeBytes: number): Promise<void> {
@@ -190,17 +237,37 @@ export class Link {
     this.#reservedBytes = sizeBytes;
   }
 
-  /** Marks the secondary's copy as closed, and returns whether that is confirmed. */
-  close(): Promise<boolean> {
-    return this.#ports.peers.call(this.node, methods.closeCopy, this.#call, closeTimeoutMs).then(
-      ({ ok }) => ok,
-      () => false,
-    );
+  /** Closes both copies after a clean unmount. This node's copy stays open unless the secondary confirms. */
+  async close(): Promise<void> {
+    const copies = this.#copies;
+    await copies.update(this.#id, {});
+    const call = { ...this.#call, ...(await copies.revision(this.#id)) };
+    const response = await this.#ports.peers
+      .call(this.node, methods.closeCopy, call, closeTimeoutMs)
+      .catch(() => undefined);
+    if (response?.ok === true)
+      await copies.update(this.#id, { state: "closed", peerRevision: response.value.revision });
   }
 
-  /** Removes the copies of earlier secondaries. Both ends of this link must be current. Never rejects. */
+  /** Sets the copies of earlier secondaries aside. Both ends of this link must be current. Never rejects. */
   discardOthers(): Promise<void> {
     return discardCopies(this.#ports, this.#call, this.node);
+  }
+
+  async #checkSource(): Promise<void> {
+    const fault = await this.#step(this.#ports.disks.check(this.#id));
+    if (fault !== undefined && fault.kind !== "unlinked") throw new Error(fault.detail);
+  }
+
+  /** Stores the secondary's last revision, and returns this copy's new one. */
+  #nextRevision(change: MetadataChange = {}): Promise<{ readonly revision?: number }> {
+    const copies = this.#copies;
+    return copies.locked(this.#id, async () => {
+      const { metadata } = await this.#step(copies.get(this.#id));
+      const peerRevision = metadata.peer === this.node ? this.#peerRevision : undefined;
+      await copies.update(this.#id, { ...change, peerRevision: peerRevision ?? metadata.peerRevision });
+      return this.#step(copies.revision(this.#id));
+    });
   }
 
   #inSession(): Slot & { readonly session: string } {

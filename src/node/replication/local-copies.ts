@@ -4,6 +4,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isSameGeneration, type CopyMetadata } from "../../model/storage/replication.ts";
 import type { CopyId, StoredCopy, VolumeDirectories } from "../../ports/replicated-disks.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { DiskChecks } from "./disk-checks.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
 export interface Slot {
@@ -15,15 +16,24 @@ export function copyIdOf({ deployment, replica }: Slot): CopyId {
   return `${deployment}-${replica}`;
 }
 
-type Optional = "checkpoint" | "peer" | "conversion" | "sharedSources";
+type Optional =
+  | "checkpoint"
+  | "peer"
+  | "nextPeer"
+  | "peerRevision"
+  | "startedFrom"
+  | "damage"
+  | "conversion"
+  | "sharedSources";
 /** An optional field that is set to undefined is deleted. */
-type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
+export type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
   readonly [Field in Optional]?: CopyMetadata[Field] | undefined;
 };
 
 export class LocalCopies {
   /** The copies that are being created. */
   readonly pending = new Set<CopyMetadata>();
+  readonly checks: DiskChecks;
   readonly #ports: ReplicationPorts;
   readonly #mutex = new KeyedMutex();
   readonly #claimed = new Set<CopyId>();
@@ -31,6 +41,7 @@ export class LocalCopies {
 
   constructor(ports: ReplicationPorts) {
     this.#ports = ports;
+    this.checks = new DiskChecks(ports);
   }
 
   /** Serializes the operations on one copy. */
@@ -91,12 +102,20 @@ export class LocalCopies {
   /** Syncs the image, and then changes its metadata durably. */
   async update(id: CopyId, change: MetadataChange): Promise<CopyMetadata> {
     const { disks, clock } = this.#ports;
-    const merged = { ...(await this.get(id)).metadata, writtenMs: Math.round(clock.wallMs()), ...change };
-    const { checkpoint, peer, conversion, sharedSources, ...required } = merged;
-    const metadata = { ...required, ...omitUndefined({ checkpoint, peer, conversion, sharedSources }) };
+    const before = (await this.get(id)).metadata;
+    const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
+    const isSameLink = merged.peer === before.peer && isSameGeneration(merged.generation, before.generation);
+    const metadata = omitUndefined(
+      isSameLink ? merged : { ...merged, peerRevision: undefined, nextPeer: undefined },
+    );
     await disks.writeMetadata(id, metadata);
     if (change.generation !== undefined) void this.#registerAsNew(metadata);
     return metadata;
+  }
+
+  /** Returns the copy's revision as a field of a call or a response. */
+  async revision(id: CopyId): Promise<{ readonly revision?: number }> {
+    return omitUndefined({ revision: (await this.get(id)).revision });
   }
 
   /** Never rejects. */
@@ -122,23 +141,45 @@ export class LocalCopies {
       await this.register({ ...metadata, writtenMs: tombstone.atMs + 1 });
   }
 
-  /** Keeps a copy as an old copy, on which no replica starts. An inconsistent copy is of no use, and is removed. */
-  async setAside(metadata: CopyMetadata): Promise<void> {
+  /**
+   * Keeps a copy's last consistent state as an old copy, on which no replica starts. A copy that never had one is
+   * of no use, and is removed.
+   */
+  async setAside(slot: Slot, { expires } = { expires: false }): Promise<void> {
     const { disks, clock, logger } = this.#ports;
-    const { namespace, name, replica, state } = metadata;
-    if (state === "inconsistent") return disks.remove(copyIdOf(metadata));
-    await disks.setAside(copyIdOf(metadata), Math.round(clock.wallMs()));
+    const id = copyIdOf(slot);
+    const { metadata, beforeResync } = await this.get(id);
+    const { namespace, name, replica, state } = beforeResync ?? metadata;
+    this.revokeToken(id);
+    await disks.stopServing(id);
+    if (state === "inconsistent") return disks.remove(id);
+    if ((await disks.check(id)) === undefined) await disks.undoResync(id);
+    // Repeated faults must not fill the disk. The oldest copy is the most likely to predate a damage.
+    if (expires) for (const old of (await this.expiring(slot)).slice(1)) await this.remove(old);
+    await disks.setAside(id, Math.round(clock.wallMs()), { expires });
     logger.info("kept a copy of a replicated volume as an old copy", { namespace, name, replica });
   }
 
+  /** Returns the slot's old copies that expire, oldest first. */
+  async expiring(slot: Slot): Promise<readonly StoredCopy[]> {
+    return (await this.#ports.disks.list(`${copyIdOf(slot)}.`))
+      .filter(({ expires }) => expires === true)
+      .toSorted((a, b) => (a.setAsideMs ?? 0) - (b.setAsideMs ?? 0));
+  }
+
   async remove({ id, metadata, setAsideMs }: StoredCopy): Promise<void> {
-    const { disks, dataPlaces, volumes, peers, logger } = this.#ports;
-    const { deployment, namespace, name, replica, writtenMs } = metadata;
+    const { disks, logger } = this.#ports;
+    const { namespace, name, replica } = metadata;
     this.revokeToken(id);
     if (setAsideMs === undefined) await disks.stopServing(id);
     await disks.remove(id);
     logger.info("removed a copy of a replicated volume", { namespace, name, replica });
-    if (setAsideMs !== undefined) return;
+    if (setAsideMs === undefined) await this.unregister(metadata);
+  }
+
+  async unregister(metadata: CopyMetadata): Promise<void> {
+    const { dataPlaces, volumes, peers } = this.#ports;
+    const { deployment, replica, writtenMs } = metadata;
     const plain = (await volumes.owners()).find(({ owner }) => owner.deployment === deployment);
     if (plain?.volumes.some((volume) => metadata.volumes.includes(volume)) !== true)
       await dataPlaces.unregister(deployment, { node: peers.self, replica, atMs: writtenMs });

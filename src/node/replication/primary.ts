@@ -1,21 +1,32 @@
 /** The driver of `PrimaryMachine` for one mount. Nothing here uses the node's database, so it needs no turns. */
 import { PrimaryMachine, type PrimaryOptions } from "../../core/replication/primary.ts";
-import type { PrimaryEffect, PrimaryInput, Task } from "../../core/replication/protocol.ts";
+import type { OwnFault, PrimaryEffect, PrimaryInput, Task } from "../../core/replication/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
-import { growthProblemPrefix, isSameGeneration, type Generation } from "../../model/storage/replication.ts";
+import type { NodeId } from "../../model/ids.ts";
+import {
+  growthProblemPrefix,
+  isSameGeneration,
+  type CopiesRequest,
+  type Generation,
+} from "../../model/storage/replication.ts";
 import type { Logger } from "../../ports/logger.ts";
-import type { CopyId } from "../../ports/replicated-disks.ts";
+import type { CopyId, VolumeUsage } from "../../ports/replicated-disks.ts";
+import { checkPeer } from "./handover.ts";
 import { Link } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { PeriodicSync } from "./periodic-sync.ts";
-import type { ReplicationPorts } from "./replication-ports.ts";
+import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
+import { Verifier } from "./verifier.ts";
+import { warningsOf } from "./warnings.ts";
+
+const usageIntervalMs = 10_000;
 
 export interface PrimaryPorts extends ReplicationPorts {
-  readonly diskFailed: (cause: string) => void;
+  readonly diskFailed: (fault: OwnFault) => void;
 }
 
 export class Primary {
@@ -26,13 +37,22 @@ export class Primary {
   readonly #logger: Logger;
   readonly #machine: PrimaryMachine;
   readonly #periodicSync: PeriodicSync;
+  readonly #verifier: Verifier;
   readonly #ready = Promise.withResolvers<void>();
   /** Unlinks and aborts, which must end before the copy is mounted again. */
   #interruptions: Promise<unknown> = Promise.resolve();
-  #link: Link | undefined;
+  #singleUnlink: Promise<void> | undefined;
+  /** The link of the last copy that became current, and the link of a resync. */
+  #current: Link | undefined;
+  #attempt: Link | undefined;
+  #usage: VolumeUsage | undefined;
+  /** When the usage was last read, and the number of completed requests by then. */
+  #usageRead = { at: -Infinity, completed: -1 };
   #cancelTimer: (() => void) | undefined;
-  #grownBytes = 0;
+  /** Undefined until the mount has confirmed its size. */
+  #grownBytes: number | undefined;
   #failure: string | undefined;
+  #isReady = false;
   #isClosing = false;
   #isStopped = false;
 
@@ -40,7 +60,7 @@ export class Primary {
     ports: PrimaryPorts,
     copies: LocalCopies,
     terms: PromiseTerms,
-    options: Omit<PrimaryOptions, "self"> & { readonly sizeBytes: number },
+    options: Omit<PrimaryOptions, "self">,
   ) {
     this.terms = terms;
     this.#ports = ports;
@@ -49,14 +69,14 @@ export class Primary {
     this.#logger = ports.logger.child({ deployment: deploymentName(terms), replica: terms.replica });
     this.#machine = new PrimaryMachine({ ...options, self: ports.peers.self }, ports.clock.now());
     this.#periodicSync = new PeriodicSync({ ...ports, logger: this.#logger }, this.#id);
-    this.#grownBytes = options.sizeBytes;
+    this.#verifier = new Verifier(ports, terms);
     const { generation, adopted } = options;
     if (adopted?.peer !== undefined) this.#linkTo(adopted.peer, generation);
     this.#feed({ kind: "timeout" });
   }
 
   get isUsable(): boolean {
-    return !this.#isStopped && !this.#isClosing;
+    return this.#isReady && !this.#isStopped && !this.#isClosing;
   }
 
   /** Resolves when the replica may start. */
@@ -75,13 +95,12 @@ export class Primary {
     this.#feed({ kind: "closing" });
     await this.#interruptions;
     const isClean = await this.#ports.disks.unmount(this.#id);
-    const areEqual = isClean && !this.#isStopped && this.#machine.mayCloseCopies;
+    const link = isClean && !this.#isStopped ? this.#linkOf(this.#machine.closablePeer) : undefined;
     this.stop();
     await this.#interruptions;
-    const isClosed = areEqual && (await this.#link?.close()) === true;
     this.#keepInView([]);
     await this.#copies
-      .locked(this.#id, () => this.#copies.update(this.#id, isClosed ? { state: "closed" } : {}))
+      .locked<unknown>(this.#id, () => link?.close() ?? this.#copies.update(this.#id, {}))
       .catch((error: unknown) => this.#logger.warn("failed to close a copy", { error: errorMessage(error) }));
   }
 
@@ -90,7 +109,12 @@ export class Primary {
     this.#isStopped = true;
     this.#periodicSync.stop();
     this.#cancelTimer?.();
-    this.#interruptions = Promise.all([this.#interruptions, this.#link?.cancel()]);
+    this.#verifier.update(undefined);
+    this.#interruptions = Promise.all([
+      this.#interruptions,
+      this.#current?.cancel(),
+      this.#attempt?.cancel(),
+    ]);
     this.#ready.resolve();
   }
 
@@ -99,6 +123,9 @@ export class Primary {
     if (input.kind === "response") this.#periodicSync.update(input.response);
     const { clock } = this.#ports;
     const effects = this.#machine.step(input, clock.now());
+    const synced = this.#linkOf(this.#machine.syncedPeer);
+    if (synced !== undefined) [this.#current, this.#attempt] = [synced, undefined];
+    this.#verifier.update(synced, input.kind === "response" ? input.response : undefined);
     const deadline = this.#machine.deadline();
     this.#cancelTimer?.();
     if (deadline !== undefined) this.#cancelTimer = clock.at(deadline, () => this.#feed({ kind: "timeout" }));
@@ -106,19 +133,30 @@ export class Primary {
   }
 
   async #execute(effect: PrimaryEffect): Promise<void> {
-    const { disks, request } = this.#ports;
     switch (effect.kind) {
-      case "observe": {
-        const pending = this.#link?.isPending === true ? ({ link: "none" } as const) : {};
-        return disks.status(this.#id).then(
-          (status) => this.#feed({ kind: "observed", status: status && { ...status, ...pending } }),
-          (error: unknown) => this.#fail(errorMessage(error), false),
-        );
-      }
+      case "observe":
+        return this.#observe();
       case "request":
-        return this.#feed({ kind: "response", response: await request(this.terms.id, effect.request) });
-      case "heartbeat":
-        return this.#feed({ kind: "heartbeat", result: await defined(this.#link, "the link").heartbeat() });
+        return this.#request(effect.request);
+      case "heartbeat": {
+        const { node } = effect;
+        // A secondary ends a server whose primary makes no calls.
+        if (this.#attempt?.node !== node) void this.#attempt?.heartbeat();
+        return this.#feed({
+          kind: "heartbeat",
+          node,
+          result: (await this.#linkOf(node)?.heartbeat()) ?? "silent",
+        });
+      }
+      case "check":
+        return this.#feed({
+          kind: "checked",
+          fault: await this.#copies.checks.check(this.#id, effect.probes),
+        });
+      case "check-peer": {
+        const { health } = await checkPeer(this.#ports, this.terms, { node: effect.node, probes: true });
+        return this.#feed({ kind: "peer-checked", health });
+      }
       case "task":
         return this.#feed({
           kind: "task-ended",
@@ -126,30 +164,88 @@ export class Primary {
           ...(await failureOf(this.#run(effect.task))),
         });
       case "upkeep": {
-        const link = effect.isSynced ? this.#link : undefined;
-        void link?.discardOthers();
+        const link = this.#linkOf(effect.node);
+        if (effect.discards) void link?.discardOthers();
         return this.#feed({ kind: "upkeep-ended", ...(await failureOf(this.#grow(effect.sizeBytes, link))) });
       }
       case "ready":
+        this.#isReady = true;
         return this.#ready.resolve();
       case "link-lost":
         return this.#logger.warn("the second copy is not current; retrying", { cause: effect.cause });
       case "fail":
-        return this.#fail(effect.cause, effect.isDiskFault);
+        return this.#fail(effect.cause, effect.fault);
     }
   }
 
-  async #run(task: Task): Promise<void> {
-    if (task.kind === "unlink") return this.#unlink(task.generation);
-    if (task.kind === "inspect") this.#linkTo(task.node, task.generation);
-    const link = defined(this.#link, "the link");
-    if (task.kind === "prepare") return link.prepare(task.prefersOverlay);
-    return task.kind === "link" ? link.connect() : link[task.kind]();
+  async #observe(): Promise<void> {
+    const { disks, clock } = this.#ports;
+    const isConnecting = this.#attempt?.isPending === true;
+    const status = await disks.status(this.#id).catch((error: unknown) => this.#fail(errorMessage(error)));
+    if (status === undefined) return this.#feed({ kind: "observed", status: undefined });
+    // A link looks broken while it connects.
+    const { nextLink: _nextLink, ...older } = status;
+    const settled = this.#current === undefined ? { ...older, link: "none" as const } : older;
+    this.#feed({ kind: "observed", status: isConnecting ? settled : status });
+    const { at, completed } = this.#usageRead;
+    if (!this.isUsable || status.completed === completed || clock.now() < at + usageIntervalMs) return;
+    this.#usageRead = { at: clock.now(), completed: status.completed };
+    this.#usage = (await disks.usage(this.#id).catch(() => undefined)) ?? this.#usage;
   }
 
-  #linkTo(node: string, generation: Generation): void {
-    this.#link = new Link(this.#ports, this.#copies, { terms: this.terms, node, generation });
-    this.#keepInView([node]);
+  async #request(request: CopiesRequest): Promise<void> {
+    const isBehind = isFleetBehind(this.#ports);
+    const { ownFault, slowNode } = this.#machine;
+    const warnings = isBehind ? [] : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage });
+    const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
+    this.#feed({
+      kind: "response",
+      response: await this.#ports.request(this.terms.id, sent),
+      isFleetBehind: isBehind,
+    });
+  }
+
+  async #run(task: Task): Promise<void> {
+    const attempt = (): Link => defined(this.#attempt, "the link");
+    switch (task.kind) {
+      case "inspect":
+        return this.#inspect(this.#linkTo(task.node, task.generation));
+      case "prepare":
+        return attempt().prepare({ ...task, hasDifference: this.#verifier.hasDifference(attempt()) });
+      case "link":
+        return attempt().connect(this.#current === undefined ? "peer" : "nextPeer");
+      case "finish":
+        return attempt().finish();
+      case "checkpoint":
+        return defined(this.#current, "the link").checkpoint(() => this.#attempt === undefined);
+      case "store": {
+        const change = { generation: task.generation, peer: task.node };
+        return this.#interrupt(async () => void (await this.#copies.update(this.#id, change)));
+      }
+      case "advance":
+        return this.#advance(defined(this.#linkOf(task.node), "the link"), task.generation);
+      case "unlink":
+        return task.except === undefined ? this.#unlink(task.generation) : this.#endAttempt();
+    }
+  }
+
+  async #inspect(link: Link): Promise<void> {
+    const difference = await link.inspect();
+    if (difference === undefined) return;
+    await this.#verifier.reportDifference(link, difference);
+    throw new Error(
+      `the primary's copy was restored to an earlier state, and ${this.#ports.nameOf(link.node)} has the later writes; both copies are kept`,
+    );
+  }
+
+  #linkOf(node: NodeId | undefined): Link | undefined {
+    return [this.#current, this.#attempt].find((link) => link?.node === node);
+  }
+
+  #linkTo(node: NodeId, generation: Generation): Link {
+    this.#attempt = new Link(this.#ports, this.#copies, { terms: this.terms, node, generation });
+    this.#keepInView([node, this.#current?.node ?? node]);
+    return this.#attempt;
   }
 
   /** The link may use the overlay, which reaches only the members in the view. */
@@ -161,14 +257,43 @@ export class Primary {
   #unlink(generation: Generation): Promise<void> {
     const { disks } = this.#ports;
     const id = this.#id;
-    const connecting = this.#link?.cancel();
-    const done = this.#copies.locked(id, async () => {
+    const connecting = this.#attempt?.cancel();
+    void this.#current?.cancel();
+    this.#current = undefined;
+    return this.#interrupt(async () => {
       if (!isSameGeneration((await this.#copies.get(id)).metadata.generation, generation))
         await this.#copies.update(id, { generation });
       await disks.unlink(id);
       // The first unlink may have overtaken the connection attempt.
       await connecting?.then(() => disks.unlink(id));
+      await this.#singleUnlink;
     });
+  }
+
+  /** Ends the link of a resync beside the link of the current copy. */
+  #endAttempt(): Promise<void> {
+    return this.#unlinkOne("newer", this.#attempt?.cancel());
+  }
+
+  async #advance(kept: Link, generation: Generation): Promise<void> {
+    const isReplaced = kept === this.#attempt;
+    void (isReplaced ? this.#current : this.#attempt)?.cancel();
+    [this.#current, this.#attempt] = [kept, undefined];
+    await this.#unlinkOne(isReplaced ? "older" : "newer");
+    await kept.advance(generation);
+  }
+
+  /** Takes no lock, because it waits for the other link, which `#unlink` must be able to end meanwhile. */
+  #unlinkOne(only: "older" | "newer", connecting?: Promise<void>): Promise<void> {
+    const unlink = (): Promise<void> => this.#ports.disks.unlink(this.#id, only);
+    const done = unlink().then(() => connecting?.then(unlink));
+    this.#singleUnlink = done.catch(() => {});
+    this.#interruptions = Promise.all([this.#interruptions, this.#singleUnlink]).then(() => {});
+    return done;
+  }
+
+  #interrupt(operation: () => Promise<void>): Promise<void> {
+    const done = this.#copies.locked(this.#id, operation);
     this.#interruptions = Promise.allSettled([this.#interruptions, done]).then(() => {});
     return done;
   }
@@ -178,19 +303,19 @@ export class Primary {
     const { disks } = this.#ports;
     try {
       await link?.reserve(sizeBytes);
-      if (sizeBytes <= this.#grownBytes) return;
+      if (sizeBytes <= (this.#grownBytes ?? 0)) return;
       await disks.reserve(this.#id, sizeBytes);
-      if (!this.isUsable) return;
+      if (this.#isStopped || this.#isClosing) return;
       if (!(await disks.grow(this.#id)))
         throw new Error("this machine cannot resize a mounted file system; restart the deployment");
-      this.#logger.info("grew a replicated volume", { sizeBytes });
+      if (this.#grownBytes !== undefined) this.#logger.info("grew a replicated volume", { sizeBytes });
       this.#grownBytes = sizeBytes;
     } catch (error) {
       throw new Error(`${growthProblemPrefix}${errorMessage(error)}`, { cause: error });
     }
   }
 
-  #fail(cause: string, isDiskFault: boolean): void {
+  #fail(cause: string, fault?: OwnFault): undefined {
     if (this.#isStopped) return;
     const { disks, mountFailed, diskFailed } = this.#ports;
     this.#failure = `its replicated volume failed: ${cause}`;
@@ -199,7 +324,7 @@ export class Primary {
     this.#keepInView([]);
     // The supervisor repeats the abort if this one fails.
     this.#interruptions = Promise.allSettled([this.#interruptions, disks.abort(this.#id)]);
-    if (isDiskFault) diskFailed(cause);
+    if (fault !== undefined) diskFailed(fault);
     mountFailed(this.terms.id, this.#failure);
   }
 }

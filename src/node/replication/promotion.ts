@@ -1,9 +1,14 @@
-/** One attempt to make this node's copy the only current one (V3), before it is mounted or exported. */
+/** One attempt to make this node's copy the primary (V3), and to mount or export it. */
+import type { PrimaryOptions } from "../../core/replication/primary.ts";
+import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
 import {
   adoptionOf,
   copyFault,
   isSolePrimary,
+  olderCopyCause,
+  provesRestore,
+  type Adoption,
   type Doubt,
   type Witness,
 } from "../../core/replication/start.ts";
@@ -18,28 +23,40 @@ import {
   type CopiesRequest,
   type CopiesResponse,
   type CopyMetadata,
-  type Generation,
+  type CopyVersion,
   type SlotCopies,
 } from "../../model/storage/replication.ts";
-import type { CopyId } from "../../ports/replicated-disks.ts";
+import { pause } from "../../ports/clock.ts";
+import { DamagedFileSystemError, type CopyId, type StoredCopy } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
+import { checkPeer, type Handovers, type PeerReport } from "./handover.ts";
 import { checkAdded, checkPerReplica, otherNameOf } from "./hidden-data.ts";
 import { discardCopies, newCheckpoint, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
-import type { ReplicationPorts } from "./replication-ports.ts";
-import { errorLengthMax } from "./secondary.ts";
+import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+
+export interface PromotionPorts extends ReplicationPorts {
+  readonly handovers: Handovers;
+}
+
+const recordChanged = "the deployment's record of the copies changed during the start";
+const peerPollMs = 500;
 
 export class Promotion {
-  readonly #ports: ReplicationPorts;
+  readonly #ports: PromotionPorts;
   readonly #copies: LocalCopies;
   readonly #plain: PlainVolumes;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
   readonly #signal: AbortSignal;
+  /** The other node whose copy has every acknowledged write. */
+  #other: (PeerReport & { readonly node: NodeId }) | undefined;
+  /** The generation of a copy that the log has no record of. */
+  #unrecorded: CopyMetadata["generation"] | undefined;
 
-  constructor(ports: ReplicationPorts, copies: LocalCopies, terms: PromiseTerms, signal: AbortSignal) {
+  constructor(ports: PromotionPorts, copies: LocalCopies, terms: PromiseTerms, signal: AbortSignal) {
     this.#ports = ports;
     this.#copies = copies;
     this.#plain = new PlainVolumes(ports, copies, terms);
@@ -48,42 +65,35 @@ export class Promotion {
     this.#signal = signal;
   }
 
-  /** Hands the slot to the other copy if that is current. */
-  async reportUnusable(cause: string): Promise<void> {
-    const { copies } = await this.#request({ kind: "status" });
-    if (copies !== undefined)
-      await this.#request({
-        kind: "unusable",
-        basis: copies.generation,
-        cause: cause.slice(0, errorLengthMax),
-      });
-  }
-
-  /** Claims and mounts the copy. */
-  async mount(): Promise<{ readonly generation: Generation; readonly waitsForSecondary: boolean }> {
-    const { disks } = this.#ports;
+  /** Claims and mounts the copy. After a rejection, the caller removes the mount. */
+  async mount(): Promise<Omit<PrimaryOptions, "self">> {
+    const { disks, peers } = this.#ports;
     const { copies: record, storageBytes } = await this.#claim();
-    const found = record === undefined ? await this.#adoptOrCreate(storageBytes) : await this.#verify(record);
-    const before = await this.#plain.settle(found);
+    if (record === undefined) await this.#adoptOrCreate(storageBytes);
+    const found = await this.#verify(record);
+    const before = await this.#plain.settle(found.metadata);
     checkPerReplica(this.#terms, before.volumes);
     await checkAdded(this.#ports, this.#plain, this.#terms, before.volumes);
     const volumes = [...new Set([...before.volumes, ...volumeNamesOf(this.#terms)])];
-    const { generation } = await this.#begin(record, { ...before, volumes });
     // The running primary retries, and reports a failure.
     await disks.reserve(this.#id, storageBytes).catch(() => {});
-    const closed = before.state === "closed" ? checkpointOf(before) : undefined;
-    this.#signal.throwIfAborted();
-    await disks
-      .mount(this.#id, closed ?? newCheckpoint(this.#ports))
-      .catch((error: unknown) => this.#unusable(error));
-    return { generation, waitsForSecondary: closed !== undefined || before.generation.number === 0 };
+    const isClosed = await this.#proveByMounting(before);
+    // The replica waits for the short resync of a closed copy, so this generation need not outdate that copy.
+    const keepsCurrent = isClosed && this.#other?.health === "healthy" && !isFleetBehind(this.#ports);
+    const { generation, current } = await this.#begin(record, { ...before, volumes }, keepsCurrent);
+    const kept = current.find((node) => node !== peers.self);
+    return {
+      generation,
+      waitsForSecondary: isClosed || before.generation.number === 0,
+      ...omitUndefined({ kept }),
+    };
   }
 
   /** Claims the copy, and turns it into plain volumes for a template without `copies`. */
   async export(): Promise<void> {
     const { copies: record } = await this.#claim();
-    const found = record === undefined ? await this.#adopt() : await this.#verify(record);
-    if (found === undefined) return;
+    if (record === undefined && (await this.#adopt()) === undefined) return;
+    const { metadata: found } = await this.#verify(record);
     checkPerReplica(this.#terms, found.volumes);
     const before = found.conversion === "importing" ? await this.#plain.settle(found) : found;
     const metadata = await this.#beginExport(record, before);
@@ -99,7 +109,15 @@ export class Promotion {
     const { generation, conversion } = before;
     if (conversion === "exporting" && isSameGeneration(generation, record?.generation ?? generation))
       return before;
-    if (record !== undefined) return this.#begin(record, before);
+    if (this.#other !== undefined) {
+      await this.#proveByMounting(before);
+      await this.#ports.disks.unmount(this.#id);
+    }
+    if (record !== undefined) {
+      if (!isSolePrimary(await this.#begin(record, before, false), this.#ports.peers.self))
+        throw new Error(recordChanged);
+      return (await this.#copies.get(this.#id)).metadata;
+    }
     // A `begin` without a basis could arrive again after `exported`, and record a copy that no longer exists.
     await this.#request({ kind: "status" });
     const next = { ...generation, number: generation.number + 1 };
@@ -114,32 +132,141 @@ export class Promotion {
     if (!current.includes(peers.self))
       throw new MachineMountError(`the current data is on ${current.map(nameOf).join(" and ")}`);
     await this.#copies.claim(this.#id);
+    await this.#onOwnDisk(async () => {
+      const { disks } = this.#ports;
+      const copy = await this.#copies.find(this.#id);
+      if (copy !== undefined && response.copies?.isForced === true) await disks.acceptImage(this.#id);
+      if (copy?.beforeResync !== undefined && (await disks.check(this.#id)) === undefined)
+        await disks.undoResync(this.#id);
+    });
     return response;
   }
 
-  /** Returns the metadata of a copy that matches the record. */
-  async #verify(record: SlotCopies): Promise<CopyMetadata> {
-    const found = (await this.#copies.find(this.#id).catch((error: unknown) => this.#unusable(error)))
-      ?.metadata;
-    const fault = copyFault(record, found);
-    if (fault?.isUnusable === false) {
-      await this.#request({ kind: "stale", basis: record.generation });
-      throw new Error(fault.cause);
-    }
-    try {
-      if (fault !== undefined || found === undefined) throw new Error(fault?.cause);
+  /** Returns the copy if it matches the record, its image, and what the other copy knows of it. */
+  async #verify(record: SlotCopies | undefined): Promise<StoredCopy> {
+    const { peers, nameOf } = this.#ports;
+    const found = await this.#onOwnDisk(() => this.#copies.find(this.#id));
+    const fault = record && copyFault(record, found?.metadata);
+    if (fault?.isUnusable === false) return this.#stale(record, fault.cause);
+    if (fault !== undefined || found === undefined)
+      return this.#unusable({ kind: "lost", detail: fault?.cause ?? "the copy is missing" });
+    const { generation, peer } = found.metadata;
+    const node =
+      record?.current.find((one) => one !== peers.self) ?? (record?.isForced === true ? undefined : peer);
+    const report =
+      node === undefined ? undefined : { node, ...(await this.#askPeer(node, record, found.metadata)) };
+    const theirs = report?.copy?.state === "inconsistent" ? undefined : report?.copy?.generation;
+    const isCurrent = record?.current.includes(node ?? "") ?? isSameGeneration(theirs, generation);
+    if (isCurrent) this.#other = report;
+    else if (record === undefined) this.#unrecorded = generation;
+    const version = versionOf(found);
+    const isRestored = provesRestore(report?.copy, peers.self, version);
+    const isLogBehind =
+      theirs?.lineage === generation.lineage && theirs.number > (record?.generation ?? generation).number;
+    if (isLogBehind || (isRestored && !isCurrent))
+      return this.#stale(record, `${nameOf(node ?? "")} has a later copy than the deployment's record says`);
+    if (isRestored)
+      return this.#unusable({
+        kind: "replaced",
+        detail: `${olderCopyCause}, as after a restore from a snapshot`,
+      });
+    const imageFault = await this.#copies.checks.check(this.#id);
+    if (imageFault !== undefined) return this.#unusable(imageFault);
+    await this.#onOwnDisk(async () => {
       await this.#checkMachine();
-      // `begin` makes the other copy outdated, so first find out whether this disk still takes writes.
-      if (record.current.length > 1) await this.#ports.disks.writeMetadata(this.#id, found);
-      return found;
-    } catch (error) {
-      return this.#unusable(error);
+      // The other node is silent, so the first resync must look for a restore.
+      if (this.#other?.health === "unknown") await this.#copies.update(this.#id, { startedFrom: version });
+    });
+    return found;
+  }
+
+  /** After a power cut of both nodes, gives the other one some time to boot. A failover never waits. */
+  async #askPeer(node: NodeId, record: SlotCopies | undefined, own: CopyMetadata): Promise<PeerReport> {
+    const { clock, peers } = this.#ports;
+    const waits = record?.primary === peers.self && record.current.includes(node) && own.state !== "closed";
+    const end = clock.now() + (waits ? timing.peerWaitMs : 0);
+    for (;;) {
+      const report = await checkPeer(this.#ports, this.#terms, { node, probes: false });
+      this.#signal.throwIfAborted();
+      if (report.health !== "unknown" || clock.now() >= end) return report;
+      await pause(clock, peerPollMs, this.#signal);
     }
   }
 
-  async #unusable(error: unknown): Promise<never> {
-    await this.reportUnusable(errorMessage(error));
-    throw new Error(`this node's copy is unusable: ${errorMessage(error)}`, { cause: error });
+  /** V9: mounts the copy while the other one is still current. Returns whether both were closed together. */
+  async #proveByMounting(before: CopyMetadata): Promise<boolean> {
+    const { disks, nameOf } = this.#ports;
+    const closed = before.state === "closed" ? checkpointOf(before) : undefined;
+    const damage = await this.#onOwnDisk(async () => {
+      await this.#copies.update(this.#id, {
+        state: "consistent",
+        checkpoint: undefined,
+        writtenMs: before.writtenMs,
+      });
+      this.#signal.throwIfAborted();
+      return before.damage ?? (await this.#mountIfIntact(closed ?? newCheckpoint(this.#ports)));
+    });
+    if (damage === undefined) return closed !== undefined;
+    const other = this.#other;
+    // A repair can delete files that the other copy still has.
+    if (other !== undefined && other.health !== "damaged")
+      return this.#unusable({
+        kind: "failed",
+        detail: `${damage}; ${nameOf(other.node)} has the other copy`,
+      });
+    await this.#onOwnDisk(() => disks.mount(this.#id, newCheckpoint(this.#ports), { repairs: true }));
+    return false;
+  }
+
+  /** Returns the damage if the file system has any, and stores it. */
+  async #mountIfIntact(checkpoint: string): Promise<string | undefined> {
+    try {
+      return void (await this.#ports.disks.mount(this.#id, checkpoint));
+    } catch (error) {
+      if (!(error instanceof DamagedFileSystemError)) throw error;
+      return (await this.#copies.update(this.#id, { damage: errorMessage(error.cause ?? error) })).damage;
+    }
+  }
+
+  async #onOwnDisk<T>(operation: () => Promise<T>): Promise<T> {
+    return operation().catch((error: unknown) =>
+      this.#unusable({ kind: "failed", detail: errorMessage(error) }),
+    );
+  }
+
+  async #unusable(fault: OwnFault): Promise<never> {
+    const { handovers, peers, nameOf } = this.#ports;
+    const terms = this.#terms;
+    const other = this.#other;
+    this.#signal.throwIfAborted();
+    // Only a record lets a user abandon or accept the copy.
+    if (this.#unrecorded !== undefined && terms.template.copies !== undefined)
+      await this.#request({ kind: "begin", stored: this.#unrecorded });
+    await handovers.report(terms, fault, other?.node);
+    const parts = [`this node's copy is unusable: ${fault.detail}`];
+    if (other !== undefined && other.health !== "healthy") {
+      const state =
+        other.health === "unknown"
+          ? "does not respond"
+          : `is damaged too: ${other.damage ?? "it is missing"}`;
+      const keep = {
+        kind: "keep-copy",
+        deployment: deploymentName(terms),
+        replica: terms.replica,
+        nodeName: nameOf(peers.self),
+      } as const;
+      parts.push(
+        `the copy on ${nameOf(other.node)} ${state}`,
+        `to continue with this copy, run ${commandOf(keep)}`,
+      );
+    }
+    throw new Error(parts.join("; "));
+  }
+
+  /** Has the next attempt search for the latest data, because the log has lost entries. */
+  async #stale(record: SlotCopies | undefined, cause: string): Promise<never> {
+    if (record !== undefined) await this.#request({ kind: "stale", basis: record.generation });
+    throw new Error(cause);
   }
 
   async #checkMachine(): Promise<void> {
@@ -148,22 +275,28 @@ export class Promotion {
   }
 
   /** Starts the next generation, first in the log and then on disk. */
-  async #begin(record: SlotCopies | undefined, before: CopyMetadata): Promise<CopyMetadata> {
+  async #begin(record: SlotCopies | undefined, before: CopyMetadata, keeps: boolean): Promise<SlotCopies> {
+    const { self } = this.#ports.peers;
     const basis = record?.generation;
     const stored = before.generation;
-    const { copies: after } = await this.#request({ kind: "begin", ...omitUndefined({ basis }), stored });
+    const optional = omitUndefined({ basis, keepsCurrent: keeps || undefined });
+    const { copies: after } = await this.#request({ kind: "begin", stored, ...optional });
     if (
-      after === undefined ||
-      !isSolePrimary(after, this.#ports.peers.self) ||
+      after?.primary !== self ||
+      !after.current.includes(self) ||
       isSameGeneration(after.generation, basis) ||
       !isSameGeneration(after.stored, stored)
     )
-      throw new Error("the deployment's record of the copies changed during the start");
+      throw new Error(recordChanged);
     const { generation } = after;
     // No other node has a copy of a new lineage.
-    const peer = generation.lineage === stored.lineage ? before.peer : undefined;
+    const peer =
+      generation.lineage === stored.lineage
+        ? (after.current.find((node) => node !== self) ?? before.peer)
+        : undefined;
     const change = { generation, peer, volumes: before.volumes, checkpoint: undefined };
-    return this.#copies.update(this.#id, { ...change, state: "consistent" });
+    await this.#copies.update(this.#id, { ...change, state: "consistent" });
+    return after;
   }
 
   async #adoptOrCreate(sizeBytes: number): Promise<CopyMetadata> {
@@ -200,7 +333,7 @@ export class Promotion {
       own?.conversion === undefined
         ? (await plainSinceMs(this.#ports.volumes, this.#terms, volumes, own)) !== undefined
         : own.conversion === "exported";
-    const adoption = isPlain ? undefined : adoptionOf(own, await this.#witnesses(own));
+    const adoption = isPlain ? undefined : await this.#adoptionOf(own);
     if (adoption?.kind === "redirect") return this.#redirect(adoption.node);
     if (adoption?.kind === "wait") return this.#wait(adoption.node, adoption.doubt);
     if (own === undefined) return undefined;
@@ -208,6 +341,16 @@ export class Promotion {
     if (!adoption.isForced) return own;
     const generation = { lineage: this.#newLineage(), number: own.generation.number };
     return this.#copies.update(this.#id, { generation, state: "consistent", peer: undefined });
+  }
+
+  async #adoptionOf(own: CopyMetadata | undefined): Promise<Adoption> {
+    const { disks, peers } = this.#ports;
+    const witnesses = await this.#witnesses(own);
+    const isAbandoned = witnesses.some(({ node, isGone }) => node === peers.self && isGone);
+    // A user who has abandoned a damaged copy wants to start without it.
+    if (own !== undefined && isAbandoned && (own.damage ?? (await disks.check(this.#id))) !== undefined)
+      return adoptionOf({ ...own, state: "inconsistent" }, witnesses);
+    return adoptionOf(own, witnesses);
   }
 
   async #retire(metadata: CopyMetadata): Promise<undefined> {
@@ -265,4 +408,11 @@ export class Promotion {
     if (!response.isHolder) throw new Error("the deployment has replaced this replica");
     return response;
   }
+}
+
+/** Returns the copy's state before the first attempt to start in this generation, as each one raises the revision. */
+function versionOf({ metadata, revision }: StoredCopy): CopyVersion | undefined {
+  const { generation, startedFrom, writtenMs } = metadata;
+  if (isSameGeneration(startedFrom?.generation, generation)) return startedFrom;
+  return revision === undefined ? undefined : { generation, revision, writtenMs };
 }

@@ -2,6 +2,7 @@
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
+import { copyChecksSince } from "../../model/fleet/protocol.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CopiesRequest, CopiesResponse } from "../../model/storage/replication.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -26,7 +27,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly imageOwners: ImageOwners;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  readonly discovery: Pick<Discovery, "subscribe">;
+  readonly discovery: Pick<Discovery, "subscribe" | "behind" | "known">;
   readonly peers: Peers;
   readonly clock: Clock;
   readonly entropy: Entropy;
@@ -42,4 +43,9 @@ export interface ReplicationPorts extends MounterHost {
   readonly nameOf: (node: NodeId) => string;
   /** Returns this machine's address in the overlay, if it has one, and the host of its peer address. */
   readonly addresses: () => { readonly overlay: string | undefined; readonly peer: string };
+}
+
+/** Returns whether a node of 0.3.0 keeps the log from using the additions of `copyChecksSince`. */
+export function isFleetBehind({ discovery }: ReplicationPorts): boolean {
+  return discovery.behind(copyChecksSince).length > 0;
 }

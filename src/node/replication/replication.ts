@@ -2,14 +2,23 @@
  * Replicated volumes on this node: the mounter of its primaries, and the owner of its copies. See
  * docs/internals/protocols/replication.md.
  */
+import { hungFault } from "../../core/replication/disk-health.ts";
+import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { isLocalVolume, volumeName, type VolumeMount } from "../../model/deployment/template.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { CopyId, StoredCopy } from "../../ports/replicated-disks.ts";
+import { availableCopies } from "../../model/problems/copies-diagnosis.ts";
+import type { CopyMetadata } from "../../model/storage/replication.ts";
+import { pause } from "../../ports/clock.ts";
+import type { CopyId, StoredCopy, VolumeUsage } from "../../ports/replicated-disks.ts";
+import { usableState } from "../cohorts/copy-survey.ts";
 import { oldCopyKeptMs } from "../containers/volume-copies.ts";
 import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
+import { HungDiskError } from "./disk-checks.ts";
+import { Handovers } from "./handover.ts";
 import { checkBorrowed } from "./hidden-data.ts";
 import { discardCopies } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
@@ -23,7 +32,7 @@ export interface ListedCopy extends StoredCopy {
   /** Undefined if the copy is not in use. */
   readonly role?: "primary" | "secondary";
   /** The size of the file system and its used part, while the copy is mounted. */
-  readonly usage?: { readonly sizeBytes: number; readonly usedBytes: number };
+  readonly usage?: VolumeUsage;
 }
 
 /** A server is ended when its primary has made no call for this long. */
@@ -33,9 +42,12 @@ export class Replication implements VolumeMounter {
   readonly #ports: ReplicationPorts;
   readonly #copies: LocalCopies;
   readonly #secondary: Secondary;
+  readonly #handovers: Handovers;
+  /** The copies whose mount or unmount still waits for a hung disk. */
+  readonly #hung = new Set<CopyId>();
   readonly #primaries = new Map<CopyId, Primary>();
   /** The failures of this node's disk that the leader has yet to receive (V8). */
-  readonly #diskFaults = new Map<CopyId, { readonly promise: PromiseId; readonly cause: string }>();
+  readonly #diskFaults = new Map<CopyId, { readonly promise: PromiseId; readonly fault: OwnFault }>();
   readonly #unmountHooks: ((slot: Slot) => Promise<void>)[] = [];
   /** The promises that an earlier agent may have mounted. */
   readonly #inherited = new Set<PromiseId>();
@@ -45,6 +57,7 @@ export class Replication implements VolumeMounter {
     this.#ports = ports;
     this.#copies = new LocalCopies(ports);
     this.#secondary = new Secondary(ports, this.#copies);
+    this.#handovers = new Handovers(ports);
   }
 
   /** Stops this agent's work. Mounts, links and servers stay. */
@@ -62,23 +75,75 @@ export class Replication implements VolumeMounter {
   /** Mounts the copy, or exports it for a template without `copies`. */
   async #promote(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
     const id = copyIdOf(terms);
-    const isReplicated = terms.template.copies !== undefined;
+    const reported = this.#diskFaults.get(id);
+    if (reported !== undefined && !this.#primaries.has(id)) {
+      this.#diskFaults.delete(id);
+      if (reported.promise === terms.id && (await this.#handovers.report(terms, reported.fault)))
+        throw new Error(`this node's copy is unusable: ${reported.fault.detail}`);
+    }
+    const abandoned = new AbortController();
+    if (await this.#unlessHung(id, () => this.#start(terms, AbortSignal.any([signal, abandoned.signal]))))
+      return this.#primaryOf(terms)?.ready(signal);
+    abandoned.abort();
+    await this.#handovers.report(terms, hungFault);
+    throw new Error(hungFault.detail);
+  }
+
+  async #start(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
+    const id = copyIdOf(terms);
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
-    if (running?.terms.id === terms.id) return running.ready(signal);
+    if (running?.terms.id === terms.id) return;
     if (running !== undefined) throw new Error("an earlier replica on this node still uses the volume");
     await this.#removeLeftovers(terms);
-    const promotion = new Promotion(this.#ports, this.#copies, terms, signal);
+    const promotion = new Promotion(
+      { ...this.#ports, handovers: this.#handovers },
+      this.#copies,
+      terms,
+      signal,
+    );
     try {
-      const fault = this.#diskFaults.get(id);
-      if (fault?.promise === terms.id) await promotion.reportUnusable(fault.cause);
-      this.#diskFaults.delete(id);
-      if (!isReplicated) return await promotion.export();
-      const mounted = await promotion.mount();
-      const { sizeBytes } = await this.#copies.get(id);
-      await this.#drive(terms, { ...mounted, sizeBytes }).ready(signal);
+      if (terms.template.copies === undefined) await promotion.export();
+      else this.#drive(terms, await promotion.mount());
     } finally {
-      if (!this.#primaries.has(id)) this.#copies.release(id);
+      if (!this.#primaries.has(id))
+        await this.#removeLeftovers(terms).finally(() => this.#copies.release(id));
     }
+  }
+
+  /**
+   * Returns false if a hung disk holds this operation or an earlier one. The mount is then aborted, and is removed
+   * when the disk responds, so that the promise can end and the other copy can take over.
+   */
+  async #unlessHung(id: CopyId, operation: () => Promise<void>): Promise<boolean> {
+    if (this.#hung.has(id)) return false;
+    const done = operation();
+    try {
+      await this.#copies.checks.unlessHung(id, done);
+      return true;
+    } catch (error) {
+      if (!(error instanceof HungDiskError)) throw error;
+      this.#hung.add(id);
+      this.#primaries.get(id)?.stop();
+      void Promise.allSettled([done, this.#ports.disks.abort(id)]).then(() => this.#cleanUpAfterHang(id));
+      return false;
+    }
+  }
+
+  async #cleanUpAfterHang(id: CopyId): Promise<void> {
+    const { disks, clock } = this.#ports;
+    this.#primaries.get(id)?.stop();
+    this.#primaries.delete(id);
+    const isRemoved = (): Promise<boolean> =>
+      disks
+        .abort(id)
+        .then(() => disks.unmount(id))
+        .then(
+          () => true,
+          () => false,
+        );
+    while (!this.#isClosed && !(await isRemoved())) await pause(clock, timing.hungMs);
+    this.#copies.release(id);
+    this.#hung.delete(id);
   }
 
   async directory(terms: PromiseTerms, mount: VolumeMount): Promise<string | undefined> {
@@ -96,7 +161,10 @@ export class Replication implements VolumeMounter {
   }
 
   async unmount(terms: PromiseTerms): Promise<void> {
-    if (!this.#owns(terms)) return;
+    if (this.#owns(terms)) await this.#unlessHung(copyIdOf(terms), () => this.#unmount(terms));
+  }
+
+  async #unmount(terms: PromiseTerms): Promise<void> {
     const primary = this.#primaryOf(terms) ?? (await this.#adopt(terms));
     if (primary === undefined) return this.#removeLeftovers(terms);
     await primary.close(() => this.#runHooks(terms));
@@ -147,7 +215,11 @@ export class Replication implements VolumeMounter {
     const describe = async (copy: StoredCopy): Promise<ListedCopy> => {
       const role = await this.#roleOf(copy);
       const usage = role === "primary" ? await disks.usage(copy.id).catch(() => undefined) : undefined;
-      return { ...copy, ...omitUndefined({ role, usage }) };
+      const isIdle = role === undefined && copy.setAsideMs === undefined;
+      const metadata = isIdle
+        ? usableState(copy, await this.#copies.checks.checkBriefly(copy.id))
+        : copy.metadata;
+      return { ...copy, metadata, ...omitUndefined({ role, usage }) };
     };
     return Promise.all((await disks.list()).map(describe));
   }
@@ -163,7 +235,7 @@ export class Replication implements VolumeMounter {
     });
   }
 
-  /** Registers the copies in the directory, ends abandoned servers, and cleans up after exports. */
+  /** Registers the copies in the directory, ends abandoned servers, and removes expired old copies. */
   async sweep(): Promise<void> {
     const { disks, clock } = this.#ports;
     for (const copy of await disks.list()) {
@@ -176,8 +248,20 @@ export class Replication implements VolumeMounter {
       } else if (metadata.conversion === "exported") {
         await discardCopies(this.#ports, metadata);
         if (clock.wallMs() >= setAsideMs + oldCopyKeptMs) await this.#copies.remove(copy);
+      } else if (copy.expires === true && clock.wallMs() >= setAsideMs + oldCopyKeptMs) {
+        if (await this.#isDispensable(metadata)) await this.#copies.remove(copy);
       }
     }
+  }
+
+  /** An old copy may be the last intact one, unless the slot has two current copies that are not known to differ. */
+  async #isDispensable({ namespace, deployment, replica }: CopyMetadata): Promise<boolean> {
+    const listed = await this.#ports.deploymentsOf(namespace).catch(() => []);
+    const view = listed.find(({ id }) => id === deployment);
+    if (view === undefined || !isKnown(view)) return false;
+    const slot = view.copies?.find((one) => one.replica === replica);
+    if (slot === undefined) return view.replicas.some((one) => one.replica === replica && one.ready);
+    return slot.isStale !== true && availableCopies(slot).length > 1 && slot.difference === undefined;
   }
 
   /** Ends this node's servers for good, so that their primaries go on without a wait. Never rejects. */
@@ -231,8 +315,10 @@ export class Replication implements VolumeMounter {
   async #adopt(terms: PromiseTerms): Promise<Primary | undefined> {
     if (!this.#inherited.has(terms.id)) return undefined;
     const id = copyIdOf(terms);
-    const status = await this.#ports.disks.status(id);
-    const copy = await this.#copies.find(id);
+    const mount = await this.#ports.disks.status(id);
+    // The log may not have allowed the start of a mount that no replica has used.
+    const status = mount?.isUnused === true ? undefined : mount;
+    const copy = await this.#copies.find(id).catch(() => undefined);
     if (status !== undefined && copy !== undefined) await this.#copies.claim(id);
     this.#inherited.delete(terms.id);
     if (status === undefined) return undefined;
@@ -241,14 +327,14 @@ export class Replication implements VolumeMounter {
       throw new Error("this node's copy is missing");
     }
     const { generation, peer } = copy.metadata;
-    const adopted = { peer: status.link === "none" ? undefined : peer };
-    return this.#drive(terms, { generation, adopted, sizeBytes: copy.sizeBytes, waitsForSecondary: false });
+    const adopted = { peer: status.link === "none" || status.nextLink !== undefined ? undefined : peer };
+    return this.#drive(terms, { generation, adopted, waitsForSecondary: false });
   }
 
   #drive(terms: PromiseTerms, options: ConstructorParameters<typeof Primary>[3]): Primary {
     if (this.#isClosed) throw new Error("the agent is stopping");
     const id = copyIdOf(terms);
-    const diskFailed = (cause: string): void => void this.#diskFaults.set(id, { promise: terms.id, cause });
+    const diskFailed = (fault: OwnFault): void => void this.#diskFaults.set(id, { promise: terms.id, fault });
     const primary = new Primary({ ...this.#ports, diskFailed }, this.#copies, terms, options);
     this.#primaries.set(id, primary);
     return primary;

@@ -2,6 +2,7 @@
 import type * as v from "valibot";
 import { isSecondaryOf, isSupersededBy, resyncPlan } from "../../core/replication/secondary.ts";
 import { timing } from "../../core/replication/protocol.ts";
+import { formatBytes } from "../../format/bytes.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -10,7 +11,7 @@ import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
+import { copyIdOf, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
 import { plainSinceMs, plainVolumesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
@@ -54,11 +55,21 @@ export class Secondary {
     peers.handle(methods.serveCopy, (_from, call) =>
       this.#inSession(call, async (id, session) => (session.target ??= await this.#serve(id, call))),
     );
-    peers.handle(methods.finishResync, (_from, call) => this.#inSession(call, (id) => this.#finish(id)));
+    peers.handle(methods.finishResync, (_from, call) =>
+      this.#inSession(call, (id) => this.#finish(id, call)),
+    );
     // Without the lock, so that a long sync does not look like a dead node.
-    peers.handle(methods.copyHeartbeat, (from, call) => outcomeOf(this.#linked(from, call).then(() => ({}))));
+    peers.handle(methods.copyHeartbeat, (from, call) => outcomeOf(this.#heartbeat(from, call)));
+    peers.handle(methods.verifyCopy, (from, call) =>
+      outcomeOf(this.#linked(from, call).then(() => disks.digests(copyIdOf(call), call.offset))),
+    );
+    peers.handle(methods.advanceCopy, (from, call) =>
+      this.#onLink(from, call, (id) => this.#store(id, { generation: call.next })),
+    );
     peers.handle(methods.checkpointCopy, (from, call) =>
-      this.#onLink(from, call, (id) => this.#checkpoint(id, call.checkpoint)),
+      this.#onLink(from, call, (id) =>
+        this.#store(id, { checkpoint: call.checkpoint, peerRevision: call.revision }),
+      ),
     );
     peers.handle(methods.reserveCopy, (from, call) =>
       this.#onLink(from, call, (id) => disks.reserve(id, call.sizeBytes)),
@@ -66,13 +77,15 @@ export class Secondary {
     peers.handle(methods.closeCopy, (from, call) =>
       this.#onLink(from, call, async (id) => {
         await disks.stopServing(id);
-        await copies.update(id, { state: "closed", checkpoint: undefined });
+        await copies.update(id, { state: "closed", checkpoint: undefined, peerRevision: call.revision });
       }),
     );
     peers.handle(methods.discardCopy, (_from, call) =>
       this.#locked(call, async (id) => {
         const copy = await copies.find(id);
-        if (copy !== undefined && isSupersededBy(copy.metadata, call.generation)) await copies.remove(copy);
+        if (copy === undefined || !isSupersededBy(copy.metadata, call.generation)) return {};
+        await copies.setAside(call, { expires: true });
+        await copies.unregister(copy.metadata);
         return {};
       }),
     );
@@ -89,16 +102,27 @@ export class Secondary {
     const id = copyIdOf(call);
     const token = this.#copies.token(id);
     const isPrimary = await this.#copies.isPrimary(id);
-    const metadata = (await this.#copies.find(id))?.metadata;
+    const fault = await this.#copies.checks.check(id, call.probes);
+    if (fault?.kind === "failed" && call.probes === true) throw new Error(fault.detail);
+    // A search for the latest data names volumes, and must not take unreadable metadata for a missing copy.
+    const stored =
+      fault?.kind === "metadata" && call.volumes.length === 0 ? undefined : await this.#copies.find(id);
+    const metadata = stored?.beforeResync ?? stored?.metadata;
+    const damage = (fault?.detail ?? metadata?.damage)?.slice(0, errorLengthMax);
     const sinceMs = await plainSinceMs(this.#ports.volumes, call, call.volumes, metadata);
     const copy = metadata && {
       generation: metadata.generation,
       state: metadata.state,
       volumes: metadata.volumes,
-      ...omitUndefined({ peer: metadata.peer }),
+      writtenMs: metadata.writtenMs,
+      ...omitUndefined({
+        peer: metadata.peer,
+        nextPeer: metadata.nextPeer,
+        peerRevision: metadata.peerRevision,
+      }),
     };
     const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;
-    return { token, isPrimary, plainVolumes, ...omitUndefined({ copy, plainSinceMs: sinceMs }) };
+    return { token, isPrimary, plainVolumes, ...omitUndefined({ copy, damage, plainSinceMs: sinceMs }) };
   }
 
   /**
@@ -121,25 +145,52 @@ export class Secondary {
       );
     const capacity = await disks.capacity();
     if ("missing" in capacity) throw new Error(capacity.missing);
-    const before = (await copies.find(id))?.metadata;
-    const plan = resyncPlan(before, generation, call.checkpoints);
+    const fault = await disks.check(id);
+    const before = fault?.kind === "metadata" ? undefined : await copies.find(id);
+    const isDamaged = fault !== undefined || before?.metadata.damage !== undefined;
+    const hasData = before !== undefined && (before.beforeResync ?? before.metadata).state !== "inconsistent";
+    const isAnyDamaged = isDamaged || (call.isRepaired === true && hasData);
+    const plan = resyncPlan(before?.metadata, generation, { checkpoints: call.checkpoints, isAnyDamaged });
+    const checkpoint = plan.kind === "overwrite" ? plan.checkpoint : undefined;
+    if (call.hasDifference === true && hasData && fault === undefined && checkpoint === undefined)
+      throw new Error("its copy differs from the primary's, and is kept until you choose one");
     // The leader of a cohort that a recovery has replaced still confirms its primary.
     if (plan.kind === "set-aside" && (await charterOf(deployment))?.group !== call.group)
       throw new Error("the copy belongs to another lineage of the deployment");
     copies.revokeToken(id);
     await disks.stopServing(id);
     const fields = { volumes, generation, state: "inconsistent", peer: from } as const;
-    const checkpoint = plan.kind === "overwrite" ? plan.checkpoint : undefined;
     if (plan.kind === "overwrite") {
       await disks.reserve(id, sizeBytes);
       await copies.update(id, { ...fields, checkpoint, conversion: undefined });
     } else {
-      if (before !== undefined) await copies.setAside(before);
+      // An intact copy stays in place unless its successor fits beside it.
+      if (plan.kind === "replace" && call.isRepaired === true && fault === undefined)
+        await this.#makeRoom(call);
+      if (before !== undefined) await copies.setAside(call, { expires: plan.kind === "replace" });
+      await this.#makeRoom(call);
       await copies.create({ deployment, namespace, name, replica, ...fields }, sizeBytes);
     }
     const session = copies.token(id);
     this.#sessions.set(id, { id: session });
     return { session, ...omitUndefined({ checkpoint }) };
+  }
+
+  /** Removes the slot's expiring old copies as far as a new copy needs their space, unless the source is in doubt. */
+  async #makeRoom(call: Request<"openResync">): Promise<void> {
+    const { disks } = this.#ports;
+    const isTrusted = call.isRepaired !== true && call.hasDifference !== true;
+    const removable = isTrusted ? [...(await this.#copies.expiring(call))] : [];
+    for (;;) {
+      const capacity = await disks.capacity();
+      if ("missing" in capacity || capacity.freeBytes >= call.sizeBytes) return;
+      const old = removable.pop();
+      if (old === undefined)
+        throw new Error(
+          `a new copy needs ${formatBytes(call.sizeBytes)} of free space; free some space, or remove an old copy there`,
+        );
+      await this.#copies.remove(old);
+    }
   }
 
   /** Stores the checkpoint first, so that a failed link does not repeat the comparison. */
@@ -152,17 +203,24 @@ export class Secondary {
     return disks.serve(id, { address, key: entropy.bytes(32).toHex() });
   }
 
-  async #finish(id: CopyId): Promise<object> {
+  async #finish(id: CopyId, { revision }: Request<"finishResync">): Promise<object> {
     if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
-    await this.#copies.update(id, { state: "consistent" });
+    await this.#copies.update(id, { state: "consistent", peerRevision: revision });
     this.#copies.revokeToken(id);
     this.#sessions.delete(id);
+    return this.#copies.revision(id);
+  }
+
+  async #heartbeat(from: NodeId, call: LinkCall): Promise<object> {
+    await this.#linked(from, call);
+    const fault = await this.#copies.checks.check(copyIdOf(call));
+    if (fault !== undefined) throw new Error(fault.detail);
     return {};
   }
 
-  async #checkpoint(id: CopyId, checkpoint: string): Promise<void> {
+  async #store(id: CopyId, change: MetadataChange): Promise<void> {
     try {
-      await this.#copies.update(id, { checkpoint });
+      await this.#copies.update(id, change);
     } catch (error) {
       // A failed sync may have dropped writes, and the next one would succeed without them.
       await this.#ports.disks.stopServing(id);
@@ -189,7 +247,7 @@ export class Secondary {
       if ((await this.#linked(from, call)).state !== "consistent")
         throw new Error("the resync did not finish");
       await act(id);
-      return {};
+      return this.#copies.revision(id);
     });
   }
 

@@ -16,6 +16,10 @@ const checkpointSchema = v.pipe(v.string(), v.regex(/^[a-z0-9-]{1,40}$/));
 const sizeSchema = v.pipe(countSchema, v.maxValue(storageBytesMax));
 const volumesSchema = v.pipe(v.array(textSchema), v.maxLength(10_000));
 
+/** The revision of the sender's copy. */
+const revision = { revision: v.exactOptional(countSchema) };
+const digests = { digests: bytesSchema, next: v.exactOptional(countSchema) };
+
 const slot = { deployment: idSchema, replica: countSchema };
 /** The calls of a resync name its session, and the later calls name their generation. */
 const ofSession = { ...slot, session: idSchema };
@@ -40,8 +44,16 @@ function method<Request extends v.ObjectEntries, Response extends v.ObjectEntrie
 export const replicationMethods = {
   inspectCopy: method(
     "copy.inspect",
-    { ...slot, namespace: nameSchema, volumes: volumesSchema },
     {
+      ...slot,
+      namespace: nameSchema,
+      volumes: volumesSchema,
+      /** The node responds only after its disk has completed a write. */
+      probes: v.exactOptional(v.boolean()),
+    },
+    {
+      /** What is wrong with the image or its file system. */
+      damage: v.exactOptional(textSchema),
       token: idSchema,
       isPrimary: v.boolean(),
       plainSinceMs: v.exactOptional(millisSchema),
@@ -53,6 +65,9 @@ export const replicationMethods = {
           state: v.picklist(["inconsistent", "consistent", "closed"]),
           volumes: volumesSchema,
           peer: v.exactOptional(idSchema),
+          nextPeer: v.exactOptional(idSchema),
+          peerRevision: v.exactOptional(countSchema),
+          writtenMs: v.exactOptional(millisSchema),
         }),
       ),
     },
@@ -70,14 +85,14 @@ export const replicationMethods = {
       mounted: volumesSchema,
       sizeBytes: sizeSchema,
       checkpoints: v.array(checkpointSchema),
+      /** The primary's file system was repaired, so the copy may have files that the primary has lost. */
+      isRepaired: v.exactOptional(v.boolean()),
+      /** The copies are known to differ, so the resync must send only new writes. */
+      hasDifference: v.exactOptional(v.boolean()),
     },
     { session: idSchema, checkpoint: v.exactOptional(checkpointSchema) },
   ),
-  copyDigests: method(
-    "copy.digests",
-    { ...ofSession, offset: countSchema },
-    { digests: bytesSchema, next: v.exactOptional(countSchema) },
-  ),
+  copyDigests: method("copy.digests", { ...ofSession, offset: countSchema }, digests),
   patchCopy: method("copy.patch", { ...ofSession, patch: bytesSchema }, {}),
   serveCopy: method(
     "copy.serve",
@@ -89,10 +104,16 @@ export const replicationMethods = {
       key: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits")),
     },
   ),
-  finishResync: method("copy.finish", ofSession, {}),
+  finishResync: method("copy.finish", { ...ofSession, ...revision }, revision),
   copyHeartbeat: method("copy.heartbeat", ofGeneration, {}),
-  checkpointCopy: method("copy.checkpoint", { ...ofGeneration, checkpoint: checkpointSchema }, {}),
+  checkpointCopy: method(
+    "copy.checkpoint",
+    { ...ofGeneration, checkpoint: checkpointSchema, ...revision },
+    revision,
+  ),
   reserveCopy: method("copy.reserve", { ...ofGeneration, sizeBytes: sizeSchema }, {}),
-  closeCopy: method("copy.close", ofGeneration, {}),
+  closeCopy: method("copy.close", { ...ofGeneration, ...revision }, revision),
+  advanceCopy: method("copy.advance", { ...ofGeneration, next: generationSchema }, {}),
+  verifyCopy: method("copy.verify", { ...ofGeneration, offset: countSchema }, digests),
   discardCopy: method("copy.discard", ofGeneration, {}),
 } as const;

@@ -19,14 +19,16 @@ export async function withStorage(
   if (disks === undefined) return refuse("policy", "cannot keep replicated volumes");
   const capacity = await disks.capacity();
   if ("missing" in capacity) return refuse("policy", `cannot keep replicated volumes: ${capacity.missing}`);
-  const copy = (await disks.list(deployment)).find(
-    ({ metadata, setAsideMs }) =>
-      setAsideMs === undefined &&
-      metadata.deployment === deployment &&
-      metadata.replica === (storage.replica ?? metadata.replica),
+  const copies = (await disks.list(deployment)).filter(
+    ({ metadata }) =>
+      metadata.deployment === deployment && metadata.replica === (storage.replica ?? metadata.replica),
   );
+  const copy = copies.find(({ setAsideMs }) => setAsideMs === undefined);
+  // A second copy takes the space of the replica's expiring old copies if it has to.
+  const expiring = storage.replica === undefined ? [] : copies.filter(({ expires }) => expires === true);
+  const freeBytes = expiring.reduce((bytes, { sizeBytes }) => bytes + sizeBytes, capacity.freeBytes);
   // A copy that cannot grow is still usable.
-  const fitting = Math.floor(capacity.freeBytes / storage.bytes) + (copy === undefined ? 0 : 1);
+  const fitting = Math.floor(freeBytes / storage.bytes) + (copy === undefined ? 0 : 1);
   if (fitting < 1)
     return refuse(
       "busy",

@@ -137,9 +137,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
     return value === undefined ? notSteward(member) : ({ kind: "done", value } as const);
   });
-  peers.handle(methods.foundCopies, async (_from, { deployment }) =>
-    (await localCopies(ports.disks)).filter((copy) => copy.deployment === deployment),
-  );
+  peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;

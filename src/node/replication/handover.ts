@@ -1,0 +1,76 @@
+/** Hands a slot to its other current copy when this node's copy does not work (V10). */
+import { timing, type OwnFault, type PeerHealth } from "../../core/replication/protocol.ts";
+import type { ReportedCopy } from "../../core/replication/start.ts";
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { NodeId } from "../../model/ids.ts";
+import type { CopyId } from "../../ports/replicated-disks.ts";
+import { methods } from "../../wire/rpc/methods.ts";
+import { queryTimeoutMs } from "./link.ts";
+import { copyIdOf } from "./local-copies.ts";
+import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import { errorLengthMax } from "./secondary.ts";
+
+export interface PeerReport {
+  readonly health: PeerHealth;
+  readonly copy?: ReportedCopy | undefined;
+  readonly damage?: string | undefined;
+}
+
+/** A probe waits for a disk that may be busy. */
+const probeTimeoutMs = 5_000;
+
+/** Never rejects. */
+export async function checkPeer(
+  { peers, discovery }: ReplicationPorts,
+  { deployment, namespace, replica }: PromiseTerms,
+  { node, probes }: { readonly node: NodeId; readonly probes: boolean },
+): Promise<PeerReport> {
+  if (discovery.known(node)?.status === "dead") return { health: "unknown" };
+  const call = { deployment, namespace, replica, volumes: [], probes };
+  const response = await peers
+    .call(node, methods.inspectCopy, call, probes ? probeTimeoutMs : queryTimeoutMs)
+    .catch(() => undefined);
+  if (response?.ok !== true) return { health: "unknown" };
+  const { copy, damage } = response.value;
+  const isWhole = copy !== undefined && copy.state !== "inconsistent" && damage === undefined;
+  return { health: isWhole ? "healthy" : "damaged", copy, damage };
+}
+
+export class Handovers {
+  readonly #ports: ReplicationPorts;
+  readonly #handedOverAt = new Map<CopyId, number>();
+
+  constructor(ports: ReplicationPorts) {
+    this.#ports = ports;
+  }
+
+  /**
+   * Reports a fault to the leader. A lost image stops being current at once. Any other copy gives way only to a
+   * healthy one. For a slot without a record, `twin` is the node with an equal copy.
+   * Returns whether the slot was offered to the other node, and never rejects.
+   */
+  async report(terms: PromiseTerms, { kind, detail }: OwnFault, twin?: NodeId): Promise<boolean> {
+    const { request, peers, clock } = this.#ports;
+    const response = await request(terms.id, { kind: "status" });
+    if (response?.isHolder !== true) return false;
+    const { copies: record } = response;
+    const node = record === undefined ? twin : record.current.find((one) => one !== peers.self);
+    const mayRecover = record === undefined || kind === "hung" || kind === "failed" || kind === "metadata";
+    if (mayRecover && node !== undefined && !(await this.#mayHandOver(terms, node))) return false;
+    const stays = mayRecover && !isFleetBehind(this.#ports) ? ({ staysCurrent: true } as const) : {};
+    const cause = detail.slice(0, errorLengthMax);
+    if (record !== undefined)
+      await request(terms.id, { kind: "unusable", basis: record.generation, cause, ...stays });
+    else if (node !== undefined) await request(terms.id, { kind: "redirect", node });
+    if (node !== undefined) this.#handedOverAt.set(copyIdOf(terms), clock.now());
+    return node !== undefined;
+  }
+
+  async #mayHandOver(terms: PromiseTerms, node: NodeId): Promise<boolean> {
+    const now = this.#ports.clock.now();
+    for (const [id, at] of this.#handedOverAt)
+      if (now >= at + timing.handoverMs) this.#handedOverAt.delete(id);
+    if (this.#handedOverAt.has(copyIdOf(terms))) return false;
+    return (await checkPeer(this.#ports, terms, { node, probes: true })).health === "healthy";
+  }
+}

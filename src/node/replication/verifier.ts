@@ -1,0 +1,151 @@
+/** Compares the two copies of a mounted volume, when a user asks and at the interval of `verifyEvery`. */
+import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import { errorMessage } from "../../model/error-message.ts";
+import { withoutControlChars } from "../../model/sanitize.ts";
+import type { CopiesResponse } from "../../model/storage/replication.ts";
+import {
+  differingFilesMax,
+  verifyEveryMsDefault,
+  verifyOff,
+  type CopiesDifference,
+} from "../../model/storage/verification.ts";
+import { pause } from "../../ports/clock.ts";
+import { blockBytes, type CopyId } from "../../ports/replicated-disks.ts";
+import type { Link } from "./link.ts";
+import { copyIdOf } from "./local-copies.ts";
+import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
+import { errorLengthMax } from "./secondary.ts";
+
+type Result = { readonly difference?: CopiesDifference } | { readonly error: string };
+
+/** The longest wait for the first comparison, and for the next one after an error. */
+const retryMs = 3_600_000;
+/** A block differs only if it has the same two contents in this many reads, which a block in use does not. */
+const confirmations = 8;
+/** A scheduled comparison pauses this many times as long as it reads. */
+const pauseFactor = 3;
+/** Attempts at one range, which outlast a restart of the secondary's agent. */
+const attempts = 5;
+const attemptPauseMs = 5_000;
+const namedBlocksMax = 16;
+const pathLengthMax = 200;
+
+export class Verifier {
+  readonly #ports: ReplicationPorts;
+  readonly #terms: PromiseTerms;
+  readonly #id: CopyId;
+  readonly #mountedMs: number;
+  #response: CopiesResponse | undefined;
+  #link: Link | undefined;
+  #isRunning = false;
+
+  constructor(ports: ReplicationPorts, terms: PromiseTerms) {
+    this.#ports = ports;
+    this.#terms = terms;
+    this.#id = copyIdOf(terms);
+    this.#mountedMs = ports.clock.wallMs();
+  }
+
+  /** Takes the link while both copies are current, and the leader's response if there is a new one. */
+  update(link: Link | undefined, response?: CopiesResponse): void {
+    this.#link = link;
+    this.#response = response ?? this.#response;
+    if (link === undefined || response === undefined || this.#isRunning || !this.#isDue(response)) return;
+    this.#isRunning = true;
+    void this.#verify(link, response).finally(() => (this.#isRunning = false));
+  }
+
+  /** Returns whether the log knows that the copy on this link's node differs from another one. */
+  hasDifference({ node }: Link): boolean {
+    return this.#response?.copies?.difference?.nodes.includes(node) === true;
+  }
+
+  /** Records a difference that a resync has found, unless the log has one. */
+  async reportDifference(link: Link, difference: CopiesDifference): Promise<void> {
+    if (this.#response?.copies?.difference === undefined && !isFleetBehind(this.#ports))
+      await this.#report(link, { difference });
+  }
+
+  get #round(): number {
+    return this.#response?.copies?.verification?.round ?? 0;
+  }
+
+  #isDue({ isHolder, copies, verifyEveryMs = verifyEveryMsDefault }: CopiesResponse): boolean {
+    const { isRequested, endedMs, error } = copies?.verification ?? {};
+    const waitMs =
+      endedMs === undefined || error !== undefined ? Math.min(verifyEveryMs, retryMs) : verifyEveryMs;
+    const isScheduled =
+      verifyEveryMs !== verifyOff && this.#ports.clock.wallMs() >= (endedMs ?? this.#mountedMs) + waitMs;
+    return isHolder && (isRequested === true || isScheduled) && !isFleetBehind(this.#ports);
+  }
+
+  async #verify(link: Link, response: CopiesResponse): Promise<void> {
+    const round = this.#round;
+    const isWanted = (): boolean => this.#link === link && this.#round === round;
+    const result = await this.#compare(link, response, isWanted).catch((error: unknown) => ({
+      error: errorMessage(error).slice(0, errorLengthMax),
+    }));
+    while (isWanted() && !(await this.#report(link, result))) await pause(this.#ports.clock, attemptPauseMs);
+  }
+
+  async #compare(
+    link: Link,
+    { copies, storageBytes }: CopiesResponse,
+    isWanted: () => boolean,
+  ): Promise<Result> {
+    const { clock, disks, peers } = this.#ports;
+    const named: number[] = [];
+    let bytes = 0;
+    for (let offset = 0; offset < storageBytes && isWanted();) {
+      const begunAt = clock.now();
+      const { offsets, next } = await this.#withRetries(() => this.#compareRange(link, offset), isWanted);
+      const inside = offsets.filter((one) => one < storageBytes);
+      bytes += inside.length * blockBytes;
+      named.push(...inside.slice(0, namedBlocksMax - named.length));
+      offset = next;
+      if (copies?.verification?.isRequested !== true)
+        await pause(clock, pauseFactor * (clock.now() - begunAt));
+    }
+    if (bytes === 0) return {};
+    const paths = await disks.filesAt(this.#id, named).catch(() => []);
+    const files = paths
+      .slice(0, differingFilesMax)
+      .map((path) => withoutControlChars(path).slice(0, pathLengthMax));
+    return { difference: { kind: "blocks", nodes: [peers.self, link.node], bytes, files } };
+  }
+
+  async #compareRange(
+    link: Link,
+    offset: number,
+  ): Promise<{ readonly offsets: readonly number[]; readonly next: number }> {
+    const first = await link.mismatches(offset);
+    let suspects = [...first.blocks];
+    let next = first.next ?? Infinity;
+    for (let reads = 1; reads < confirmations && suspects.length > 0; reads++) {
+      // A write that has reached only one copy would stay the same mismatch for as long as the link is slow.
+      await this.#ports.disks.drain(this.#id);
+      const again = await link.mismatches(offset);
+      suspects = suspects.filter(([block, contents]) => again.blocks.get(block) === contents);
+      // A range has a fixed amount of data, so new data shortens it.
+      next = Math.min(next, again.next ?? Infinity);
+    }
+    return { offsets: suspects.map(([block]) => block), next };
+  }
+
+  async #withRetries<T>(operation: () => Promise<T>, isWanted: () => boolean): Promise<T> {
+    for (let attempt = 1; ; attempt++) {
+      try {
+        return await operation();
+      } catch (error) {
+        if (attempt === attempts || !isWanted()) throw error;
+        await pause(this.#ports.clock, attemptPauseMs);
+      }
+    }
+  }
+
+  /** Returns whether a leader has responded. */
+  async #report({ node, generation: basis }: Link, result: Result): Promise<boolean> {
+    const request = { kind: "verified", basis, node, round: this.#round, ...result } as const;
+    return (await this.#ports.request(this.#terms.id, request)) !== undefined;
+  }
+}
