@@ -1,11 +1,15 @@
 /** Changes to the source that each break one invariant of docs/internals/protocols/replication.md. */
+import { assert } from "../../src/model/assert.ts";
 import type { FaultName } from "./faults.ts";
 
-export interface Mutant {
+export interface SourceChange {
   /** A path below `src/`, and a text that must occur in that file. */
   readonly file: string;
   readonly original: string;
   readonly replacement: string;
+}
+
+export interface Mutant extends SourceChange {
   /** The faults that expose the mutant in most storms. */
   readonly faults: readonly FaultName[];
   readonly lateCalls?: number;
@@ -14,8 +18,8 @@ export interface Mutant {
 export const mutants: Readonly<Record<string, Mutant>> = {
   "V1: the primary unlinks before the log has the next generation": {
     file: "core/replication/primary.ts",
-    original: `"synced")) this.#enter("begin");`,
-    replacement: `"synced")) this.#unlink();`,
+    original: "this.#kept !== undefined) this.#goAlone();",
+    replacement: "this.#kept !== undefined) this.#unlink();",
     faults: ["isolation"],
   },
   "V2: the log applies a request from an earlier generation": {
@@ -50,3 +54,17 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     faults: ["power cut"],
   },
 };
+
+/** Changes the module when this process loads it. */
+export function mutate({ file, original, replacement }: SourceChange): void {
+  Bun.plugin({
+    name: "mutant",
+    setup(build) {
+      build.onLoad({ filter: new RegExp(`/src/${file}$`) }, async ({ path }) => {
+        const source = await Bun.file(path).text();
+        assert(source.includes(original), `${file} no longer contains ${original}`);
+        return { contents: source.replace(original, replacement), loader: "ts" };
+      });
+    },
+  });
+}

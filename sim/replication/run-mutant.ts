@@ -2,23 +2,13 @@
  * Loads the agent with the mutant that the first argument names, and runs storms until a safety check fails.
  * Prints the seed and the violation. A mutant needs its own process, because a module loads only once.
  */
-import { assert, defined } from "../../src/model/assert.ts";
-import { mutants } from "./mutants.ts";
+import { defined } from "../../src/model/assert.ts";
+import { mutants, mutate } from "./mutants.ts";
 
 const seedsMax = 100;
 const name = process.argv[2] ?? "";
-const { file, original, replacement, faults, lateCalls = 0 } = defined(mutants[name], `the mutant ${name}`);
-
-Bun.plugin({
-  name: "mutant",
-  setup(build) {
-    build.onLoad({ filter: new RegExp(`/src/${file}$`) }, async ({ path }) => {
-      const source = await Bun.file(path).text();
-      assert(source.includes(original), `${file} no longer contains ${original}; update mutants.ts`);
-      return { contents: source.replace(original, replacement), loader: "ts" };
-    });
-  },
-});
+const { faults, lateCalls = 0, ...change } = defined(mutants[name], `the mutant ${name}`);
+mutate(change);
 
 const { replicationStorm } = await import("./storm.ts");
 const profile = { name, faults, lateCalls, actions: [] };

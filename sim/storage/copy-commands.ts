@@ -1,9 +1,11 @@
 /** A user's commands for a `OneVolume` fleet, with their responses. */
+import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { CopiesView } from "../../src/model/storage/replication.ts";
 import type { Agent } from "../../src/node/agent.ts";
+import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode } from "../world/world.ts";
-import type { OneVolume } from "./one-volume.ts";
+import { key, OneVolume, replicatedSpec, withDiskHook } from "./one-volume.ts";
 
 export async function ask<T>(
   { world }: OneVolume,
@@ -55,4 +57,37 @@ export function copyKindsOn({ disks }: SimulatedNode): readonly string[] {
       setAsideMs === undefined ? "copy" : expires === true ? "expiring" : "old",
     )
     .toSorted();
+}
+
+export function copyOn({ disks }: SimulatedNode): MemoryCopy {
+  return defined(
+    disks.copies.values().find(({ setAsideMs }) => setAsideMs === undefined),
+    "the copy",
+  );
+}
+
+/** Stops the replica cleanly, calls `act`, and lets the replica start again. */
+export async function whileStopped(fleet: OneVolume, act: () => unknown): Promise<void> {
+  const { disks } = fleet.primary;
+  await fleet.request((agent, options) => agent.deployments.scale(key, 0, options));
+  await fleet.until("the unmount", () => disks.mounts.size === 0);
+  await fleet.world.run(1_000);
+  await act();
+  await fleet.request((agent, options) => agent.deployments.scale(key, 1, options));
+}
+
+/** Starts a fleet in which `hold(act)` waits for a call of this disk method, and holds such calls until `release`. */
+export async function startWithGate(method: "resync" | "digests") {
+  const gate = { isClosed: false, isReached: false };
+  const options = withDiskHook(method, async ({ disks }) => {
+    gate.isReached = gate.isClosed;
+    while (gate.isClosed) await pause(disks.network.clock, 100);
+  });
+  const fleet = await OneVolume.start(replicatedSpec(), options);
+  const hold = async (act: () => unknown): Promise<void> => {
+    Object.assign(gate, { isClosed: true, isReached: false });
+    await act();
+    await fleet.until(`a call of ${method}`, () => gate.isReached);
+  };
+  return Object.assign(fleet, { hold, release: () => void (gate.isClosed = false) });
 }

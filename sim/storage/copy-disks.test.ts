@@ -1,7 +1,8 @@
-/** Disks that are slow, or that fail only in part. */
+/** Disks that are slow, full or hung, or that fail only in part. */
 import { expect, test } from "bun:test";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode } from "../world/world.ts";
+import { copiesOf, rolesOf, settlesOn, whileStopped } from "./copy-commands.ts";
 import { key, OneVolume, replicatedSpec, withDiskHook } from "./one-volume.ts";
 
 test("a resync of more than five minutes keeps its secondary", async () => {
@@ -46,4 +47,97 @@ test("an only current copy that cannot be mounted can be abandoned for the outda
   await fleet.request((agent, request) => agent.deployments.forgetData(key, name, request));
   await fleet.replaced(undefined);
   expect(fleet.files()).toEqual(["first"]);
+});
+
+test.each(["disk", "daemon"])(
+  "a primary whose %s hangs hands over, and gets its copy back later",
+  async (part) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    primary.disks.isDiskHung = part === "disk";
+    for (const mount of primary.disks.mounts.values()) {
+      mount.isHung = true;
+      void mount.flush();
+    }
+    await settlesOn(fleet, [secondary], 35_000);
+    primary.disks.isDiskHung = false;
+    await settlesOn(fleet, [secondary, primary]);
+    expect(await fleet.failOver()).toEqual(["first"]);
+  },
+);
+
+test.each(["isDiskHung", "failsMounts"] as const)(
+  "a machine that cannot mount hands over (%s)",
+  async (fault) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    await whileStopped(fleet, () => (primary.disks[fault] = true));
+    await fleet.replaced(undefined);
+    expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
+  },
+);
+
+test("two machines that cannot mount keep both copies current, and take few turns", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  await whileStopped(fleet, () => (primary.disks.failsMounts = secondary.disks.failsMounts = true));
+  await fleet.world.run(20_000);
+  expect(fleet.lines.filter((line) => line.includes("replica admitted")).length).toBeLessThan(6);
+  primary.disks.failsMounts = false;
+  await settlesOn(fleet, [primary, secondary], 90_000);
+});
+
+test.each([0, 8_000, 30_000])(
+  "a hang of the primary's disk, of the secondary's or of both restarts nothing (%d ms)",
+  async (primaryMs) => {
+    await using fleet = await OneVolume.start();
+    const { primary, secondary, world } = fleet;
+    const [mount] = primary.disks.mounts.values();
+    const secondaryMs = primaryMs === 8_000 ? 0 : 30_000;
+    for (const [{ disks }, forMs] of [
+      [primary, primaryMs],
+      [secondary, secondaryMs],
+    ] as const) {
+      disks.isDiskHung = true;
+      world.clock.at(world.clock.now() + forMs, () => (disks.isDiskHung = false));
+    }
+    expect(await fleet.write("second")).toBeLessThan(primaryMs + 6_000);
+    await fleet.hasCurrent(2, secondaryMs === 0 ? 0 : 60_000);
+    expect(mount?.failure).toBeUndefined();
+  },
+);
+
+test.each(["primary", "secondary"] as const)(
+  "a warning names the slow %s until it is fast again",
+  async (role) => {
+    await using fleet = await OneVolume.start();
+    const { disks, name } = fleet[role];
+    disks.flushMs = 1_500;
+    for (let count = 0; count < 20; count++) await fleet.write("second");
+    expect((await copiesOf(fleet)).warnings).toEqual([
+      { kind: "slow", message: expect.stringContaining(name) },
+    ]);
+    await fleet.world.run(45_000);
+    expect((await copiesOf(fleet)).warnings).toBeUndefined();
+  },
+);
+
+test("a volume without free inodes has a warning", async () => {
+  await using fleet = await OneVolume.start();
+  for (const mount of fleet.primary.disks.mounts.values()) mount.freeInodes = 0;
+  await fleet.write("second");
+  await fleet.world.run(15_000);
+  expect((await copiesOf(fleet)).warnings).toMatchObject([{ kind: "full" }]);
+});
+
+test("a new agent still reports that the file system has not grown", async () => {
+  await using fleet = await OneVolume.start();
+  const { primary, world } = fleet;
+  primary.disks.canGrowMounted = false;
+  await fleet.declare({ ...replicatedSpec(), storageBytes: 2 ** 35 });
+  await fleet.shows("cannot grow");
+  world.killAgent(primary);
+  await world.startAgent(primary);
+  await world.run(10_000);
+  expect((await copiesOf(fleet)).growthProblem).toBeDefined();
 });

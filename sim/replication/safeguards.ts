@@ -1,0 +1,111 @@
+/**
+ * Changes that each remove one safeguard of the good copy, and the scripted test that must then fail. As a
+ * preload of `bun test`, this file applies the change whose index is in `SAFEGUARD`.
+ */
+import { mutate } from "./mutants.ts";
+
+type Row = readonly [testName: string, file: string, original: string, replacement: string];
+
+const machine = "core/replication/primary.ts";
+const node = "node/replication";
+const qemu = "adapters/replicated-disks/qemu";
+
+const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
+  "./sim/storage/copy-damage.test.ts": [
+    ["truncated as its link breaks", machine, 'this.#enter("prove")', 'this.#enter("begin")'],
+    [
+      "truncated in use",
+      `${node}/secondary.ts`,
+      "if (fault !== undefined) throw new Error(fault.detail);",
+      "",
+    ],
+    ["truncated in use", "core/replication/secondary.ts", "if (isAnyDamaged)", "if (false)"],
+    ["deletion of both images", machine, 'mustChoose && health === "damaged"', "false"],
+    ["without an inode starts", `${node}/promotion.ts`, 'other.health !== "damaged"', "false"],
+    [
+      "not repaired while",
+      `${node}/promotion.ts`,
+      'other.health !== "damaged"',
+      'other.health === "healthy"',
+    ],
+    ["not exported while", `${node}/promotion.ts`, "if (this.#other !== undefined) {", "if (false) {"],
+    ["starts on the equal copy", `${node}/handover.ts`, "? twin :", "? undefined :"],
+    ["needed a repair", `${node}/link.ts`, "metadata.damage !== undefined", "false"],
+    ["resync dies", `${node}/promotion.ts`, "await disks.undoResync(this.#id)", "void 0"],
+    ["resync dies", "node/cohorts/copy-survey.ts", "(beforeResync ?? metadata)", "metadata"],
+    ["resync is truncated", `${node}/link.ts`, "await this.#nextRevision({ damage: undefined })", "{}"],
+    [
+      "boots a little later",
+      `${node}/promotion.ts`,
+      "provesRestore(report?.copy, peers.self, version)",
+      "false",
+    ],
+    ["boots a little later", `${node}/promotion.ts`, "timing.peerWaitMs", "0"],
+    ["has started alone", `${node}/link.ts`, "!provesRestore(report.copy, peers.self, startedFrom)", "true"],
+    ["known to differ", `${node}/secondary.ts`, "call.hasDifference === true", "false"],
+    ["known to differ", machine, " && !this.#hasDifference", ""],
+    ["is no difference", `${node}/verifier.ts`, "await this.#ports.disks.drain(this.#id);", ""],
+    [
+      "expires only while",
+      `${node}/secondary.ts`,
+      "copies.setAside(call, { expires: true })",
+      "copies.remove(copy)",
+    ],
+    ["expires only while", `${node}/replication.ts`, "await this.#isDispensable(metadata)", "true"],
+  ],
+  "./sim/storage/copy-disks.test.ts": [
+    ["daemon hangs", machine, 'mustChoose || health === "healthy"', "mustChoose"],
+    ["30000 ms", machine, 'mustChoose || health === "healthy"', "true"],
+    ["8000 ms", machine, "this.#health.probeMsSince(since)", "0"],
+    ["disk hangs", `${node}/replication.ts`, "this.#copies.checks.unlessHung(id, done)", "done"],
+    ["take few turns", `${node}/handover.ts`, "staysCurrent: true", ""],
+    ["take few turns", `${node}/handover.ts`, "timing.handoverMs", "0"],
+    ["failsMounts", "core/cohort/storage/copy-choice.ts", "node === record.failedOn", "false"],
+    ["has not grown", `${node}/primary.ts`, "this.#grownBytes ?? 0", "this.#grownBytes ?? Infinity"],
+  ],
+  "./sim/storage/copy-planned-work.test.ts": [
+    ["drained secondary takes over", machine, "this.#former = this.#peer;", "return this.#goAlone();"],
+    ["its replacement dies", machine, 'isResponding && this.#isBetween("link", "finish")', "false"],
+    ["only one image", `${node}/secondary.ts`, "removable.pop()", "undefined"],
+    ["dies during a clean start", `${node}/promotion.ts`, "keeps || undefined", "undefined"],
+    ["new agent: false", machine, "if (this.#kept !== undefined) {", "if (false) {"],
+    ["new agent: true", `${node}/replication.ts`, "mount?.isUnused === true", "false"],
+    ["a node of 0.3.0", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
+  ],
+  "./src/core/replication/start.test.ts": [
+    ["was moving", "core/replication/start.ts", " && !thirds.includes(node)", ""],
+  ],
+  "./test/contract/replicated-disks.qemu.test.ts": [
+    ["fails no write", `${qemu}/secondary/server.ts`, "await killOnEvent(run, events.fd);", ""],
+    ["is undone", `${qemu}/qemu-disks.ts`, "?.saveBefore(image, patch)", ""],
+    ["is undone", `${qemu}/qemu-disks.ts`, "await undo?.startForLink();", ""],
+    ["is undone", `${qemu}/secondary/undo-log.ts`, "writethrough: true", "writethrough: false"],
+    ["a full disk takes", `${qemu}/image/copy-record.ts`, "rename(former, spare)", "Promise.resolve()"],
+    ["until it is accepted", `${qemu}/image/copy-directory.ts`, "found.revision < stamp.revision", "false"],
+    ["only on request", `${qemu}/image/ext4.ts`, 'runCheck(device, "-fn", { timeoutMs: scanTimeoutMs })', ""],
+    ["a hung daemon", `${qemu}/qemu-disks.ts`, "await primary.daemon.ping();", ""],
+  ],
+  "./test/integration/replicated-disks.test.ts": [
+    ["is not listed", `${qemu}/qemu-disks.ts`, "copies.push(copy);", "{} copies.push(copy);"],
+    [
+      "another program writes",
+      `${qemu}/image/copy-directory.ts`,
+      "secondsOf(file) === record.closedAt",
+      "true",
+    ],
+    ["outgrows its space", `${qemu}/secondary/undo-log.ts`, "--fsize=${limitBytes}", "--fsize=unlimited"],
+  ],
+};
+
+export const safeguards = Object.entries(rowsByTestFile).flatMap(([testFile, rows]) =>
+  rows.map(([testName, file, original, replacement]) => ({
+    testFile,
+    testName,
+    file,
+    original,
+    replacement,
+  })),
+);
+
+const removed = safeguards[Number(process.env["SAFEGUARD"])];
+if (removed !== undefined) mutate(removed);

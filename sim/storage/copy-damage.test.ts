@@ -1,0 +1,248 @@
+/** Images that are deleted, truncated, damaged or restored. */
+import { expect, test } from "bun:test";
+import {
+  fileSystemErrors,
+  superblock,
+  type MemoryImage,
+} from "../../src/adapters/replicated-disks/memory-image.ts";
+import { oldCopyKeptMs } from "../../src/node/containers/volume-copies.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import {
+  copiesOf,
+  copyKindsOn,
+  copyOn,
+  rolesOf,
+  settlesOn,
+  startWithGate,
+  whileStopped,
+} from "./copy-commands.ts";
+import { key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
+
+const damages = {
+  deleted: (image: MemoryImage) => (image.file = "deleted"),
+  truncated: (image: MemoryImage) => image.overwrite(),
+  "without a superblock": (image: MemoryImage) => image.write(superblock, ""),
+  "without an inode": (image: MemoryImage) => {
+    image.write(fileSystemErrors, "inode");
+    image.write("data/first", "");
+  },
+};
+
+function hasFile({ disks }: SimulatedNode, file: string): boolean {
+  return disks.copies.values().some(({ image }) => image.read(`data/${file}`) === "x");
+}
+
+/** Cuts the power of all machines, and restores the primary's copy to a state without the file `later`. */
+async function restorePrimary(fleet: OneVolume): Promise<void> {
+  const { primary, world } = fleet;
+  const snapshot = { ...copyOn(primary), image: copyOn(primary).image.snapshot() };
+  await fleet.write("later");
+  await world.run(3_000);
+  for (const node of world.nodes) world.powerOff(node);
+  primary.disks.copies.set(snapshot.id, snapshot);
+}
+
+async function verify(fleet: OneVolume): Promise<void> {
+  await fleet.request((agent, options) => agent.deployments.verifyCopies(key, 0, options));
+  await fleet.until("the result", async () => (await copiesOf(fleet)).verification?.isRequested !== true);
+}
+
+test.each(Object.entries(damages))(
+  "a stopped replica whose image is %s starts on the other copy",
+  async (_, damage) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    await whileStopped(fleet, () => damage(copyOn(primary).image));
+    await settlesOn(fleet, [secondary, primary]);
+    expect([fleet.files(), await fleet.failOver()]).toEqual([["first"], ["first"]]);
+  },
+);
+
+test.each(["deleted", "truncated"] as const)(
+  "an image that is %s in use is rebuilt on either side",
+  async (kind) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    const { replica } = fleet;
+    damages[kind](copyOn(secondary).image);
+    await fleet.until("a resync", () => fleet.resyncs.length === 2, 10_000);
+    await fleet.world.run(5_000);
+    expect(fleet.replica?.promise).toBe(replica?.promise);
+    damages[kind](copyOn(primary).image);
+    await settlesOn(fleet, [secondary, primary], 15_000);
+    expect(fleet.files()).toEqual(["first"]);
+  },
+);
+
+test("the data survives the deletion of both images while the replica runs", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  for (const node of [primary, secondary]) damages.deleted(copyOn(node).image);
+  await settlesOn(fleet, [secondary, primary]);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("a primary whose image is truncated as its link breaks does not outdate the secondary", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  damages.truncated(copyOn(primary).image);
+  secondary.disks.killDaemons();
+  await settlesOn(fleet, [secondary, primary]);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("a damaged copy is not exported while the other one is intact", async () => {
+  await using fleet = await OneVolume.start();
+  damages["without an inode"](copyOn(fleet.primary).image);
+  await fleet.apply(plainSpec());
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test.each(["primary", "secondary"] as const)(
+  "a new deployment starts on the equal copy if the %s's is damaged",
+  async (role) => {
+    await using fleet = await OneVolume.start();
+    const damaged = fleet[role];
+    await fleet.delete();
+    damages.truncated(copyOn(damaged).image);
+    await fleet.apply(replicatedSpec());
+    expect(fleet.files()).toEqual(["first"]);
+  },
+);
+
+test("a damaged copy is not repaired while the machine of the other copy is down", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  damages["without an inode"](copyOn(secondary).image);
+  fleet.world.powerOff(primary);
+  await fleet.shows(`--keep ${secondary.name}`);
+  await fleet.world.startAgent(primary);
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("an outdated copy becomes an old copy when the only current one needed a repair", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  fleet.world.powerOff(secondary);
+  await fleet.write("alone");
+  await whileStopped(fleet, () => damages["without an inode"](copyOn(primary).image));
+  await fleet.world.startAgent(secondary);
+  await settlesOn(fleet, [primary, secondary]);
+  expect([fleet.files(), hasFile(secondary, "first")]).toEqual([["alone"], true]);
+});
+
+test.each(["dies", "is truncated"])(
+  "a copy keeps its earlier state when the source of its resync %s",
+  async (fault) => {
+    await using fleet = await startWithGate("resync");
+    const [primary, secondary] = rolesOf(fleet);
+    await fleet.hold(() => secondary.disks.killDaemons());
+    await fleet.write("during");
+    if (fault === "dies") fleet.world.powerOff(primary);
+    else damages.truncated(copyOn(primary).image);
+    fleet.release();
+    await fleet.world.run(15_000);
+    await fleet.request((agent, options) => agent.deployments.forgetData(key, primary.name, options));
+    await fleet.replaced(undefined);
+    expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
+  },
+);
+
+test("a secondary's image that is replaced by an older one is rebuilt, also without space for an old copy", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  const backup = copyOn(secondary).image.snapshot();
+  secondary.disks.capacityBytes = copyOn(secondary).sizeBytes + 1;
+  await fleet.write("later");
+  await whileStopped(fleet, () => copyOn(secondary).image.overwrite(backup));
+  await settlesOn(fleet, [primary, secondary]);
+  expect(await fleet.failOver()).toEqual(["first", "later"]);
+});
+
+test("a restored primary gives way to a secondary that boots a little later", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await restorePrimary(fleet);
+  for (const node of [primary, third]) await fleet.world.startAgent(node);
+  await fleet.world.run(8_000);
+  await fleet.world.startAgent(secondary);
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first", "later"]);
+});
+
+test("a restored primary that has started alone does not overwrite the later copy", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await restorePrimary(fleet);
+  for (const node of [primary, third]) await fleet.world.startAgent(node);
+  await fleet.replaced(undefined);
+  await fleet.write("alone");
+  await fleet.world.startAgent(secondary);
+  await fleet.until("a difference", async () => (await copiesOf(fleet)).difference?.kind === "history");
+  await fleet.request((agent, options) =>
+    agent.deployments.keepCopy(key, { node: secondary.name, mayLoseWrites: true }, options),
+  );
+  await settlesOn(fleet, [secondary, primary]);
+  expect([fleet.files(), hasFile(primary, "alone")]).toEqual([["first", "later"], true]);
+});
+
+test("a copy that is known to differ survives a crash of the primary, and a move", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  copyOn(primary).image.write("data/first", "changed");
+  await verify(fleet);
+  expect((await copiesOf(fleet)).difference).toMatchObject({
+    kind: "blocks",
+    differingFiles: ["data/first"],
+  });
+  primary.disks.killDaemons();
+  await fleet.shows("is kept until you choose one");
+  await fleet.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
+  await settlesOn(fleet, [third, primary]);
+  await fleet.world.run(2_000);
+  expect([copyKindsOn(secondary), hasFile(secondary, "first")]).toEqual([["copy"], true]);
+});
+
+test("a write that a slow link has not delivered yet is no difference", async () => {
+  await using fleet = await startWithGate("digests");
+  const { primary, world } = fleet;
+  await fleet.hold(() => fleet.request((agent, options) => agent.deployments.verifyCopies(key, 0, options)));
+  world.diskLinks.blocked.add(primary.host);
+  world.clock.at(world.clock.now() + 2_000, () => world.diskLinks.blocked.clear());
+  fleet.release();
+  await fleet.write("second");
+  await fleet.until("the result", async () => (await copiesOf(fleet)).verification?.endedMs !== undefined);
+  expect((await copiesOf(fleet)).difference).toBeUndefined();
+});
+
+test("the copies are compared without a request at the interval of verifyEvery", async () => {
+  await using fleet = await OneVolume.start({ ...replicatedSpec(), verifyEveryMs: 60_000 });
+  copyOn(fleet.secondary).image.write("data/first", "changed");
+  await fleet.world.run(50_000);
+  expect((await copiesOf(fleet)).difference).toBeUndefined();
+  await fleet.world.run(20_000);
+  expect((await copiesOf(fleet)).difference?.kind).toBe("blocks");
+});
+
+test("a replaced copy expires only while two other copies are current", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  const { world } = fleet;
+  const sweep = async (): Promise<readonly string[]> => {
+    world.killAgent(secondary);
+    await world.startAgent(secondary);
+    await world.run(15_000);
+    return copyKindsOn(secondary);
+  };
+  await fleet.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
+  await settlesOn(fleet, [third, primary]);
+  expect(await sweep()).toEqual(["expiring"]);
+  world.diskLinks.blocked.add(primary.host);
+  await fleet.write("alone");
+  secondary.skewMs = oldCopyKeptMs;
+  expect(await sweep()).toEqual(["expiring"]);
+  world.diskLinks.blocked.clear();
+  await fleet.hasCurrent(2);
+  expect(await sweep()).toEqual([]);
+});

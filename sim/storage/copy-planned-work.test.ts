@@ -1,0 +1,93 @@
+/** Restarts, drains and moves keep two current copies. */
+import { expect, test } from "bun:test";
+import type { SimulatedNode } from "../world/world.ts";
+import { copyKindsOn, copyOn, rolesOf, settlesOn, startWithGate, whileStopped } from "./copy-commands.ts";
+import { key, OneVolume } from "./one-volume.ts";
+
+function drain(fleet: OneVolume, { name }: SimulatedNode): Promise<void> {
+  return fleet.request((agent) => agent.fleet.availabilities.set(name, "draining"));
+}
+
+test.each(["digests", "resync"] as const)(
+  "a drained secondary takes over if the primary dies during %s",
+  async (step) => {
+    await using fleet = await startWithGate(step);
+    const { secondary } = fleet;
+    await fleet.hold(() => drain(fleet, secondary));
+    await fleet.write("during");
+    expect([await fleet.failOver(), fleet.primary.name]).toEqual([["during", "first"], secondary.name]);
+  },
+);
+
+test("a drained secondary stays current when its replacement dies", async () => {
+  await using fleet = await startWithGate("resync");
+  const [primary, secondary, third] = rolesOf(fleet);
+  await fleet.hold(() => drain(fleet, secondary));
+  fleet.world.powerOff(third);
+  await fleet.write("during");
+  await settlesOn(fleet, [primary, secondary], 0);
+  fleet.release();
+  await fleet.world.startAgent(third);
+  await settlesOn(fleet, [primary, third]);
+  expect(await fleet.failOver()).toEqual(["during", "first"]);
+});
+
+test("a second copy moves back to a machine that has space for only one image", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  secondary.disks.capacityBytes = copyOn(secondary).sizeBytes + 1;
+  await drain(fleet, secondary);
+  await fleet.until("the old copy", () => copyKindsOn(secondary).join() === "expiring");
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "open"));
+  await drain(fleet, third);
+  await settlesOn(fleet, [primary, secondary]);
+  expect(copyKindsOn(secondary)).toEqual(["copy"]);
+});
+
+test("the secondary takes over if the primary dies during a clean start", async () => {
+  await using fleet = await startWithGate("resync");
+  const [primary, secondary] = rolesOf(fleet);
+  await fleet.hold(() => whileStopped(fleet, () => {}));
+  fleet.world.powerOff(primary);
+  await fleet.replaced(undefined);
+  expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
+});
+
+test.each([false, true])(
+  "a clean start outdates a late secondary before the replica runs (new agent: %p)",
+  async (restarts) => {
+    await using fleet = await startWithGate("resync");
+    const { primary, world } = fleet;
+    await fleet.hold(() => whileStopped(fleet, () => {}));
+    if (restarts) {
+      world.killAgent(primary);
+      // A slow disk delays the next generation, but not the start of a container.
+      primary.disks.flushMs = 3_000;
+      await world.startAgent(primary);
+    }
+    await fleet.replaced(undefined);
+    expect((await fleet.view())?.copies?.[0]?.copies.map(({ state }) => state)).toEqual([
+      "current",
+      "syncing",
+    ]);
+  },
+);
+
+test("a fleet with a node of 0.3.0 restarts and moves copies without the additions of version 5", async () => {
+  await using fleet = await startWithGate("resync");
+  const [primary, secondary, third] = rolesOf(fleet);
+  fleet.world.killAgent(third);
+  third.protocolVersions = [3, 4];
+  await fleet.world.startAgent(third);
+  await fleet.world.run(2_000);
+  const restart = (): Promise<void> =>
+    fleet.request((agent, options) => agent.deployments.restart(key, options));
+  for (const act of [restart, () => drain(fleet, secondary)]) {
+    await fleet.hold(act);
+    await fleet.hasCurrent(1, 0);
+    fleet.release();
+    await fleet.hasCurrent(2);
+  }
+  await settlesOn(fleet, [primary, third]);
+  expect(await fleet.failOver()).toEqual(["first"]);
+});
