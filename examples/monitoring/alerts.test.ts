@@ -223,6 +223,10 @@ const stories: Readonly<Record<string, Timeline>> = {
     series: { [hasLeader("n1")]: "1x3 0x80", [hasLeader("n2")]: always(0) },
     fires: { StoreNoLeader: [4, minutes] },
   },
+  "a store keeps one voter in a fleet of three": {
+    series: { 'muster_value_store_missing_voters{namespace="shop",store="web",instance="n1"}': "0x3 2x80" },
+    fires: { StoreTooFewVoters: [4, minutes] },
+  },
   "all voters are gone": {
     series: { [well]: "1x3 stale", [running]: "2x3 stale" },
     fires: { DeploymentUntold: [4, minutes] },

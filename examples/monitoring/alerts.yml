@@ -123,6 +123,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The store {{ $labels.namespace }}/{{ $labels.store }} has no leader, so reads, writes and locks fail: muster store ls {{ $labels.namespace }}/{{ $labels.store }}"
+      - alert: MusterStoreTooFewVoters
+        expr: max by (namespace, store) (muster_value_store_missing_voters) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "The store {{ $labels.namespace }}/{{ $labels.store }} has too few voters, so the loss of one machine can stop it: muster store ls"
       - alert: MusterOneCurrentCopy
         # The short resync after each start of a replica has needs="time".
         expr: max by (namespace, deployment) (max_over_time(muster_deployment_troubles{kind="one-copy", needs="attention"}[1m]))

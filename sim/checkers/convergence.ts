@@ -7,6 +7,7 @@ import { freeOf, type PromiseTableSummary } from "../../src/core/placement/promi
 import { isSpent } from "../../src/core/cohort/run-once.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../../src/core/cohort/state.ts";
 import type { World } from "../world/world.ts";
+import { missingVoters } from "./voters.ts";
 import type { WriteLedger } from "./writes.ts";
 import type { LabelsAndTaints } from "../../src/model/fleet/labels-and-taints.ts";
 import { rankOf, type Place } from "../../src/model/scheduling/constraints.ts";
@@ -33,7 +34,7 @@ export function difference(world: World, ledger: WriteLedger, names: readonly st
     for (const record of state.promises.values())
       if (isOccupying(record) && !isLeftAlone(world, state, record)) wanted.set(record.id, { name, record });
   }
-  return containersDifference(world, wanted);
+  return containersDifference(world, wanted) ?? missingVoters(world);
 }
 
 function memberWithoutLeader(world: World, name: string): string | undefined {

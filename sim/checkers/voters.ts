@@ -14,3 +14,10 @@ export function missingVoters(world: World): string | undefined {
   }
   return undefined;
 }
+
+/** Waits until every cohort has enough voters. Returns the problem if that does not happen. */
+export async function awaitVoters(world: World): Promise<readonly string[]> {
+  await world.until(() => missingVoters(world) === undefined, 60_000, 200);
+  const problem = missingVoters(world);
+  return problem === undefined ? [] : [problem];
+}

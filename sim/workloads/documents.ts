@@ -7,6 +7,7 @@ import { documentCohortName } from "../../src/wire/encoding/digest.ts";
 import { lanLink, World } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
+import { awaitVoters } from "../checkers/voters.ts";
 import { HistoryChecker } from "../checkers/history.ts";
 import { ignoresOutages } from "./placement-fields.ts";
 
@@ -93,7 +94,7 @@ export async function documentStorm(seed: number, log: string[] = []): Promise<r
     }
     await repairAll(world);
     await world.run(90_000);
-    const problems: string[] = [];
+    const problems = [...(await awaitVoters(world))];
     for (const { name, acknowledged, unconfirmed } of writers) {
       const [text = "", ...others] = await readEverywhere(world, name);
       const cohort = documentCohortName(name);

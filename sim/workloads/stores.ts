@@ -8,6 +8,7 @@ import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { pause } from "../../src/ports/clock.ts";
+import { awaitVoters } from "../checkers/voters.ts";
 import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
@@ -81,7 +82,13 @@ export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape 
       ? []
       : ["the store makes no progress after the faults end"];
     return {
-      problems: [...stuck, ...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
+      problems: [
+        ...stuck,
+        ...(await awaitVoters(world)),
+        ...checker.violations,
+        ...new HistoryChecker(world).finish(),
+        ...world.failures,
+      ],
       ...checker.counts,
     };
   } finally {

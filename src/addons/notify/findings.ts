@@ -1,7 +1,9 @@
 /**
- * Derives the health of each node and deployment for the notify add-on, with the same wording as the CLI and
+ * Derives the health of each node, deployment and store for the notify add-on, with the same wording as the CLI and
  * dashboards. No I/O.
  */
+import { formatMissingVoters, missingVotersAdvice } from "../../format/store-status.ts";
+import { storeName, type StoreView } from "../../model/storage/store.ts";
 import { details, formatPlainSymptom, formatProblem, hintsOf } from "../../format/deployment-status.ts";
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
@@ -12,7 +14,7 @@ import type { DeploymentView, NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 
 export interface Finding {
-  readonly about: "machine" | "deployment";
+  readonly about: "machine" | "deployment" | "store";
   readonly name: string;
   /**
    * `well` is healthy and `unwell` is unhealthy. `unsettled` means that a change is in progress, so the
@@ -47,6 +49,9 @@ const restartsReportedMin = 3;
  */
 export const backgroundMark = "reported ";
 
+/** Prefix of a store's key among the findings, because a deployment may have the same name. */
+export const storeSubjectPrefix = "store ";
+
 /**
  * Returns the findings, keyed by deployment name or node ID. The callback `sinceMs` returns the time up to
  * which a node's deaths have already been reported.
@@ -74,7 +79,18 @@ export function findingsOf(
     const newDeaths = (byNode.get(machine.id) ?? []).filter(({ atMs }) => atMs > sinceMs(machine.id));
     found.set(machine.id, nodeFinding(machine, [...new Set(newDeaths.map(({ deployment }) => deployment))]));
   }
+  for (const store of state.stores ?? [])
+    found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
   return found;
+}
+
+function storeFinding(store: StoreView): Finding {
+  const name = storeName(store);
+  const plain = { about: "store", name, marks: [], isIncident: false, details: [] } as const;
+  const headline = formatMissingVoters([store]);
+  return headline === undefined
+    ? { ...plain, state: "well", headline: `the store ${name} has enough voters again` }
+    : { ...plain, state: "unwell", marks: ["voters"], headline, details: [`next: ${missingVotersAdvice}`] };
 }
 
 function deploymentFinding(

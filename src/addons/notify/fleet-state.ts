@@ -1,4 +1,5 @@
 /** The notify add-on's copy of the fleet's state, built from watch events. No I/O. */
+import { storeName, type StoresLine, type StoreView } from "../../model/storage/store.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentName, NodeId } from "../../model/ids.ts";
 import type { NodeView } from "../../model/views.ts";
@@ -16,6 +17,8 @@ export class FleetState {
    * until the initial sync is complete.
    */
   unsure: ReadonlySet<DeploymentName> | undefined;
+  /** Undefined until the first poll. */
+  stores: readonly StoreView[] | undefined;
   fleetSize: number | undefined;
   readonly #namespaces: readonly string[] | undefined;
 
@@ -24,8 +27,9 @@ export class FleetState {
     this.#namespaces = namespaces;
   }
 
-  apply(line: WatchLine): void {
+  apply(line: WatchLine | StoresLine): void {
     if ("synced" in line) this.unsure = new Set(line.unsure.filter((name) => this.#isWanted(name)));
+    else if ("stores" in line) this.stores = line.stores.filter((store) => this.#isWanted(storeName(store)));
     else if ("node" in line) {
       this.fleetSize = line.fleetSize;
       if ("is" in line) this.machines.set(line.is.id, line.is);

@@ -7,7 +7,14 @@
  */
 import { counted, joined } from "../../format/counting.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { death, replicaOutcomesOf, findingsOf, backgroundMark, type Finding } from "./findings.ts";
+import {
+  death,
+  replicaOutcomesOf,
+  findingsOf,
+  backgroundMark,
+  storeSubjectPrefix,
+  type Finding,
+} from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
 
@@ -94,13 +101,11 @@ export class Notifier {
     // A deleted deployment or a removed node is not reported, because a user did that on purpose.
     for (const subject of this.#waiting.keys()) if (!found.has(subject)) this.#waiting.delete(subject);
     for (const [subject, { marks, atMs }] of this.#reported) {
+      if (fleetState.stores === undefined && subject.startsWith(storeSubjectPrefix)) continue;
       const about = found.get(subject)?.about;
       // A node's entry is kept while the node exists, because the entry's `atMs` shows which of the node's
       // deaths were already reported.
-      if (
-        about === undefined ||
-        (about === "deployment" && marks.length === 0 && nowMs - atMs > quietPeriodMs)
-      )
+      if (about === undefined || (about !== "machine" && marks.length === 0 && nowMs - atMs > quietPeriodMs))
         this.#reported.delete(subject);
     }
 

@@ -7,6 +7,7 @@ import { MusterClient } from "../../client/muster-client.ts";
 import { defined } from "../../model/assert.ts";
 import { problemTtlMs } from "../../model/problems/reported-problems.ts";
 import { programCaller } from "../../model/permissions/program.ts";
+import { Notifier } from "./notifier.ts";
 import { notify } from "./notify.ts";
 
 const self = { namespace: "muster", name: "notify" };
@@ -129,4 +130,23 @@ test("the parameters are rejected without a receiver, or with a token that has n
     "ntfy-token is set without a URL: also set ntfy=URL",
     undefined,
   ]);
+});
+
+test("a store with too few voters is reported, and so is its recovery after a restart of the add-on", async () => {
+  const client = new MusterClient(node.socketPath);
+  const store = { namespace: "shop", name: "web", voters: ["n1"] };
+  const list = spyOn(client.stores, "list").mockImplementation(async () => {
+    await until(() => taken, "Muster is monitoring");
+    return [{ ...store, missingVoters: 2 }];
+  });
+  start(client);
+  await until(() => taken, "the store shop/web has too few voters");
+  await stop();
+  using step = spyOn(Notifier.prototype, "step");
+  list.mockImplementation(async () => {
+    await waitFor("the notifier has run without the stores", () => step.mock.calls.length > 0);
+    return [store];
+  });
+  start(client);
+  await until(() => taken, "the store shop/web has enough voters again");
 });

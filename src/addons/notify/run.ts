@@ -5,6 +5,7 @@
 import { createHash } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import { ProblemReporter, type ProgramProblem } from "../../client/problem-reporter.ts";
+import { StorePoller } from "../../client/queries/store-poller.ts";
 import { sleep } from "../../client/sleep.ts";
 import { narrowedTo, watchFleet } from "../../client/streams/watch-fleet.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -72,9 +73,11 @@ export async function notify(running: RunContext, settings: Settings): Promise<v
 
   async function watch(): Promise<void> {
     const state = new FleetState(settings.namespaces);
+    const stores = new StorePoller({ client }, (line) => state.apply(line));
     const request = { kinds: ["deployment", "node", "event"], tail: eventsKept } as const;
     for await (const line of watchFleet(client, narrowedTo(settings.namespaces, request), { signal })) {
       state.apply(line);
+      stores.handle(line);
       if (state.unsure === undefined || !("beat" in line)) continue;
       const isFirst = notifier === undefined && saved === undefined;
       notifier ??= new Notifier(

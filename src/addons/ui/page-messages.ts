@@ -2,6 +2,7 @@
  * The messages between the web dashboard's page and its server. The page and the server come from the same
  * build, so the messages are not a public API and are not versioned.
  */
+import type { StoresLine } from "../../model/storage/store.ts";
 import type { HeldThere } from "../../client/waiting/drained.ts";
 import type { OldCopyView } from "../../model/storage/volume-move.ts";
 import type { NodeView, VolumeView } from "../../model/views.ts";
@@ -95,7 +96,7 @@ export interface DashboardUser extends SelfView {
 }
 
 /** An event that updates the page's `DashboardState`. */
-export type FleetLine = WatchLine | NetworkLine | IngressLine | ApplicationsLine;
+export type FleetLine = WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine;
 
 /** A message on the `/watch` WebSocket. */
 export type WatchMessage =

@@ -4,6 +4,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
+import { VoterController } from "../../core/cohort/leader/voter-controller.ts";
 import { WriteRate } from "../../core/cohort/store/write-rate.ts";
 import { bootstrapFleet } from "../../node/identity/bootstrap-fleet.ts";
 import { savedStores } from "../../backup/saved-stores.ts";
@@ -74,6 +75,22 @@ test("a drain without a spare machine names the votes that stay, and finishes", 
     errors: expect.stringContaining("n3 stays a voter of the store default/web; keep the other machines up"),
   });
   expect((await client.stores.list())[0]?.voters).toEqual(["n1", "n2", "n3"]);
+});
+
+test("store ls, ps and the metrics report a store whose dead voter is not replaced", async () => {
+  const client = await withStore(4);
+  expect((await node.muster("ps")).errors).toBe("");
+  using _stuck = spyOn(VoterController.prototype, "advance").mockReturnValue();
+  const [store] = await client.stores.list();
+  const voter = node.world.nodes.findLast(({ name }) => store?.voters.includes(name));
+  node.world.powerOff(defined(voter, "a voter"));
+  await waitFor("the store lacks a voter", async () =>
+    (await node.muster("store ls")).out.includes("too few voters: needs 1 more"),
+  );
+  expect((await node.muster("ps")).errors).toContain("the store default/web has too few voters");
+  expect((await node.muster("ps -n other")).errors).toBe("");
+  const metrics = await fetch("http://muster/metrics", { unix: node.socketPath });
+  expect(await metrics.text()).toContain('_missing_voters{namespace="default",store="web"} 1');
 });
 
 test("a secret is printed to a terminal only with --reveal, and too many writes get a 429", async () => {

@@ -249,16 +249,17 @@ async function contentOf(path: string, { console }: CliContext): Promise<Uint8Ar
 function formatStores(stores: readonly StoreView[]): string {
   return formatTable(
     ["NAMESPACE", "STORE", "KEYS", "SIZE", "VOTERS", "STATUS"],
-    stores.map(({ namespace, name, keys, bytes, voters, freshness }) => [
+    stores.map(({ namespace, name, keys, bytes, voters, freshness, missingVoters }) => [
       ...[namespace, name, `${keys ?? "?"}`, bytes === undefined ? "?" : formatSize(bytes)],
-      ...[voters.join(","), statusOf(freshness)],
+      ...[voters.join(","), statusOf(freshness, missingVoters)],
     ]),
   );
 }
 
-function statusOf(freshness: StoreFreshness | undefined): string {
+function statusOf(freshness: StoreFreshness | undefined, missingVoters: number | undefined): string {
   if (freshness === undefined) return "no member responds";
-  return freshness.source === "steward" ? "ok" : `no leader; last known copy from ${freshness.node}`;
+  if (freshness.source !== "steward") return `no leader; last known copy from ${freshness.node}`;
+  return missingVoters === undefined ? "ok" : `too few voters: needs ${missingVoters} more`;
 }
 
 function formatValues({ values }: ValuesView): string {

@@ -5,8 +5,8 @@ import type { MusterClient } from "../muster-client.ts";
 import { shortList } from "../../model/short-list.ts";
 
 /** Ignores API errors, so that a node whose disk is failing can still be drained or leave the fleet. */
-export async function listStores(client: MusterClient): Promise<readonly StoreView[]> {
-  return client.stores.list().catch((error: unknown) => {
+export async function listStores(client: MusterClient, namespace?: string): Promise<readonly StoreView[]> {
+  return client.stores.list(namespace).catch((error: unknown) => {
     if (error instanceof ProblemError) return [];
     throw error;
   });

@@ -3,7 +3,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { fleetOf } from "./fleet.ts";
 import { initialCohortState } from "./bootstrap.ts";
 import type { CohortState } from "./state.ts";
-import { planVoters, successorsOf, toleranceNotes, votersTarget } from "./voters.ts";
+import { countMissingVoters, planVoters, successorsOf, toleranceNotes, votersTarget } from "./voters.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
 import { nextVersion, simulateNewHostnameField } from "./testing/next-version.ts";
 
@@ -351,4 +351,14 @@ describe("a drained node", () => {
       successorsOf("a", letters("abc"), fleetIn({ alive: "abc", voters: "abc", leaving, drained })).join("");
     expect([successors("a", "b"), successors("a", "bc"), successors("", "abc")]).toEqual(["c", "bc", ""]);
   });
+});
+
+test.each([
+  ["a", "ab", 0],
+  ["a", "abcde", 2],
+  ["abc", "ab", 0],
+  ["abc", "abd", 1],
+  ["abc", "a", 1],
+])("with the voters %s and the live nodes %s, a store lacks %d", (voters, up, missing) => {
+  expect(countMissingVoters(letters(voters), (node) => up.includes(node), up.length)).toBe(missing);
 });

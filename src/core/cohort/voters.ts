@@ -19,6 +19,19 @@ export function votersTarget(nodeCount: number, replicas: number): number {
   return nodeCount >= 5 && replicas >= 5 ? 5 : 3;
 }
 
+/**
+ * Returns how many live voters a store lacks, either for a quorum or for the number that the fleet allows.
+ * A dead voter that no node could replace does not count while the quorum holds.
+ */
+export function countMissingVoters(
+  voters: readonly NodeId[],
+  isUp: (node: NodeId) => boolean,
+  nodeCount: number,
+): number {
+  const needed = Math.max(votersTarget(nodeCount, 0), Math.floor(voters.length / 2) + 1);
+  return Math.max(0, needed - voters.filter(isUp).length);
+}
+
 export interface VoterSituation {
   readonly state: CohortState;
   readonly voters: readonly NodeId[];

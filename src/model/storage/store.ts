@@ -112,10 +112,17 @@ export interface ValueWritten {
 export interface StoreView extends StoreKey {
   /** Names of the voting nodes. */
   readonly voters: readonly string[];
+  /** How many more live voters the store should have. Absent if it has enough. */
+  readonly missingVoters?: number;
   /** `keys`, `bytes` and `freshness` are absent if no member of the store's cohort responds. */
   readonly keys?: number;
   readonly bytes?: number;
   readonly freshness?: StoreFreshness;
+}
+
+/** A polled list of stores, which add-ons apply like a line of the watch. */
+export interface StoresLine {
+  readonly stores: readonly StoreView[];
 }
 
 /** Describes the writes that a recovery of a store with these voters loses. */

@@ -1,4 +1,5 @@
 /** The availability of key-value stores and documents, as metrics. */
+import { countMissingVoters } from "../../core/cohort/voters.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
@@ -9,7 +10,8 @@ import { isUp } from "../../model/fleet/member.ts";
 
 interface Cohort {
   readonly charter: Charter;
-  readonly state: { readonly status: string } | undefined;
+  readonly state: { readonly status: string; readonly voters: readonly NodeId[] } | undefined;
+  readonly isSteward: boolean;
   readonly steward: NodeId | undefined;
 }
 
@@ -40,6 +42,23 @@ export function storeLeaders(
     name: "muster_value_store_has_leader",
     help: "1 if this node is a member of a key-value store and knows a live leader, else 0.",
     samples: [...new Map(samples).values()],
+  };
+}
+
+/** Returns the metric `muster_value_store_missing_voters` for the stores that this node leads. */
+export function missingStoreVoters(cohorts: readonly Cohort[], nodes: readonly NodeView[]): MetricFamily {
+  const up = idsOfLive(nodes);
+  const aliveCount = nodes.filter(({ status }) => status === "alive").length;
+  return {
+    type: "gauge",
+    name: "muster_value_store_missing_voters",
+    help: "Number of further live voters that a key-value store should have. Exported by the store's leader.",
+    samples: cohorts.flatMap(({ charter, state, isSteward }) => {
+      if (!isSteward || !isStore(charter) || state?.status !== "active") return [];
+      const { namespace, name } = storeKeyOf(charter);
+      const value = countMissingVoters(state.voters, (node) => up.has(node), aliveCount);
+      return [{ labels: { namespace, store: name }, value }];
+    }),
   };
 }
 

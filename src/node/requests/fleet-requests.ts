@@ -18,7 +18,7 @@ import type { Groups } from "../cohorts/groups.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
 import { agentMetrics, deadMembers } from "../metrics/agent-metrics.ts";
 import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
-import { leaderlessDocuments, storeLeaders } from "../metrics/store-metrics.ts";
+import { leaderlessDocuments, missingStoreVoters, storeLeaders } from "../metrics/store-metrics.ts";
 import { FailoverMetrics } from "../metrics/failover-metrics.ts";
 import { containerMetrics, machineMetrics } from "../metrics/usage-metrics.ts";
 import { ownUsage, type UsagePorts } from "../containers/usage.ts";
@@ -161,6 +161,7 @@ export class FleetRequests implements FleetApi {
       declaredDeployments(directory.guarded().filter((charter) => isDeployment(charter))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
+      missingStoreVoters(groups.all(), this.nodes()),
       leaderlessDocuments(groups.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),

@@ -5,6 +5,7 @@
 import type { StoresApi } from "../../api/stores.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
+import { countMissingVoters } from "../../core/cohort/voters.ts";
 import type { Charter } from "../../model/cohort/charter.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import {
@@ -19,7 +20,7 @@ import {
 } from "../../model/storage/store.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
-import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
+import { mayRespond, nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Recovery } from "../bootstrap/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { StoreMembers, type StoreMembersPorts } from "./store-members.ts";
@@ -164,10 +165,16 @@ export class Stores implements StoresApi {
   async #viewOf(charter: Charter): Promise<StoreView> {
     const view = await locatedView(this.#ports, charter.voters);
     const voters = charter.voters.map((id) => nodeNameOf(view, id)).toSorted();
+    const missingVoters = countMissingVoters(
+      charter.voters,
+      (node) => view.failed.includes(node) || mayRespond(view, node),
+      this.#ports.fleet().alive.length,
+    );
+    const store = { ...storeKeyOf(charter), voters, ...(missingVoters > 0 && { missingVoters }) };
     const found = await this.route.read(charter, { withContents: false }, true);
-    if (!found.ok) return { ...storeKeyOf(charter), voters };
+    if (!found.ok) return store;
     const { state, freshness } = found.value;
-    return { ...storeKeyOf(charter), voters, keys: state.values.length, bytes: bytesIn(state), freshness };
+    return { ...store, keys: state.values.length, bytes: bytesIn(state), freshness };
   }
 }
 

@@ -12,6 +12,7 @@ const store: Checked<StoreView> = v.strictObject({
   namespace: v.string(),
   name: v.string(),
   voters: v.array(v.string()),
+  missingVoters: v.exactOptional(count),
   keys: v.exactOptional(count),
   bytes: v.exactOptional(count),
   freshness: v.exactOptional(freshness),

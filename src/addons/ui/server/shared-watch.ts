@@ -5,6 +5,7 @@
  * A page gets a full snapshot first, and then the changes. While no agent responds, pages get only the
  * connection error, so that cached state is never shown as current.
  */
+import { StorePoller } from "../../../client/queries/store-poller.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -111,6 +112,7 @@ class WatchSession {
     const cache = this.#cache;
     const flush = (line: FleetLine): void => void (cache === this.#cache && this.#record(line));
     const network = new NetworkPoller(client, flush);
+    const stores = new StorePoller(this.#access, flush);
     const applications = new ApplicationPoller(this.#access, flush);
     using ingress = new IngressPoller(this.#access, flush);
     let permissions: string | undefined;
@@ -118,6 +120,7 @@ class WatchSession {
       this.#record(line);
       network.handle(line);
       applications.handle(line);
+      stores.handle(line);
       ingress.handle(line);
       if (this.#user === undefined && "synced" in line) {
         const self = await client.self();

@@ -2,6 +2,7 @@
  * The dashboards' copy of the fleet's state, built from watch events without I/O or a clock. `viewModelOf`
  * turns the state into a view model.
  */
+import type { StoresLine } from "../../../model/storage/store.ts";
 import type { IngressReading } from "../../../client/ingress/overview.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../../model/ids.ts";
@@ -63,6 +64,7 @@ export class DashboardState {
   /** Defined if `nodes` has only some of the nodes. */
   fleetSize: number | undefined;
   applications: Applications = {};
+  stores: StoresLine["stores"] = [];
   readonly #deployments = new Map<DeploymentName, WatchedDeployment>();
   readonly #nodes = new Map<string, NodeView>();
   readonly #names = new Map<NodeId, string>();
@@ -81,7 +83,7 @@ export class DashboardState {
    * Applies an event, ignoring unknown kinds. The state stays valid across a reconnect if the new watch
    * resumes from the last received events, through the request's `have` field.
    */
-  apply(line: WatchLine | NetworkLine | IngressLine | ApplicationsLine): void {
+  apply(line: WatchLine | NetworkLine | IngressLine | ApplicationsLine | StoresLine): void {
     if ("deployment" in line) this.#applyDeployment(line);
     else if ("node" in line) this.#applyNode(line);
     else if ("event" in line) this.#applyEvent(line);
@@ -90,6 +92,7 @@ export class DashboardState {
     else if ("network" in line) this.#network = line.network;
     else if ("entrance" in line) this.#ingress = line.entrance ?? undefined;
     else if ("applications" in line) this.applications = line.applications;
+    else if ("stores" in line) this.stores = line.stores;
     else if ("synced" in line) [this.#isSynced, this.#unsure] = [true, new Set(line.unsure)];
   }
 

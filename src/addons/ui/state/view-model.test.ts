@@ -23,6 +23,13 @@ test("the fleet is not called healthy before the initial sync, and a deployment 
   });
 });
 
+test("the headline names a store with too few voters", () => {
+  const state = new DashboardState();
+  state.apply({ synced: true, unsure: [] });
+  state.apply({ stores: [{ namespace: "shop", name: "web", voters: ["n1"], missingVoters: 2 }] });
+  expect(viewModelOf(state, 0).headline).toStartWith("The store shop/web has too few voters.");
+});
+
 test("memory and CPU usage are formatted, and unknown values are empty", () => {
   expect([undefined, 0, 839_680, 1_363_149, 2 ** 30].map(formatByteSize)).toEqual([
     "",

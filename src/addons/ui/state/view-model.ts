@@ -2,6 +2,7 @@
  * The view model of the fleet, from which the terminal and web dashboards draw the same rows and texts. All
  * texts are sanitized.
  */
+import { formatMissingVoters } from "../../../format/store-status.ts";
 import { formatAge } from "../../../format/duration.ts";
 import { counted, joined } from "../../../format/counting.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -34,6 +35,8 @@ export interface FleetViewModel {
   readonly runningText: string;
   /** A summary such as `n3 is not responding`. Empty while all nodes respond. */
   readonly unresponsiveText: string;
+  /** Whether the headline names a store with too few voters. */
+  readonly hasStoreProblem: boolean;
   /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
@@ -120,11 +123,14 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   const away = machines.filter(({ isUnresponsive }) => isUnresponsive).map(({ name }) => name);
   const unresponsiveText =
     away.length === 0 ? "" : `${joined(away)} ${away.length === 1 ? "is" : "are"} not responding`;
+  const storeProblem = formatMissingVoters(state.stores);
+  const storeText = storeProblem === undefined ? "" : `${capitalized(sanitize(storeProblem))}. `;
   return {
     isSynced,
+    hasStoreProblem: storeProblem !== undefined,
     connectedNode: connectedNode === undefined ? undefined : sanitize(connectedNode),
     nowMs,
-    headline: isSynced ? headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
+    headline: isSynced ? storeText + headlineOf(rows, unresponsiveText) : "Connecting to the fleet…",
     runningText:
       running.length === 0
         ? `No replicas run on ${counted(nodeCount, "node")}${asleepText}`
@@ -139,6 +145,10 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
   };
 }
 
+function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
 const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
 
 function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): string {
@@ -149,7 +159,7 @@ function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): s
       (rows.length > numerals.length ? undefined : numerals[count - 1]) ?? `${count}`;
     const who =
       rows.length === 1 ? "one deployment" : `${numeral(needing)} of ${numeral(rows.length)} deployments`;
-    return `${who.charAt(0).toUpperCase()}${who.slice(1)} ${needing === 1 ? "needs" : "need"} attention.`;
+    return `${capitalized(who)} ${needing === 1 ? "needs" : "need"} attention.`;
   }
   const changing = `${counted(busy, "deployment")} ${busy === 1 ? "is" : "are"} changing`;
   if (unresponsiveText !== "")

@@ -1,4 +1,5 @@
 /** Keeps the fleet's state up to date for the full-screen and line-oriented dashboards. */
+import { StorePoller } from "../../../client/queries/store-poller.ts";
 import { sleep } from "../../../client/sleep.ts";
 import { watchFleet } from "../../../client/streams/watch-fleet.ts";
 import type { SelfView } from "../../../model/permissions/caller.ts";
@@ -98,12 +99,14 @@ export class FleetWatcher {
     );
     void this.#readNetwork(signal);
     using ingress = new IngressPoller(this.#options, (line) => this.#state.apply(line));
+    const stores = new StorePoller(this.#options, (line) => this.#state.apply(line));
     const applications = new ApplicationPoller(this.#options, (line) => this.#state.apply(line));
     try {
       for await (const line of lines) {
         this.#state.apply(line);
         ingress.handle(line);
         applications.handle(line);
+        stores.handle(line);
         this.#lastEventMs = Date.now();
         changed();
       }

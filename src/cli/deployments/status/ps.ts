@@ -1,4 +1,6 @@
 import { formatPublishedPorts } from "../../../format/published-ports.ts";
+import { formatMissingVoters, missingVotersAdvice } from "../../../format/store-status.ts";
+import { listStores } from "../../../client/queries/store-quorum.ts";
 import { formatImages, portsOf } from "../../../model/deployment/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../../model/views.ts";
@@ -31,7 +33,11 @@ export function registerPs(program: Program, context: CliContext): void {
         views.map((view) => withProblems(view, circumstances)),
         formatDeployments,
       );
-      if (views.length === 0 && namespace !== undefined && flags.json !== true)
+      if (flags.json === true) return;
+      const problem = formatMissingVoters(await listStores(client, namespace));
+      if (problem !== undefined)
+        await context.console.writeError(`warning: ${problem}: ${missingVotersAdvice}\n`);
+      if (views.length === 0 && namespace !== undefined)
         await printOtherNamespaces(context, client, namespace);
     });
 }

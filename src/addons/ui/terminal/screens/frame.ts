@@ -65,7 +65,9 @@ function headerOf({ fleet: { viewModel, silence, self, namespace } }: State, col
   const right = [dim(who.join(", "))];
   const isAwayShown = unresponsiveText === "" || headline.includes(unresponsiveText);
   const left = [
-    attentionCount > 0 || unresponsiveText !== "" ? bad(headline) : bold(headline),
+    attentionCount > 0 || viewModel.hasStoreProblem || unresponsiveText !== ""
+      ? bad(headline)
+      : bold(headline),
     ...(isAwayShown ? [] : [bad(` ${unresponsiveText}.`)]),
   ];
   const more = [...left, dim(`  ${runningText}`)];
