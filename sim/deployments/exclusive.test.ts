@@ -49,6 +49,21 @@ function one(world: World): Running {
 const right = [1, 1, 1];
 
 describe("an exclusive replica", () => {
+  test("is not shown as ready on a node whose database is full, and moves away", async () => {
+    const violations = await withReplica(right, async (world, holder) => {
+      const witness = defined(world.live.find((node) => node !== holder)?.agent, "another agent");
+      holder.disk.isFull = true;
+      const value = { key: "k", bytes: Buffer.from("v"), secret: false };
+      await world.settle(witness.stores.put(key, value, {}, { requestId: "r2" }), 5_000);
+      await world.run(leaseMs);
+      expect(await world.settle(witness.deployments.inspect(key), 5_000)).toMatchObject({
+        value: { running: 0, replicas: [{ message: expect.stringContaining("cannot write to its disk") }] },
+      });
+      expect(await world.until(() => world.running().some(({ node }) => node !== holder), 30_000)).toBe(true);
+    });
+    expect(violations).toEqual([]);
+  });
+
   test("moves away from a node that cannot record its lease", async () => {
     const violations = await withReplica(right, async (world, holder) => {
       spyOn(holder.guard, "hold").mockRejectedValue(new Error("ENOSPC"));

@@ -15,6 +15,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  truncateSync,
   writeFileSync,
 } from "node:fs";
 import { dirname, join } from "node:path";
@@ -81,7 +82,7 @@ export class SqliteStore implements Store {
       // The PID file is written only after the directory's fsync. If the PID file exists, the database file's
       // directory entry is therefore already durable.
       if (!existsSync(pidPath)) syncDirectory(directory);
-      writeFileSync(pidPath, `${process.pid}\n`);
+      writePid(pidPath);
       return new SqliteStore(path, database, tables);
     } catch (error) {
       database?.close();
@@ -205,6 +206,13 @@ export class SqliteStore implements Store {
     this.#wipeTimer ??= setTimeout(() => this.#tryToWipe(), wipeAfterMs).unref();
     for (const { done } of pending) done.resolve();
   }
+}
+
+/** Overwrites the file in place, because on a full disk another process could take a freed block. */
+function writePid(path: string): void {
+  const text = `${process.pid}\n`;
+  writeFileSync(path, text, { flag: existsSync(path) ? "r+" : "w" });
+  truncateSync(path, text.length);
 }
 
 /** A new file's directory entry is durable only after an fsync of the directory. */

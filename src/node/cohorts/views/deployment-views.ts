@@ -31,6 +31,7 @@ import type {
 } from "../../../model/views.ts";
 import { configNamesOf } from "../../../model/storage/config.ts";
 import { deploymentName, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
+import { usesLeases } from "../../../core/cohort/leader/leases.ts";
 import { heldFor, waitingUpdate } from "../../../core/cohort/versions/held-update.ts";
 import {
   formatImages,
@@ -125,6 +126,12 @@ function isOfLostNode(state: CohortState, promise: PromiseRecord, fleet: FleetVi
   return status === "dead" || status === "left";
 }
 
+/** Returns true if a running replica's node cannot write to its disk, and so cannot renew the lease or report that. */
+function isLosingLease(state: CohortState, promise: PromiseRecord, fleet: FleetView): boolean {
+  const condition = fleet.member(promise.node)?.meta.condition;
+  return usesLeases(state) && isRunning(promise) && (condition === "stalled" || condition === "lost");
+}
+
 function misfitOf({ spec }: CohortState, member: MemberRecord | undefined): string | undefined {
   if (member === undefined) return undefined;
   const { zone, architecture, labels, taints = [] } = member.meta;
@@ -151,6 +158,10 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
       ? advise`${cause}, and this run-once replica may have run there; use ${restart} to run it again`
       : advise`${cause}`;
     return { ...replicaView(state, { ...promise, stage: "broken", message }, fleet), ...helpsField(helps) };
+  }
+  if (isLosingLease(state, promise, fleet)) {
+    const message = "its node cannot write to its disk, so the replica stops when its lease ends";
+    return replicaView(state, { ...promise, ready: false, message }, fleet);
   }
   const unfit = misfitOf(state, fleet.member(promise.node));
   return {
@@ -206,7 +217,10 @@ export function deploymentView(
     templateHash: state.templateHash,
     ...pinsField(state.pins.get(state.templateHash)),
     status: state.status,
-    running: promises.filter((promise) => isRunning(promise) && !isOfLostNode(state, promise, fleet)).length,
+    running: promises.filter(
+      (promise) =>
+        isRunning(promise) && !isOfLostNode(state, promise, fleet) && !isLosingLease(state, promise, fleet),
+    ).length,
     desired: desiredOf(state),
     ...omitUndefined({ steward }),
     voters: state.voters,
