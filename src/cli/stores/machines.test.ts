@@ -36,7 +36,10 @@ test("the last machine lists its stores when it is drained and when it leaves", 
 test("a drain in a two-machine fleet waits for the vote to move, and every affected command reports a dead voter", async () => {
   const client = await withStore(2);
   await node.muster("node drain n2");
+  const isDraining = async () => (await client.nodes()).some(({ condition }) => condition === "draining");
+  await waitFor("n1 knows of the drain", isDraining);
   await node.muster("node uncordon n2");
+  await waitFor("n1 knows that the drain is over", async () => !(await isDraining()));
   expect(await node.muster("node drain n1")).toMatchObject({ code: 0, errors: "" });
   expect((await client.stores.list())[0]?.voters).toEqual(["n2"]);
   await node.muster("node uncordon n1");

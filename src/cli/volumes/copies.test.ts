@@ -28,6 +28,23 @@ async function until(words: string, text: string): Promise<void> {
   });
 }
 
+test.each([
+  ["node cordon n3", true],
+  ["node taint n3 gpu", true],
+  ["node label n3 disk=ssd", false],
+])("after %s, a drain warns that a copy stays: %p", async (change, isWarned) => {
+  node = await createMemoryNode({ nodes: 3 });
+  await output("node label n3 spare=yes");
+  await until("nodes", "spare=yes");
+  await output("apply -f - --wait", db("copies: 2, storage: 128Mi, place: {prefer: [spare!=yes]}"));
+  await waitFor("both copies are current", async () => / (n1\+n2|n2\+n1) /.test(await output("ps")));
+  await output(change);
+  await until("nodes", change.split(" ")[3] ?? "cordoned");
+  const notes = await output("node drain n2 --no-wait");
+  expect(notes).toContain("n2 stays a voter of default/db");
+  expect(notes.includes("default/db/0, so their copies stay on n2")).toBe(isWarned);
+});
+
 test("plan reports the cost of each change, and the limits of two machines", async () => {
   node = await createMemoryNode({ nodes: 2 });
   const replicated = db("copies: 2, storage: 128Mi");

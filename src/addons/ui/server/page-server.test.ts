@@ -39,6 +39,7 @@ class Agent {
   /** The initial events of each watch. */
   fleet: readonly object[] = [state("shop/web"), synced];
   /** All requests except watches. */
+  stores: readonly object[] | undefined;
   readonly asked: string[] = [];
   readonly watches = new Set<ReadableStreamDefaultController<string>>();
   shells = 0;
@@ -78,6 +79,10 @@ class Agent {
   #response(request: Request): Response {
     const { pathname, search } = new URL(request.url);
     if (pathname === "/v1/self") return Response.json(this.self);
+    if (pathname === "/v1/stores")
+      return this.stores === undefined
+        ? new Response("", { status: 503 })
+        : Response.json({ stores: this.stores });
     if (pathname === "/v1/watch") {
       const start = (watch: ReadableStreamDefaultController<string>): void => {
         this.watches.add(watch);
@@ -364,6 +369,14 @@ describe("the watch", () => {
         async () => JSON.stringify(await next()).match("network") ?? undefined,
       );
     expect(agent.asked).toEqual(["GET /v1/network?scope=fleet"]);
+  });
+
+  test("the polled stores reach open pages and later ones", async () => {
+    const { agent, open } = await start();
+    agent.stores = [{ ...web, voters: ["n1"], missingVoters: 2 }];
+    const { next } = open("/watch");
+    await waitFor("the stores arrive", async () => JSON.stringify(await next()).includes("missingVoters"));
+    expect(JSON.stringify(await open("/watch").next())).toContain("missingVoters");
   });
 
   test("no fleet state is sent while no agent responds, and a snapshot is sent when one does", async () => {
