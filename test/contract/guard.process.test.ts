@@ -108,7 +108,7 @@ if (canRun("guard contract: process", processPrograms)) {
       writeLeases(path, new Map([["web-0-a", until]]));
       const legacy = await startLegacyGuard();
       const upgraded = await reopen();
-      await legacy.exited;
+      await waitFor("the old guard has exited", () => legacy.exitCode === 0);
       expect(readLeases(path).get("web-0-a")).toBe(until);
       await upgraded.hold("web-0-a", until + 1);
       await upgraded.close();
