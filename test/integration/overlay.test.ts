@@ -234,6 +234,26 @@ describe.if(canRun("overlay of the host fabric", networkPrograms))("overlay of t
     expect(await caller.request("again")).toEqual(response);
   });
 
+  test("a reply to a client whose machine counts as dead arrives when that machine returns", async () => {
+    const [from, to] = [defined(endpoints[1], "a replica"), defined(endpoints[3], "a replica")];
+    const socketsIn = (state: string): Promise<string> =>
+      rig.in(to.networkNamespace, "ss", "-Htni", "state", state);
+    const response = rig.caller(from.networkNamespace).request(`later ${to.ipv6} 80`);
+    await waitFor(
+      "the request arrives",
+      async () => Bun.peek.status(response) !== "pending" || (await socketsIn("close-wait")) !== "",
+    );
+    await defined(rig.machines[1], "a machine").overlayCall("setPeers", []);
+    // On a stalled machine, the reply may have passed already.
+    await waitFor(
+      "the replica retransmits its reply",
+      async () => Bun.peek.status(response) !== "pending" || /retrans:/.test(await socketsIn("last-ack")),
+    );
+    await rig.connect(replicas);
+    expect(await rig.in(to.networkNamespace, "ip", "route", "get", from.ipv6)).toContain("via fe80::1");
+    expect(await response).toEqual({ [`r3 ${from.ipv6}`]: 1 });
+  });
+
   test("a replica's TCP keepalive starts after 30 s, and repeats every 10 s", async () => {
     const { networkNamespace } = defined(endpoints[1], "a replica");
     const files = ["time", "intvl"].map((name) => `/proc/sys/net/ipv4/tcp_keepalive_${name}`);

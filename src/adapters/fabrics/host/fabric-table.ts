@@ -68,6 +68,10 @@ export function fabricTableRules(): string {
     "icmp type destination-unreachable icmp code frag-needed meta mark set 0",
     "icmp type time-exceeded meta mark set 0",
     "icmpv6 type { packet-too-big, time-exceeded } meta mark set 0",
+    // A reply to a dead node's replica goes to the host and back, which causes a redirect. The sender would
+    // then bypass its gateway, and could not reach that replica even after the node has returned. IPv6 has no
+    // `send_redirects` sysctl.
+    "icmpv6 type nd-redirect drop",
     "}",
     "chain node { type nat hook prerouting priority dstnat; policy accept;",
     `${from} ip daddr ${replicaGateway.ipv4} meta l4proto { tcp, udp } th dport != ${nameServerPort} dnat ip to ${vethIpv4.machine}`,
