@@ -8,5 +8,5 @@ test("a buffer's address is taken only for alignment, or for a pointer into the 
   const files = [...new Bun.Glob("**/*.ts").scanSync(source)].filter((file) =>
     /\bptr\(/.test(readFileSync(join(source, file), "utf8")),
   );
-  expect(files.toSorted()).toEqual(["adapters/replicated-disks/qemu/image/comparison.ts", "linux/libc.ts"]);
+  expect(files.toSorted()).toEqual(["adapters/replicated-disks/qemu/image/image-file.ts", "linux/libc.ts"]);
 });

@@ -8,6 +8,7 @@ import {
 import { oldCopyKeptMs } from "../../src/node/containers/volume-copies.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
+  ask,
   copiesOf,
   copyKindsOn,
   copyOn,
@@ -64,6 +65,7 @@ test.each(["deleted", "truncated"] as const)(
     await using fleet = await OneVolume.start();
     const [primary, secondary] = rolesOf(fleet);
     const { replica } = fleet;
+    await fleet.world.run(5_000);
     damages[kind](copyOn(secondary).image);
     await fleet.until("a resync", () => fleet.resyncs.length === 2, 10_000);
     await fleet.world.run(5_000);
@@ -143,7 +145,10 @@ test.each(["dies", "is truncated"])(
     else damages.truncated(copyOn(primary).image);
     fleet.release();
     await fleet.world.run(15_000);
-    await fleet.request((agent, options) => agent.deployments.forgetData(key, primary.name, options));
+    const forgotten = await ask(fleet, (agent, options) =>
+      agent.deployments.forgetData(key, primary.name, options),
+    );
+    expect(JSON.stringify(forgotten)).toContain(`continues from the copy on ${secondary.name}`);
     await fleet.replaced(undefined);
     expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
   },

@@ -102,7 +102,9 @@ test.each([0, 8_000, 30_000])(
       world.clock.at(world.clock.now() + forMs, () => (disks.isDiskHung = false));
     }
     expect(await fleet.write("second")).toBeLessThan(primaryMs + 6_000);
-    await fleet.hasCurrent(2, secondaryMs === 0 ? 0 : 60_000);
+    await world.run(5_000);
+    await fleet.hasCurrent(2);
+    if (secondaryMs === 0) expect(fleet.resyncs).toHaveLength(1);
     expect(mount?.failure).toBeUndefined();
   },
 );

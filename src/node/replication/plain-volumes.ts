@@ -94,7 +94,10 @@ export class PlainVolumes {
     const content = new Map<string, string>();
     for (const { owner, volume } of places) content.set(volume, await this.#directory(owner, volume));
     const fields = {
-      ...{ deployment, namespace, name, replica },
+      deployment,
+      namespace,
+      name,
+      replica,
       volumes: volumeNamesOf(this.#terms),
       generation: { lineage, number: 0 },
       state: "consistent" as const,

@@ -20,14 +20,14 @@ export function stampOffsetOf(sizeBytes: number): number {
 
 export async function readStamp({ file, stampOffset }: OpenImage): Promise<Stamp | undefined> {
   const { buffer } = await file.read(alignedBuffer(stampBytes), 0, stampBytes, stampOffset);
-  const [, image, revision] = /^muster image (\S+) revision (\d+)\n/.exec(buffer.toString("latin1")) ?? [];
+  const [, image, revision] = /^image (\S+) revision (\d+)\n/.exec(buffer.toString("latin1")) ?? [];
   return image === undefined ? undefined : { image, revision: Number(revision) };
 }
 
 /** Writes or erases the stamp, and syncs the whole image. */
 export async function writeStamp({ file, stampOffset }: OpenImage, stamp: Stamp | undefined): Promise<void> {
   const buffer = alignedBuffer(stampBytes);
-  if (stamp !== undefined) buffer.write(`muster image ${stamp.image} revision ${stamp.revision}\n`);
+  if (stamp !== undefined) buffer.write(`image ${stamp.image} revision ${stamp.revision}\n`);
   await file.write(buffer, 0, stampBytes, stampOffset);
   await file.sync();
 }
