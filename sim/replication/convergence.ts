@@ -1,27 +1,34 @@
 /** The checks of a fleet whose faults have ended. */
 import { isSameGeneration, storageBytesDefault } from "../../src/model/storage/replication.ts";
 import type { Fleet } from "./fleet.ts";
+import type { User } from "./user.ts";
 
 /** Longer than any pause of a writer. */
 const commitIntervalMsMax = 8_000;
 /** Covers the longest restart backoff, and the wait before a third node gets a copy. */
 const convergeMsMax = 420_000;
+const repairEveryMs = 10_000;
 
-/** Waits until the fleet has stayed converged for some seconds, or else records a violation. */
-export async function converge(fleet: Fleet): Promise<boolean> {
+/** Waits until the fleet has stayed converged for some seconds, or else records a violation. `user` repairs damage. */
+export async function converge(fleet: Fleet, user?: User): Promise<boolean> {
   const { world, checker } = fleet;
   let last = { cause: "", at: world.clock.now() };
-  const isStable = await fleet.run(convergeMsMax, () => {
+  const hasSettled = (): boolean => {
     const cause = unconverged(fleet);
     if (cause === undefined) checkEqualCopies(fleet);
     else last = { cause, at: world.clock.now() };
     return world.clock.now() - last.at > 4_000;
-  });
-  if (!isStable && checker.violations.length === 0) {
+  };
+  let isStable = false;
+  for (let ms = 0; ms < convergeMsMax && !isStable && !checker.isOver; ms += repairEveryMs) {
+    isStable = await fleet.run(repairEveryMs, hasSettled);
+    if (!isStable) await user?.repair();
+  }
+  if (!isStable && !checker.isOver) {
     world.trace(`records: ${JSON.stringify([...(fleet.state?.copies ?? [])])}`);
     for (const { name, agent } of world.live)
       world.trace(`reports of ${name}: ${JSON.stringify(agent?.reports())}`);
-    checker.violations.push(`R6: ${last.cause}`);
+    checker.report(`R6: ${last.cause}`);
   }
   return isStable;
 }
@@ -43,6 +50,8 @@ export function unconverged(fleet: Fleet): string | undefined {
     const record = state.copies.get(replica);
     if (record?.current.length !== 2 || record.primary !== node.id)
       return `db/${replica} lacks a second current copy`;
+    if (record.difference !== undefined || fleet.damage.unrepaired.has(replica))
+      return `db/${replica} has a damaged copy`;
     const status = node.disks.mounts.get(fleet.copyOn(node, replica)?.id ?? "")?.status;
     if (status?.link !== "connected" || status.failure !== undefined) return `db/${replica} has no link`;
     for (const holder of world.nodes.filter(({ id }) => record.current.includes(id))) {
@@ -75,8 +84,6 @@ export function checkEqualCopies(fleet: Fleet): void {
     const current = fleet.state?.copies.get(replica)?.current ?? [];
     for (const other of fleet.world.nodes.filter(({ id }) => current.includes(id)))
       if (!Bun.deepEquals(mount.image.blocks, fleet.copyOn(other, replica)?.image.blocks))
-        fleet.checker.violations.push(
-          `R5: the copies of db/${replica} on ${node.name} and ${other.name} differ`,
-        );
+        fleet.checker.report(`R5: the copies of db/${replica} on ${node.name} and ${other.name} differ`);
   }
 }

@@ -7,8 +7,15 @@
  *   the abandoned copy keeps those.
  * - R7: a transaction is acknowledged only when it is durable on every current copy.
  * - R8: the durable part of a copy is corrupt only while its metadata says `inconsistent`.
+ * - R9: some intact copy always has every acknowledged transaction. Old copies and undo logs count.
  */
 import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import {
+  fileSystemErrors,
+  superblock,
+  type MemoryImage,
+} from "../../src/adapters/replicated-disks/memory-image.ts";
+import type { MemoryMount } from "../../src/adapters/replicated-disks/memory-mount.ts";
 import type { NodeId } from "../../src/model/ids.ts";
 import { isSameGeneration, type Generation, type SlotCopies } from "../../src/model/storage/replication.ts";
 import type { CopyId } from "../../src/ports/replicated-disks.ts";
@@ -43,10 +50,27 @@ interface Slot {
   givenUp?: SimulatedNode;
 }
 
+interface DamagedImage {
+  /** The mount that used the image at the time of the damage. */
+  readonly mount: MemoryMount | undefined;
+  /** The metadata was reverted too, so only the peer can notice. */
+  readonly isRestored: boolean;
+}
+
+/** The time from a node's last attempt to reach its peer until the replica's process runs. */
+const startMsMax = 15_000;
+
 export class DataChecker {
   readonly transactions = new Transactions();
   readonly violations: string[] = [];
+  /** The images that a fault has changed. R7 and R8 do not apply to them. */
+  readonly damaged = new Map<MemoryImage, DamagedImage>();
   acknowledged = 0;
+  /** The end of the faults that can stop an agent or cost a quorum. */
+  disruptedUntil = 0;
+  /** By node, the last time at which it may have been unable to respond about its copies. */
+  readonly silentAt = new Map<SimulatedNode, number>();
+  #isAbandoned = false;
   readonly #world: World;
   readonly #slots = new Map<number, Slot>();
 
@@ -54,11 +78,34 @@ export class DataChecker {
     this.#world = world;
   }
 
+  /** True once the storm has failed, or can no longer be judged. */
+  get isOver(): boolean {
+    return this.violations.length > 0 || this.#isAbandoned;
+  }
+
+  report(violation: string): void {
+    if (this.#isAbandoned) return;
+    this.#world.trace(violation);
+    this.violations.push(violation);
+  }
+
+  /** Ends the checks, because a fault has destroyed the last current copy. */
+  abandon(reason: string): void {
+    this.#world.trace(`the storm ends early: ${reason}`);
+    this.#isAbandoned = true;
+  }
+
   /** Checks the files that a new process finds. Returns undefined if they are corrupt. */
   started(writer: Writer, read: ReadFile): Session | undefined {
     const head = this.transactions.recover(read);
     this.#world.trace(`db/${writer.replica} starts on ${writer.node.name} at transaction ${head?.id}`);
+    const mount = writer.node.disks.mounts.get(writer.copy ?? "");
+    const damage = mount && this.damaged.get(mount.image);
+    const isComplete = head !== undefined && includes(head, this.#slot(writer.replica).history.acknowledged);
+    // No check before a mount can prevent damage after it. The process gets I/O errors.
+    if (!isComplete && damage !== undefined && damage.mount === mount) return undefined;
     if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
+    if (!isComplete && damage?.isRestored === true) this.#forkIfPeerWasSilent(writer, head);
     const history = this.#historyOf(writer);
     if (!includes(head, history.acknowledged))
       this.#fail("R2", writer, `starts at transaction ${head.id}, without ${history.acknowledged.id}`);
@@ -78,8 +125,30 @@ export class DataChecker {
   checkConsistentCopies(node: SimulatedNode): void {
     for (const copy of node.disks.copies.values()) {
       const { state, replica } = copy.metadata;
-      if (state !== "inconsistent" && this.#headOf(copy) === undefined)
+      if (state !== "inconsistent" && !this.damaged.has(copy.image) && this.#headOf(copy) === undefined)
         this.#fail("R8", { node, replica }, `has a corrupt copy in the state ${state}`);
+    }
+  }
+
+  /** Returns whether a copy is undamaged and has every acknowledged transaction, if need be after `undoResync`. */
+  isIntact(copy: MemoryCopy): boolean {
+    const { image, metadata, beforeResync, revision = 0 } = copy;
+    if (image.file !== "present" || image.revision < revision) return false;
+    if ((beforeResync ?? metadata).state === "inconsistent") return false;
+    if (readRestored(image, superblock) === "" || readRestored(image, fileSystemErrors) !== "") return false;
+    const head = this.#headOf(copy);
+    return head !== undefined && includes(head, this.#slot(metadata.replica).history.acknowledged);
+  }
+
+  checkLastIntactCopies(): void {
+    const copies = this.#world.nodes.flatMap(({ disks, isGone }) =>
+      isGone ? [] : [...disks.copies.values()],
+    );
+    for (const [replica, { history }] of this.#slots) {
+      // Plain volumes have no lineage.
+      if (history.lineage === undefined || history.acknowledged === emptyDatabase) continue;
+      if (!copies.some((copy) => copy.metadata.replica === replica && this.isIntact(copy)))
+        this.report(`R9: no intact copy of db/${replica} has transaction ${history.acknowledged.id}`);
     }
   }
 
@@ -90,9 +159,19 @@ export class DataChecker {
     for (const [replica, { abandoned }] of this.#slots)
       for (const { acknowledged } of abandoned)
         if (!heads.some((head) => includes(head, acknowledged)))
-          this.violations.push(
-            `R4: no copy of db/${replica} keeps the abandoned transaction ${acknowledged.id}`,
-          );
+          this.report(`R4: no copy of db/${replica} keeps the abandoned transaction ${acknowledged.id}`);
+  }
+
+  /** A restored copy may run if its peer does not respond. R4 then requires that the later writes are kept. */
+  #forkIfPeerWasSilent({ node, replica }: Writer, head: Transaction): void {
+    const since = this.#world.clock.now() - startMsMax;
+    if (![...this.silentAt].some(([other, at]) => other !== node && at > since)) return;
+    this.#world.trace(`db/${replica} continues from a restored copy`);
+    const slot = this.#slot(replica);
+    const { history } = slot;
+    slot.history = { ...history, acknowledged: head };
+    history.lineage = "before the restore";
+    slot.abandoned.push(history);
   }
 
   #historyOf(writer: Writer): History {
@@ -146,7 +225,7 @@ export class DataChecker {
       this.#slot(writer.replica).lastCurrent.set(node.id, transaction);
       const copy = node.disks.copies.get(writer.copy ?? "");
       if (copy === undefined || copy.metadata.generation.number > (own?.number ?? 0)) continue;
-      if (!includes(this.#headOf(copy) ?? emptyDatabase, transaction))
+      if (!this.damaged.has(copy.image) && !includes(this.#headOf(copy) ?? emptyDatabase, transaction))
         this.#fail(
           "R7",
           writer,
@@ -163,7 +242,7 @@ export class DataChecker {
 
   #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {
     return this.transactions.recover((volume, file) =>
-      image.readDurable(`${metadata.volumes.find((name) => name.startsWith(volume))}/${file}`),
+      readRestored(image, `${metadata.volumes.find((name) => name.startsWith(volume))}/${file}`),
     );
   }
 
@@ -178,10 +257,13 @@ export class DataChecker {
   }
 
   #fail(check: string, { node, replica }: Omit<Writer, "copy">, text: string): void {
-    const violation = `${check}: db/${replica} on ${node.name} ${text}`;
-    this.#world.trace(violation);
-    this.violations.push(violation);
+    this.report(`${check}: db/${replica} on ${node.name} ${text}`);
   }
+}
+
+/** Reads a block as it would be after a power cut and `undoResync`. */
+function readRestored(image: MemoryImage, block: string): string {
+  return image.undoLog?.get(block) ?? image.readDurable(block);
 }
 
 function generationOf({ node, copy }: Writer): Generation | undefined {

@@ -1,6 +1,8 @@
-/** The temporary faults of a replication storm. Each fault ends by itself. */
+/** The faults of a replication storm. Each fault ends by itself, except for damage to an image. */
+import { capacityBytesDefault } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import { lanLink, type SimulatedNode } from "../world/world.ts";
+import type { DamageKind } from "./damage.ts";
 import type { Fleet } from "./fleet.ts";
 
 type Fault = (fleet: Fleet, node: SimulatedNode, forMs: number) => void;
@@ -115,10 +117,41 @@ export const faults = {
   "container crash": (_fleet, { machine }) => machine.all().forEach(({ spec }) => machine.end(spec.id, 1)),
 } satisfies Record<string, Fault>;
 
-export type FaultName = keyof typeof faults;
+/** Faults of a machine whose agent keeps running. Each returns the function that ends it. */
+const diskFaults = {
+  "hung disk": (_fleet, { disks }) => {
+    disks.isDiskHung = true;
+    return () => (disks.isDiskHung = false);
+  },
+  "hung daemon": (_fleet, { disks }) => {
+    const mounts = [...disks.mounts.values()];
+    for (const mount of mounts) mount.isHung = true;
+    return () => mounts.forEach((mount) => (mount.isHung = false));
+  },
+  "slow disk": (fleet, { disks }) => {
+    disks.flushMs = fleet.pick([200, 2_000, 5_000]);
+    return () => (disks.flushMs = 0);
+  },
+  "full disk": (_fleet, { disks }) => {
+    disks.capacityBytes = 0;
+    return () => (disks.capacityBytes = capacityBytesDefault);
+  },
+  "failed mounts": ({ rng }, { disks }) => {
+    disks.failsMounts = true;
+    if (rng.int(2) === 0) disks.killDaemons();
+    return () => (disks.failsMounts = false);
+  },
+} satisfies Record<string, (fleet: Fleet, node: SimulatedNode) => () => void>;
+
+function isKeyOf<Table extends object>(table: Table, name: PropertyKey): name is keyof Table {
+  return name in table;
+}
+
+export type FaultName = keyof typeof faults | keyof typeof diskFaults | DamageKind;
+export const diskFaultNames = Object.keys(diskFaults) as readonly FaultName[];
 export const faultNames = Object.keys(faults) as readonly FaultName[];
 
-/** The calls with which the phases of a promotion, a resync, a close and a conversion begin. */
+/** The calls with which the phases of a promotion, a resync, a close, a comparison and a conversion begin. */
 const phases: readonly (keyof ReplicatedDisks)[] = [
   "create",
   "stopServing",
@@ -131,6 +164,14 @@ const phases: readonly (keyof ReplicatedDisks)[] = [
   "unmount",
   "addCheckpoint",
   "extract",
+  "probe",
+  "patch",
+  "undoResync",
+  "acceptImage",
+  "setAside",
+  "mismatches",
+  "drain",
+  "abort",
 ];
 
 export class FaultInjector {
@@ -148,7 +189,8 @@ export class FaultInjector {
   /** Injects a random fault, most often on a node with a copy. */
   inject(preferred: readonly SimulatedNode[] = []): void {
     const fleet = this.#fleet;
-    const { world, rng, primaries, secondaries } = fleet;
+    if (this.#names.length === 0) return;
+    const { world, rng, checker, primaries, secondaries } = fleet;
     const node = fleet.pick([
       ...preferred,
       ...primaries,
@@ -162,13 +204,32 @@ export class FaultInjector {
     world.trace(`fault: ${name} on ${node.name} for ${forMs}`);
     this.count += 1;
     this.endsAt = Math.max(this.endsAt, world.clock.now() + forMs);
-    faults[name](fleet, node, forMs);
+    if (isKeyOf(faults, name)) {
+      checker.disruptedUntil = Math.max(checker.disruptedUntil, world.clock.now() + forMs);
+      faults[name](fleet, node, forMs);
+    } else if (isKeyOf(diskFaults, name)) {
+      const end = diskFaults[name](fleet, node);
+      if (rng.int(2) === 0) fleet.after(forMs, end);
+      else this.#endAfterOutage(rng.int(8) === 0 ? 150_000 : 30_000, end);
+    } else fleet.damage.inject(name, node, forMs);
+  }
+
+  /** Ends a fault after `delayMs`, but not while R10 waits for a replica. */
+  #endAfterOutage(delayMs: number, end: () => void): void {
+    const fleet = this.#fleet;
+    fleet.world.trace(`a disk fault lasts for another ${delayMs}`);
+    this.endsAt = Math.max(this.endsAt, fleet.world.clock.now() + delayMs);
+    fleet.after(delayMs, () =>
+      fleet.availability.outageMs > 4_000 ? this.#endAfterOutage(5_000, end) : end(),
+    );
   }
 
   /** Injects a fault shortly after the next of a few random phases begins on any node. */
   injectInNextPhase(): void {
     const fleet = this.#fleet;
     const awaited = new Set<string>(phases.filter(() => fleet.rng.int(4) === 0));
+    // These calls are so frequent that they would otherwise precede most phases.
+    if (fleet.rng.int(10) === 0) awaited.add(fleet.pick(["check", "writeMetadata"]));
     fleet.onDiskCall = (method, node) => {
       if (!awaited.has(method)) return;
       awaited.clear();

@@ -9,6 +9,8 @@ import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
 import type { Transport } from "../../src/ports/transport.ts";
 import { methods } from "../../src/wire/rpc/methods.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
+import { AvailabilityChecker } from "./availability-checker.ts";
+import { ImageDamage } from "./damage.ts";
 import { DataChecker } from "./data-checker.ts";
 import { runWriter } from "./writer.ts";
 import { ignoresOutages } from "../workloads/placement-fields.ts";
@@ -21,13 +23,25 @@ export interface FleetOptions {
 }
 
 /** The methods that agents poll, which the trace leaves out. */
-const polled: ReadonlySet<string> = new Set(["status", "list", "capacity", "usage", "isServing"]);
+const polled: ReadonlySet<string> = new Set([
+  "status",
+  "list",
+  "capacity",
+  "usage",
+  "isServing",
+  "check",
+  "syncFileSystem",
+]);
 const stepMs = 250;
 
 export class Fleet implements AsyncDisposable {
   readonly world: World;
   readonly rng: Rng;
   readonly checker: DataChecker;
+  readonly availability = new AvailabilityChecker(this);
+  readonly damage = new ImageDamage(this);
+  /** The names of the nodes that the user may have drained. */
+  readonly drained = new Set<string>();
   /** Called when an agent calls a method of its disks. */
   onDiskCall: (method: string, node: SimulatedNode) => void = () => {};
   /** The share of the replication protocol's calls that arrive again seconds later. */
@@ -93,17 +107,40 @@ export class Fleet implements AsyncDisposable {
     );
   }
 
+  /** Returns the nodes whose copies are current according to the log, and intact in fact. */
+  intactHolders(replica: number): readonly SimulatedNode[] {
+    const current = this.state?.copies.get(replica)?.current ?? [];
+    return this.world.nodes.filter((node) => current.includes(node.id) && this.hasIntactCopy(node, replica));
+  }
+
+  hasIntactCopy(node: SimulatedNode, replica: number): boolean {
+    const copy = this.copyOn(node, replica);
+    return !node.isGone && copy !== undefined && this.checker.isIntact(copy);
+  }
+
   /** Lets time pass and restarts agents, until `isDone`, a violation or the limit. Returns `isDone()`. */
   async run(limitMs: number, isDone: () => boolean = () => false): Promise<boolean> {
     const { world } = this;
     const end = world.clock.now() + limitMs;
-    while (world.clock.now() < end && this.checker.violations.length === 0 && !isDone()) {
+    while (world.clock.now() < end && !this.checker.isOver && !isDone()) {
       await world.run(Math.min(stepMs, end - world.clock.now()));
+      this.#check();
       for (const node of world.nodes)
         if (node.agent === undefined && !node.isGone && (this.restarts.get(node) ?? 0) <= world.clock.now())
           await world.startAgent(node);
     }
     return isDone();
+  }
+
+  #check(): void {
+    const { world, checker } = this;
+    const now = world.clock.now();
+    for (const node of world.nodes)
+      if (checker.disruptedUntil > now || node.agent === undefined || node.disks.isDiskHung)
+        checker.silentAt.set(node, now);
+    this.damage.observe();
+    checker.checkLastIntactCopies();
+    this.availability.check();
   }
 
   #withWriters(runtime: ContainerRuntime, node: SimulatedNode): ContainerRuntime {
@@ -140,8 +177,9 @@ export class Fleet implements AsyncDisposable {
             const shown = args.filter((arg) => !(arg instanceof Uint8Array));
             this.world.trace(`${node.name} disks.${method} ${JSON.stringify(shown)}`);
             this.checker.checkConsistentCopies(node);
-            this.onDiskCall(method, node);
+            if (this.availability.expectsTwoCopies) this.availability.check();
           }
+          this.onDiskCall(method, node);
           return Reflect.apply(target[method], target, args);
         },
     });

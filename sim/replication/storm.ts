@@ -4,8 +4,10 @@ import { defined } from "../../src/model/assert.ts";
 import { isSameGeneration } from "../../src/model/storage/replication.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { StormSummary } from "../workloads/storm.ts";
+import type { SimulatedNode } from "../world/world.ts";
 import { checkEqualCopies, converge, unconverged } from "./convergence.ts";
-import { FaultInjector, faultNames, faults, powerOff, type FaultName } from "./faults.ts";
+import { damageKinds } from "./damage.ts";
+import { diskFaultNames, FaultInjector, faultNames, faults, powerOff, type FaultName } from "./faults.ts";
 import { Fleet, type FleetOptions } from "./fleet.ts";
 import { key, User, type ActionName } from "./user.ts";
 import { HistoryChecker } from "../checkers/history.ts";
@@ -16,11 +18,23 @@ export interface Profile {
   readonly actions: readonly ActionName[];
   /** Overrides the random `Fleet.lateCalls`. */
   readonly lateCalls?: number;
+  /** Every request follows a fault, instead of one in three. */
+  readonly isDense?: true;
   /** A permanent loss, which occurs once, in a fleet that has converged. */
   readonly loss?: (fleet: Fleet, user: User, injector: FaultInjector) => Promise<void>;
 }
 
-const anyFault: readonly FaultName[] = [...faultNames, "power cut", "power cut", "power cut", "agent kill"];
+const temporary: readonly FaultName[] = [
+  ...faultNames,
+  ...diskFaultNames,
+  "power cut",
+  "power cut",
+  "power cut",
+  "agent kill",
+];
+const anyFault: readonly FaultName[] = [...temporary, ...damageKinds];
+const planned: readonly ActionName[] = ["move", "drain", "restart", "update", "stop and start"];
+const anyAction: readonly ActionName[] = [...planned, "move", "add or remove copies", "delete and create"];
 
 /** The number of profiles is odd, so that each meets every fleet size. */
 const profiles: readonly Profile[] = [
@@ -36,11 +50,11 @@ const profiles: readonly Profile[] = [
   // A failure of the other disk would be the loss of both copies.
   {
     name: "lost copy",
-    faults: anyFault.filter((name) => name !== "disk failure"),
+    faults: temporary.filter((name) => name !== "disk failure"),
     actions: [],
     loss: loseCopy,
   },
-  { name: "forced", faults: anyFault, actions: [], loss: giveUpPrimary },
+  { name: "forced", faults: temporary, actions: [], loss: giveUpPrimary },
   {
     name: "failovers",
     faults: ["power cut", "power cut of both copies", "isolation", "unenforced lease", "agent kill"],
@@ -59,6 +73,15 @@ const profiles: readonly Profile[] = [
       "scale",
     ],
   },
+  { name: "sick disks", faults: diskFaultNames, actions: anyAction, isDense: true },
+  {
+    name: "damaged images",
+    faults: [...damageKinds, "restored machine", "power cut", "link reset"],
+    actions: anyAction,
+    isDense: true,
+  },
+  { name: "planned work", faults: [], actions: planned, lateCalls: 0 },
+  { name: "interrupted resync", faults: temporary, actions: [], loss: interruptResync },
 ];
 
 const rounds = 6;
@@ -83,9 +106,11 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
   user.hasCopies = !profile.actions.includes("add or remove copies") || rng.int(2) === 0;
   if (rng.int(3) === 0) injector.injectInNextPhase();
   await user.finish();
-  await fleet.run(3_000);
+  // A revert needs snapshots.
+  await fleet.run(profile.faults.includes("restored machine") ? 10_000 : 3_000);
+  if (profile.faults.length === 0) fleet.availability.expectsTwoCopies = await converge(fleet);
 
-  for (let round = 0; round < rounds && checker.violations.length === 0; round++) {
+  for (let round = 0; round < rounds && !checker.isOver; round++) {
     const loss = round === 2 ? profile.loss : undefined;
     if (loss !== undefined) {
       await injector.finish();
@@ -94,8 +119,9 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     }
     fleet.lateCalls = profile.lateCalls ?? fleet.pick([0, 0, 0.5]);
     if (rng.int(3) > 0) injector.injectInNextPhase();
+    if (rng.int(3) === 0) await user.actions.verify();
     if (profile.actions.length > 0 && rng.int(3) > 0) {
-      if (rng.int(3) === 0) injector.inject();
+      if (profile.isDense ?? rng.int(3) === 0) injector.inject();
       const action = fleet.pick(profile.actions);
       world.trace(`user: ${action}`);
       await user.actions[action]();
@@ -103,13 +129,14 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     await fleet.run(rng.int(4_000));
     if (rng.int(3) > 0 && (await fleet.run(20_000, () => unconverged(fleet) === undefined)))
       checkEqualCopies(fleet);
+    if (rng.int(2) === 0) await user.repair();
   }
 
   await injector.finish();
   const faultsEndedAt = world.clock.now();
   world.trace("faults have ended");
   await user.finish();
-  if (await converge(fleet)) checker.checkAbandonedCopies();
+  if (await converge(fleet, user)) checker.checkAbandonedCopies();
   return {
     seed,
     nodes,
@@ -145,16 +172,48 @@ async function loseCopy(fleet: Fleet): Promise<void> {
 
 /** Loses the primary, often after it has continued alone, and continues without it. The node then returns. */
 async function giveUpPrimary(fleet: Fleet, user: User, injector: FaultInjector): Promise<void> {
-  const { world, rng, checker } = fleet;
+  const { world, rng } = fleet;
   const primary = fleet.pick(fleet.primaries);
-  const others = world.nodes.filter((node) => node !== primary);
-  if (others.length > 1 || rng.int(2) === 0) {
+  if (world.nodes.length > 2 || rng.int(2) === 0) {
     powerOff(fleet, fleet.pick(fleet.secondaries), 8_500);
     await fleet.run(8_000);
   }
-  world.trace(`loss: the user gives up ${primary.name}`);
   if (rng.int(2) === 0) isolate(world, primary);
   else powerOff(fleet, primary, Infinity);
+  await continueWithout(primary, fleet, user, injector);
+}
+
+/** Loses the primary during the secondary's resync, and continues from the secondary's last consistent state. */
+async function interruptResync(fleet: Fleet, user: User, injector: FaultInjector): Promise<void> {
+  const { rng } = fleet;
+  const [primary, secondary] = [fleet.pick(fleet.primaries), fleet.pick(fleet.secondaries)];
+  powerOff(fleet, secondary, 8_500);
+  await fleet.run(8_000);
+  // A new mount has no checkpoint in common with the secondary, so the images are compared.
+  if (rng.int(2) === 0) primary.disks.killDaemons();
+  fleet.onDiskCall = (method) => {
+    if (method !== "patch" && method !== "resync") return;
+    fleet.onDiskCall = () => {};
+    fleet.after(rng.int(60), () => {
+      powerOff(fleet, primary, Infinity);
+      if (rng.int(3) === 0) powerOff(fleet, secondary, 500);
+    });
+  };
+  if (await fleet.run(90_000, () => !primary.isPowered))
+    await continueWithout(primary, fleet, user, injector);
+  else fleet.onDiskCall = () => {};
+}
+
+async function continueWithout(
+  primary: SimulatedNode,
+  fleet: Fleet,
+  user: User,
+  injector: FaultInjector,
+): Promise<void> {
+  const { world, rng, checker } = fleet;
+  const others = world.nodes.filter((node) => node !== primary);
+  world.trace(`loss: the user gives up ${primary.name}`);
+  checker.disruptedUntil = Infinity;
   await fleet.run(18_000);
   checker.giveUp(primary);
   if (others.length === 1) await user.request((agent) => agent.deployments.recover(key, true), others);
@@ -166,8 +225,9 @@ async function giveUpPrimary(fleet: Fleet, user: User, injector: FaultInjector):
     );
   injector.injectInNextPhase();
   if (rng.int(3) > 0 && !(await fleet.run(180_000, runsElsewhere)))
-    checker.violations.push("R6: the replica does not start after the user gave up its primary");
+    checker.report("R6: the replica does not start after the user gave up its primary");
   await fleet.run(rng.int(3_000));
   world.net.healAll();
+  checker.disruptedUntil = Math.max(world.clock.now(), injector.endsAt);
   fleet.restarts.delete(primary);
 }

@@ -2,11 +2,14 @@
 import type { DeploymentSpec, Mount } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import type { Agent } from "../../src/node/agent.ts";
+import { fileSystemDamage } from "./damage.ts";
 import type { Fleet } from "./fleet.ts";
 import { volumes } from "./transactions.ts";
 
 export const key = { namespace: "default", name: "db" };
 const gibibyte = 1024 ** 3;
+/** The user gives up a damaged copy after an outage of this length. */
+const patienceMs = 60_000;
 
 export type ActionName = keyof User["actions"];
 
@@ -14,7 +17,6 @@ export class User {
   hasCopies = true;
   readonly #fleet: Fleet;
   readonly #isPerReplica: boolean;
-  readonly #drained = new Set<string>();
   #replicas = 1;
   #version = 0;
   #storageBytes = gibibyte;
@@ -26,6 +28,8 @@ export class User {
       return this.declare();
     },
     restart: () => this.request((agent, requestId) => agent.deployments.restart(key, { requestId })),
+    verify: () =>
+      this.request((agent, requestId) => agent.deployments.verifyCopies(key, undefined, { requestId })),
     "stop and start": async () => {
       await this.request((agent, requestId) => agent.deployments.scale(key, 0, { requestId }));
       return this.#declareLater();
@@ -41,7 +45,7 @@ export class User {
     drain: async () => {
       await this.#endDrains();
       const { name } = this.#fleet.pick([...this.#fleet.primaries, ...this.#fleet.world.nodes]);
-      this.#drained.add(name);
+      this.#fleet.drained.add(name);
       return this.request((agent) => agent.fleet.availabilities.set(name, "draining"));
     },
     move: () => {
@@ -90,10 +94,35 @@ export class User {
 
   /** Ends the drains and declares the latest spec again, with retries. */
   async finish(): Promise<void> {
-    for (let attempt = 0; attempt < 20 && this.#fleet.checker.violations.length === 0; attempt++) {
+    for (let attempt = 0; attempt < 20 && !this.#fleet.checker.isOver; attempt++) {
       await this.#endDrains();
-      if ((await this.declare()) && this.#drained.size === 0) return;
+      if ((await this.declare()) && this.#fleet.drained.size === 0) return;
       await this.#fleet.run(2_000);
+    }
+  }
+
+  /**
+   * Makes the decisions about damage that Muster leaves to a user. Only `verify` finds damage inside a
+   * secondary's file system, and a slot without a record cannot know what a lost copy had.
+   */
+  async repair(): Promise<void> {
+    const fleet = this.#fleet;
+    for (let replica = 0; replica < this.#replicas; replica++) {
+      const record = fleet.state?.copies.get(replica);
+      const damage = fleet.damage.unrepaired.get(replica);
+      const [intact] = fleet.intactHolders(replica);
+      if (record?.difference !== undefined && intact !== undefined) {
+        const choice = { replica, node: intact.name, mayLoseWrites: true };
+        fleet.world.trace(`user: keep ${intact.name}`);
+        await this.request((agent, requestId) => agent.deployments.keepCopy(key, choice, { requestId }));
+      } else if (damage === undefined) continue;
+      else if (record !== undefined) {
+        if (fileSystemDamage.includes(damage.kind)) await this.actions.verify();
+      } else if (fleet.world.clock.now() - fleet.checker.acknowledgedAt(replica) > patienceMs) {
+        const { name } = damage.node;
+        fleet.world.trace(`user: forget ${name}`);
+        await this.request((agent, requestId) => agent.deployments.forgetData(key, name, { requestId }));
+      }
     }
   }
 
@@ -121,8 +150,8 @@ export class User {
   }
 
   async #endDrains(): Promise<void> {
-    for (const name of this.#drained)
+    for (const name of this.#fleet.drained)
       if (await this.request((agent) => agent.fleet.availabilities.set(name, "open")))
-        this.#drained.delete(name);
+        this.#fleet.drained.delete(name);
   }
 }

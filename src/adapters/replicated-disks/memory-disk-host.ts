@@ -11,6 +11,8 @@ export interface MemoryCopy extends StoredCopy {
   readonly image: MemoryImage;
 }
 
+export const capacityBytesDefault = 2 ** 40;
+
 export class MemoryDiskHost implements LinkEnd {
   readonly network: MemoryLinkNetwork;
   readonly name: string;
@@ -25,7 +27,7 @@ export class MemoryDiskHost implements LinkEnd {
   flushMs = 0;
   /** Set by `failDisk`. Clear it to repair the disk. */
   isDiskFailing = false;
-  capacityBytes = 2 ** 40;
+  capacityBytes = capacityBytesDefault;
   /** The program or device that the machine lacks to keep copies. */
   missing: string | undefined;
   canGrowMounted = true;
@@ -36,7 +38,14 @@ export class MemoryDiskHost implements LinkEnd {
   }
 
   get freeBytes(): number {
-    return [...this.copies.values()].reduce((free, copy) => free - copy.sizeBytes, this.capacityBytes);
+    const usedBytes = [...this.copies.values()].reduce((sum, copy) => sum + copy.sizeBytes, 0);
+    return Math.max(0, this.capacityBytes - usedBytes);
+  }
+
+  /** True while the disk or a daemon has a fault. */
+  get isSick(): boolean {
+    if (this.isDiskHung || this.isDiskFailing || this.failsMounts || this.flushMs > 0) return true;
+    return this.freeBytes === 0 || this.mounts.values().some(({ isBlocked }) => isBlocked);
   }
 
   /** Returns the mount and the volume of a path from `directory`. */

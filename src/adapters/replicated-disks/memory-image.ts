@@ -52,6 +52,13 @@ export class MemoryImage {
     this.#unflushed = [];
   }
 
+  /** Changes a block as a bad disk does, without an entry in the undo log. */
+  corrupt(block: string, content: string): void {
+    store(this.#visible, block, content);
+    store(this.#durable, block, content);
+    this.#unflushed = this.#unflushed.filter(([other]) => other !== block);
+  }
+
   /** Loses a random subset of the unflushed writes. */
   crash(rng: Rng): void {
     const keptShare = rng.int(3) / 2;

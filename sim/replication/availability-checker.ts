@@ -1,0 +1,91 @@
+/**
+ * The checks that compare the log's records with the disks throughout a storm:
+ * - R10: an intact, current copy on a healthy machine with a quorum leads to a replica that commits. The copy
+ *   still counts after a copy that did not work has outdated it.
+ * - R11: without faults, a slot that had two intact, current copies never has fewer.
+ * - R12: the log reports a difference only between copies of which a fault has damaged one.
+ */
+import type { CohortState } from "../../src/core/cohort/state.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import { checkToCommitMs } from "./damage.ts";
+import type { Fleet } from "./fleet.ts";
+
+/** Covers the detection of a hang, the end of a lease, and the backoff of a few failed starts. */
+const outageMsMax = 90_000;
+/** A comparison may report damage that later writes have just overwritten. */
+const lateResultMs = 15_000;
+
+export class AvailabilityChecker {
+  /** Enables R11. */
+  expectsTwoCopies = false;
+  readonly #fleet: Fleet;
+  /** By slot, since when the conditions of R10 have held. */
+  readonly #runnableSince = new Map<number, number>();
+  readonly #lastDamagedAt = new Map<number, number>();
+  /** By slot, a current copy that does not work, and the intact copy that was still current some time later. */
+  readonly #broken = new Map<number, { node: SimulatedNode; since: number; successor?: SimulatedNode }>();
+
+  constructor(fleet: Fleet) {
+    this.#fleet = fleet;
+  }
+
+  /** The longest time for which any replica could have committed, and has not. */
+  get outageMs(): number {
+    const { world, checker } = this.#fleet;
+    const starts = [...this.#runnableSince].map(([slot, at]) => Math.max(at, checker.acknowledgedAt(slot)));
+    return world.clock.now() - Math.min(world.clock.now(), ...starts);
+  }
+
+  check(): void {
+    const fleet = this.#fleet;
+    const { state, checker, damage } = fleet;
+    const now = fleet.world.clock.now();
+    for (const replica of this.#runnableSince.keys())
+      if (state === undefined || !this.#isRunnable(state, replica)) this.#runnableSince.delete(replica);
+    if (state === undefined) return;
+    for (const [replica, { difference }] of state.copies) {
+      this.#trackBrokenCopy(state, replica);
+      if (!this.#runnableSince.has(replica) && this.#isRunnable(state, replica))
+        this.#runnableSince.set(replica, now);
+      if (this.expectsTwoCopies && fleet.intactHolders(replica).length < 2)
+        checker.report(`R11: db/${replica} has fewer than two current copies without a fault`);
+      const wasDamaged = now - (this.#lastDamagedAt.get(replica) ?? -Infinity) < lateResultMs;
+      if (damage.unrepaired.has(replica) || (wasDamaged && difference !== undefined))
+        this.#lastDamagedAt.set(replica, now);
+      else if (difference !== undefined)
+        checker.report(`R12: the intact copies of db/${replica} have a difference in ${difference.kind}`);
+    }
+    if (this.outageMs > outageMsMax)
+      checker.report("R10: a replica commits nothing, although a healthy node has an intact, current copy");
+  }
+
+  #trackBrokenCopy({ copies }: CohortState, replica: number): void {
+    const fleet = this.#fleet;
+    const now = fleet.world.clock.now();
+    const current = copies.get(replica)?.current ?? [];
+    const node = fleet.world.nodes.find((one) => current.includes(one.id) && !this.#works(one, replica));
+    if (node === undefined || fleet.checker.disruptedUntil > now) return void this.#broken.delete(replica);
+    const broken = this.#broken.get(replica);
+    if (broken?.node !== node) return void this.#broken.set(replica, { node, since: now });
+    const successor = fleet.intactHolders(replica).find((other) => other !== node);
+    if (successor !== undefined && now - broken.since >= checkToCommitMs) broken.successor = successor;
+  }
+
+  #works(node: SimulatedNode, replica: number): boolean {
+    const { isDiskHung, failsMounts, mounts } = node.disks;
+    if (isDiskHung || !this.#fleet.hasIntactCopy(node, replica)) return false;
+    const mount = mounts.get(this.#fleet.copyOn(node, replica)?.id ?? "");
+    return mount === undefined || mount.failure !== undefined ? !failsMounts : !mount.isHung;
+  }
+
+  #isRunnable({ spec }: CohortState, replica: number): boolean {
+    const fleet = this.#fleet;
+    if (replica >= spec.replicas || spec.template.copies === undefined) return false;
+    if (fleet.checker.disruptedUntil > fleet.world.clock.now()) return false;
+    const successor = this.#broken.get(replica)?.successor;
+    const isIntact = successor !== undefined && fleet.hasIntactCopy(successor, replica);
+    return [...fleet.intactHolders(replica), ...(isIntact ? [successor] : [])].some(
+      ({ agent, disks, name }) => agent !== undefined && !disks.isSick && !fleet.drained.has(name),
+    );
+  }
+}

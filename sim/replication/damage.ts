@@ -1,0 +1,129 @@
+/**
+ * Damage to images. Unlike other faults, damage lasts until Muster or the user replaces the copy. A slot has one
+ * damaged copy at a time, and only while another copy is intact and current.
+ */
+import type { MemoryCopy } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
+import {
+  fileSystemErrors,
+  superblock,
+  type MemoryImage,
+} from "../../src/adapters/replicated-disks/memory-image.ts";
+import type { SimulatedNode } from "../world/world.ts";
+import type { Fleet } from "./fleet.ts";
+
+export const damageKinds = [
+  "deleted image",
+  "truncated image",
+  "bad superblock",
+  "file system errors",
+  "lost blocks",
+  "reverted image",
+  "restored machine",
+] as const;
+export type DamageKind = (typeof damageKinds)[number];
+
+/** The kinds that leave the image file's length and revision as they are. */
+export const fileSystemDamage: readonly DamageKind[] = [
+  "bad superblock",
+  "file system errors",
+  "lost blocks",
+];
+
+export interface Damage {
+  readonly kind: DamageKind;
+  readonly node: SimulatedNode;
+  readonly at: number;
+}
+
+/** Longer than the interval at which the copies exchange their revisions. */
+const snapshotEveryMs = 3_000;
+/** Muster cannot detect a revert to one of the latest snapshots. */
+const undetectableSnapshots = 2;
+/** The time between a node's last check of its image and the log entry that relies on the check. */
+export const checkToCommitMs = 1_000;
+
+export class ImageDamage {
+  /** By slot, the damage since the slot last had two intact, current copies. */
+  readonly unrepaired = new Map<number, Damage>();
+  readonly #fleet: Fleet;
+  readonly #snapshots = new WeakMap<MemoryImage, readonly MemoryCopy[]>();
+  #snapshotAt = 0;
+
+  constructor(fleet: Fleet) {
+    this.#fleet = fleet;
+  }
+
+  /** Damages one of the node's copies, if the fleet can do without it. */
+  inject(kind: DamageKind, node: SimulatedNode, forMs: number): void {
+    const fleet = this.#fleet;
+    const { world, checker } = fleet;
+    const copies = [...node.disks.copies.values()].filter((copy) => this.#isDispensable(node, copy));
+    if (copies.length === 0) return;
+    const { id, image, metadata } = fleet.pick(copies);
+    const mount = node.disks.mounts.get(id);
+    if (kind === "reverted image" || kind === "restored machine") {
+      const snapshots = this.#snapshots.get(image)?.slice(0, -undetectableSnapshots) ?? [];
+      if (snapshots.length === 0) return;
+      const snapshot = fleet.pick(snapshots.slice(-3));
+      this.#snapshots.delete(image);
+      if (kind === "restored machine") {
+        if (node.isPowered) world.powerOff(node);
+        fleet.restarts.set(node, world.clock.now() + forMs);
+        node.disks.copies.set(id, { ...snapshot, image });
+        image.undoLog = snapshot.image.undoLog;
+      }
+      image.overwrite(snapshot.image);
+    } else if (kind === "deleted image") image.file = "deleted";
+    else if (kind === "truncated image") image.overwrite();
+    else {
+      if (kind === "bad superblock") image.corrupt(superblock, "");
+      else image.corrupt(fileSystemErrors, "bad inode");
+      if (kind === "lost blocks")
+        for (const block of image.blocks.keys()) if (block.startsWith("data")) image.corrupt(block, "");
+      mount?.fail("other", "ext4 has found an error");
+    }
+    world.trace(`damage: ${kind} of db/${metadata.replica} on ${node.name}`);
+    checker.damaged.set(image, { mount, isRestored: kind === "restored machine" });
+    this.unrepaired.set(metadata.replica, { kind, node, at: world.clock.now() });
+  }
+
+  /** Takes snapshots, and notices repairs. */
+  observe(): void {
+    const fleet = this.#fleet;
+    const now = fleet.world.clock.now();
+    for (const [replica, { node, at }] of this.unrepaired) {
+      const record = fleet.state?.copies.get(replica);
+      if (now - at < checkToCommitMs && record?.current.every((id) => id === node.id) === true)
+        fleet.checker.abandon("the damaged copy was already becoming the only current one");
+      const [first, second] = fleet.intactHolders(replica).map((one) => fleet.copyOn(one, replica)?.image);
+      if (first === undefined || second === undefined || record?.difference !== undefined) continue;
+      if (fleet.checker.acknowledgedAt(replica) < at || !Bun.deepEquals(first.blocks, second.blocks))
+        continue;
+      fleet.world.trace(`db/${replica} has two intact copies again`);
+      for (const image of [first, second]) fleet.checker.damaged.delete(image);
+      this.unrepaired.delete(replica);
+    }
+    if (now - this.#snapshotAt >= snapshotEveryMs) this.#takeSnapshots(now);
+  }
+
+  /** Snapshots the copies that are being written on two healthy nodes, and so exchange their revisions. */
+  #takeSnapshots(now: number): void {
+    const fleet = this.#fleet;
+    const since = this.#snapshotAt;
+    this.#snapshotAt = now;
+    if (fleet.checker.disruptedUntil > since || fleet.world.nodes.some(({ disks }) => disks.isSick)) return;
+    for (const replica of fleet.state?.copies.keys() ?? []) {
+      const copies = fleet.intactHolders(replica).flatMap((node) => fleet.copyOn(node, replica) ?? []);
+      if (copies.length < 2 || fleet.checker.acknowledgedAt(replica) < since) continue;
+      for (const copy of copies) {
+        const earlier = this.#snapshots.get(copy.image) ?? [];
+        this.#snapshots.set(copy.image, [...earlier, { ...copy, image: copy.image.snapshot() }]);
+      }
+    }
+  }
+
+  #isDispensable(node: SimulatedNode, { metadata: { replica }, setAsideMs }: MemoryCopy): boolean {
+    if (setAsideMs !== undefined || this.unrepaired.has(replica)) return false;
+    return this.#fleet.intactHolders(replica).some((other) => other !== node);
+  }
+}
