@@ -26,7 +26,7 @@ async function start(fleet: Fleet) {
     fleet.world.nodes.find((node) => node !== primary && node !== secondary),
     "a third node",
   );
-  return { user, secondary, third };
+  return { user, primary, secondary, third };
 }
 
 async function deleteDeployment(fleet: Fleet, user: User): Promise<void> {
@@ -92,4 +92,53 @@ test("a new copy counts although the node's clock is behind the removal of its e
   await fleet.run(5_000);
   await user.actions["delete and create"]();
   await expectConverged(fleet);
+});
+
+function runsOn(fleet: Fleet, node: SimulatedNode): Promise<boolean> {
+  return fleet.run(60_000, () => fleet.world.running().some((one) => one.node === node));
+}
+
+test("a replica whose disk hangs while it stops for an update starts on the other copy", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, primary, secondary } = await start(fleet);
+  fleet.onDiskCall = (method) => void (primary.disks.isDiskHung ||= method === "unmount");
+  await user.actions.update();
+  expect(await runsOn(fleet, secondary)).toBe(true);
+});
+
+test.each(["mount", "serve"])(
+  "a stop during the %s of a clean start keeps both copies current",
+  async (step) => {
+    await using fleet = new Fleet({ seed: 1, nodes: 3 });
+    const { user, primary } = await start(fleet);
+    fleet.availability.expectsTwoCopies = true;
+    fleet.onDiskCall = (method, { disks }) => {
+      if (method !== step) return;
+      fleet.onDiskCall = () => {};
+      disks.isDiskHung = true;
+      fleet.after(300, () => (disks.isDiskHung = false));
+      void primary.agent?.deployments.scale(key, 0, { requestId: "stop" });
+    };
+    await user.actions.restart();
+    await fleet.run(5_000);
+    expect(fleet.world.running()).toHaveLength(0);
+    await user.declare();
+    await expectConverged(fleet);
+  },
+);
+
+test("a secondary takes over although the plain volumes once moved away from its node", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 2 });
+  const user = new User(fleet, false);
+  await fleet.world.boot();
+  await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+  const { node: source } = fleet.pick(fleet.world.running());
+  const target = fleet.pick(fleet.world.nodes.filter((node) => node !== source));
+  await user.request((agent) => agent.moves.begin({ ...key, to: target.name }, {}));
+  expect(await runsOn(fleet, target)).toBe(true);
+  await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+  target.disks.failDisk();
+  expect(await runsOn(fleet, source)).toBe(true);
 });

@@ -137,6 +137,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     return this.#stage === "synced" && !this.#isClosing ? this.#peer : undefined;
   }
 
+  /** True until the copy that the log has kept current through this start is resynced or outdated. */
+  get awaitsKeptCopy(): boolean {
+    return this.#kept !== undefined;
+  }
+
   /** A fault that has not led to a handover, because no other copy can take over. */
   get ownFault(): OwnFault | undefined {
     return this.#health.fault(this.#now);

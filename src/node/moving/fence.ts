@@ -15,11 +15,13 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { localVolumeMountsOf, keepsOwnData } from "../../model/deployment/template.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
+import type { CopyFiles } from "../../ports/replicated-disks.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/spec/volume-locations.ts";
+import { copyIdOf } from "../replication/local-copies.ts";
 import type { LedgerLane } from "./ledger-lane.ts";
 
 export interface FencePorts {
@@ -27,6 +29,7 @@ export interface FencePorts {
   readonly ledger: LedgerLane;
   readonly view: FleetView;
   readonly volumes: Pick<VolumeStore, "owners">;
+  readonly disks?: Pick<CopyFiles, "list"> | undefined;
   readonly volumeHomes: Pick<VolumeHomes, "of">;
   readonly deployments: Pick<DeploymentsApi, "inspect">;
 }
@@ -152,17 +155,20 @@ export class Fence {
   }
 
   /**
-   * Returns the node that has the moved data. Returns undefined if that data has been abandoned, so that an
-   * empty volume on this node is safe.
+   * Returns the node that has the moved data. Returns undefined if that data has returned, or has been
+   * abandoned, so that an empty volume on this node is safe.
    */
   async #newLocationOf({ key, to, epoch }: Forwarding, terms: PromiseTerms): Promise<NodeId | undefined> {
-    const { volumeHomes, deployments } = this.#ports;
+    const { volumeHomes, deployments, disks } = this.#ports;
     const place = placesOf(terms).find((one) => one.key === key);
     if (epoch !== undefined && place !== undefined) {
       const home = await volumeHomes.of(`${place.owner.namespace}/${place.volume}`);
       if (home !== undefined && home.node !== this.#self) return home.node;
       if (home !== undefined) return home.epoch > epoch ? undefined : to;
     }
+    // The data has returned as a copy of a replicated volume. The start checks whether that copy is current.
+    const copies = place === undefined ? await disks?.list(copyIdOf(terms)) : undefined;
+    if (copies?.some(({ id }) => id === copyIdOf(terms)) === true) return undefined;
     const found = await deployments.inspect(terms);
     const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
     // Trust only a response from the leader that sent this award. Another lineage or a lagging Raft follower

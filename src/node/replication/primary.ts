@@ -1,6 +1,12 @@
 /** The driver of `PrimaryMachine` for one mount. Nothing here uses the node's database, so it needs no turns. */
 import { PrimaryMachine, type PrimaryOptions } from "../../core/replication/primary.ts";
-import type { OwnFault, PrimaryEffect, PrimaryInput, Task } from "../../core/replication/protocol.ts";
+import {
+  timing,
+  type OwnFault,
+  type PrimaryEffect,
+  type PrimaryInput,
+  type Task,
+} from "../../core/replication/protocol.ts";
 import { defined } from "../../model/assert.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -12,6 +18,7 @@ import {
   type CopiesRequest,
   type Generation,
 } from "../../model/storage/replication.ts";
+import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { CopyId, VolumeUsage } from "../../ports/replicated-disks.ts";
 import { checkPeer } from "./handover.ts";
@@ -82,8 +89,8 @@ export class Primary {
   /** Resolves when the replica may start. */
   async ready(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
-    signal.addEventListener("abort", () => this.#ready.resolve(), { once: true });
-    await this.#ready.promise;
+    const aborted = new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+    await Promise.race([this.#ready.promise, aborted]);
     if (this.#failure !== undefined) throw new Error(this.#failure);
   }
 
@@ -92,6 +99,9 @@ export class Primary {
     this.#isClosing = true;
     await beforeUnmount();
     this.#periodicSync.stop();
+    // The unmount can close a copy that has stayed current only after its short resync.
+    if (this.#machine.awaitsKeptCopy)
+      await Promise.race([this.#ready.promise, pause(this.#ports.clock, timing.closeWaitMs)]);
     this.#feed({ kind: "closing" });
     await this.#interruptions;
     const isClean = await this.#ports.disks.unmount(this.#id);

@@ -41,6 +41,13 @@ export interface PromotionPorts extends ReplicationPorts {
   readonly handovers: Handovers;
 }
 
+export interface PromotionSignals {
+  /** The replica no longer needs the mount. */
+  readonly stopped: AbortSignal;
+  /** The disk hangs, and nothing waits for the attempt any more. */
+  readonly abandoned: AbortSignal;
+}
+
 const recordChanged = "the deployment's record of the copies changed during the start";
 const peerPollMs = 500;
 
@@ -50,19 +57,21 @@ export class Promotion {
   readonly #plain: PlainVolumes;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
-  readonly #signal: AbortSignal;
+  readonly #abandoned: AbortSignal;
+  #signal: AbortSignal;
   /** The other node whose copy has every acknowledged write. */
   #other: (PeerReport & { readonly node: NodeId }) | undefined;
   /** The generation of a copy that the log has no record of. */
   #unrecorded: CopyMetadata["generation"] | undefined;
 
-  constructor(ports: PromotionPorts, copies: LocalCopies, terms: PromiseTerms, signal: AbortSignal) {
+  constructor(ports: PromotionPorts, copies: LocalCopies, terms: PromiseTerms, signals: PromotionSignals) {
     this.#ports = ports;
     this.#copies = copies;
     this.#plain = new PlainVolumes(ports, copies, terms);
     this.#terms = terms;
     this.#id = copyIdOf(terms);
-    this.#signal = signal;
+    this.#abandoned = signals.abandoned;
+    this.#signal = AbortSignal.any([signals.stopped, signals.abandoned]);
   }
 
   /** Claims and mounts the copy. After a rejection, the caller removes the mount. */
@@ -77,6 +86,9 @@ export class Promotion {
     const volumes = [...new Set([...before.volumes, ...volumeNamesOf(this.#terms)])];
     // The running primary retries, and reports a failure.
     await disks.reserve(this.#id, storageBytes).catch(() => {});
+    this.#signal.throwIfAborted();
+    // Only a complete start can close both copies again, and the next start would otherwise outdate the other one.
+    if (before.state === "closed" && this.#other?.health === "healthy") this.#signal = this.#abandoned;
     const isClosed = await this.#proveByMounting(before);
     // The replica waits for the short resync of a closed copy, so this generation need not outdate that copy.
     const keepsCurrent = isClosed && this.#other?.health === "healthy" && !isFleetBehind(this.#ports);

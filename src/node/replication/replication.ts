@@ -24,7 +24,7 @@ import { discardCopies } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
-import { Promotion } from "./promotion.ts";
+import { Promotion, type PromotionSignals } from "./promotion.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { Secondary } from "./secondary.ts";
 
@@ -82,14 +82,16 @@ export class Replication implements VolumeMounter {
         throw new Error(`this node's copy is unusable: ${reported.fault.detail}`);
     }
     const abandoned = new AbortController();
-    if (await this.#unlessHung(id, () => this.#start(terms, AbortSignal.any([signal, abandoned.signal]))))
+    if (
+      await this.#unlessHung(id, () => this.#start(terms, { stopped: signal, abandoned: abandoned.signal }))
+    )
       return this.#primaryOf(terms)?.ready(signal);
     abandoned.abort();
     await this.#handovers.report(terms, hungFault);
     throw new Error(hungFault.detail);
   }
 
-  async #start(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
+  async #start(terms: PromiseTerms, signals: PromotionSignals): Promise<void> {
     const id = copyIdOf(terms);
     const running = this.#primaries.get(id) ?? (await this.#adopt(terms));
     if (running?.terms.id === terms.id) return;
@@ -99,7 +101,7 @@ export class Replication implements VolumeMounter {
       { ...this.#ports, handovers: this.#handovers },
       this.#copies,
       terms,
-      signal,
+      signals,
     );
     try {
       if (terms.template.copies === undefined) await promotion.export();
@@ -157,7 +159,9 @@ export class Replication implements VolumeMounter {
   async abort(terms: PromiseTerms): Promise<void> {
     if (!this.#owns(terms)) return;
     this.#primaryOf(terms)?.stop();
-    await this.#ports.disks.abort(copyIdOf(terms));
+    const id = copyIdOf(terms);
+    // The promise cannot end before this call does, and a killed daemon waits for its disk.
+    await this.#copies.checks.unlessHung(id, this.#ports.disks.abort(id));
   }
 
   async unmount(terms: PromiseTerms): Promise<void> {
