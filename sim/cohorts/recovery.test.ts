@@ -262,9 +262,9 @@ test("a declaration that most voters lost in a disk rollback is restored", async
 });
 
 test.each(["lost", "set back to an older disk"])(
-  "when the only undrained node has all votes and is %s, the others recover the latest declaration",
+  "when the undrained node of two has the only vote and is %s, the other recovers the latest declaration",
   async (what) => {
-    await inFleet(3, async (fleet) => {
+    await inFleet(2, async (fleet) => {
       const { world } = fleet;
       const last = world.node(1);
       const image = last.disk.image();
