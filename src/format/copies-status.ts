@@ -60,8 +60,8 @@ export function formatCopies(view: ViewWithCopies, nowMs: number): readonly stri
     return [
       `${which}${copies.join(", ")}`,
       active.includes(slot) ? formatDependence(slot) : [],
-      problem,
       formatVerification(slot, nowMs),
+      problem,
     ]
       .flat()
       .join("; ");

@@ -114,6 +114,17 @@ test("--keep needs a copy on a running node, and names the writes that an outdat
   await until("ps", "n3+n2 ok");
 });
 
+test("--keep refuses an incomplete copy", async () => {
+  await start();
+  await output("stop db --wait");
+  const { copies } = node.world.node(3).disks;
+  const copy = await waitFor("the copy is closed", () =>
+    copies.values().find(({ metadata }) => metadata.state === "closed"),
+  );
+  copies.set(copy.id, { ...copy, metadata: { ...copy.metadata, state: "inconsistent" } });
+  expect(await output("volume verify db --keep n3")).toContain("on n3 is incomplete");
+});
+
 test("a viewer sees no file names, and an editor cannot choose a copy of a deployment with host access", async () => {
   await start("data:/data, /etc:/host");
   await logDifference();
