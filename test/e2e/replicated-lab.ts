@@ -1,5 +1,6 @@
 /** Observes the copies of replicated volumes in a lab. */
 import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { Lab } from "../../src/lab/lab.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -131,6 +132,21 @@ export async function machinesWithText(
     if (Buffer.from(await image.arrayBuffer()).includes(text)) found.push(machine);
   }
   return found;
+}
+
+/** Changes the first occurrence of a text in a machine's image, as a faulty disk would. */
+export async function damageText(
+  fleet: Fleet,
+  machine: string,
+  text: string,
+  sizeBytes: number,
+): Promise<void> {
+  await using image = await open(imageOn(fleet, machine), "r+");
+  const { buffer } = await image.read(Buffer.alloc(sizeBytes), 0, sizeBytes, 0);
+  const offset = buffer.indexOf(text);
+  if (offset === -1) throw new Error(`the image on ${machine} does not contain ${text}`);
+  await image.write("?", offset);
+  await image.sync();
 }
 
 export function metadataOn(fleet: Fleet, machine: string): CopyMetadata {

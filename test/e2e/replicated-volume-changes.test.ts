@@ -6,7 +6,7 @@ import { isLong } from "../rounds.ts";
 import { notYet, waitFor } from "../wait-for.ts";
 import { DatabaseWriters } from "./database-writers.ts";
 import { Fleet } from "./fleet.ts";
-import { canReplicate, labOf, machinesWithText, untilCurrent } from "./replicated-lab.ts";
+import { canReplicate, damageText, labOf, machinesWithText, untilCurrent } from "./replicated-lab.ts";
 
 const isPossible = canReplicate("changes of replicated volumes");
 const replicated = { copies: 2, storage: "64Mi" };
@@ -68,6 +68,21 @@ describe.skipIf(!isPossible)("in a fleet of three", () => {
       return out.includes("guest") || notYet(out + errors);
     });
     await fleet.text("n1", "delete", "backup", "--wait");
+  });
+
+  test("verify names a damaged file under writes, and --keep replaces that copy", async () => {
+    const { primary, secondary } = await untilCurrent(fleet);
+    const script = "{ seq 30000; echo intact-text; seq 30000; } >/data/photo; sync -f /data";
+    await fleet.text("n1", "exec", "db", "--", "sh", "-ec", script);
+    await damageText(fleet, secondary, "intact-text", sizeBytes);
+    expect(await fleet.on("n1", "volume", "verify", "db")).toMatchObject({
+      code: 1,
+      out: expect.stringContaining("sqlite/photo"),
+    });
+    await fleet.text("n1", "volume", "verify", "db", "--keep", primary);
+    await untilCurrent(fleet);
+    expect(await fleet.text("n1", "volume", "verify", "db")).toContain("the copies are equal");
+    await fleet.text(secondary, "volume", "rm", "--old", "db/sqlite");
   });
 
   test.if(isLong)("a move to the third machine makes that machine the primary", async () => {

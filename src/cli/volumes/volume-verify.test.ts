@@ -39,29 +39,20 @@ async function start(mounts = "data:/data"): Promise<void> {
   await until("ps", "n2+n3 ok");
 }
 
-/** Logs a difference, as the primary does after a scheduled comparison. */
-async function logDifference(): Promise<void> {
-  const [primary, secondary] = [node.world.node(2).id, node.world.node(3).id];
-  const { promise } = defined(node.world.running()[0], "the replica");
-  const { generation: basis } = defined((await agentOf(2).volumes.list())[0]?.copy, "the copy");
-  const difference = {
-    kind: "blocks",
-    nodes: [primary, secondary],
-    bytes: 4_096,
-    files: ["data/payroll"],
-  } as const;
-  const request = { kind: "verified", basis, node: secondary, round: 0, difference } as const;
-  await agentOf(1).deployments.change(
-    key,
-    { requestId: "r" },
-    { kind: "storage", node: primary, promise, request },
-  );
+/** Damages the copy on n3, and lets a comparison find that. */
+async function findDifference(): Promise<void> {
+  for (const { image } of node.world.node(3).disks.copies.values()) {
+    image.write("data/payroll", "damage");
+    image.flush();
+  }
+  const { code, out } = await node.muster("volume verify db --json");
+  expect([code, JSON.parse(out).replicas]).toMatchObject([1, [{ replica: 0, result: "different" }]]);
 }
 
 test("a difference is a problem everywhere until a copy is kept, and the other image becomes an old copy", async () => {
   await start();
-  await logDifference();
-  expect(await output("ps")).toContain("the copies on n2 and n3 differ in 4Ki");
+  await findDifference();
+  expect(await output("ps")).toContain("the copies on n2 and n3 differ in 64Ki");
   expect(await output("inspect db")).toMatch(/volume move db --to n3 .* --keep n2; .* --keep n3/);
   expect(await output("volume ls")).toMatch(/primary: current, differs\n.*secondary: current, differs/);
   const metrics = metricsText(
@@ -80,6 +71,10 @@ test("a difference is a problem everywhere until a copy is kept, and the other i
   expect(await output("volume verify db --keep n3")).toEndWith("default/db/0: the copy on n3 is kept\n");
   await until("ps", "n3+n2 ok");
   expect(await output("volume ls --old")).toContain("db data n2");
+  expect(await node.muster("volume verify db")).toMatchObject({
+    code: 0,
+    out: "default/db/0: the copies are equal\n",
+  });
 });
 
 test("--keep on the primary does not restart the replica", async () => {
@@ -95,7 +90,7 @@ test("--keep needs a copy on a running node, and names the writes that an outdat
   await start();
   const { world } = node;
   expect(await output("volume verify db --keep n1")).toContain("has no copy on n1");
-  await logDifference();
+  await findDifference();
   world.powerOff(world.node(3));
   await until("ps", "n3(outdated,down)");
   expect(await output("volume verify db")).toContain("has only one current copy");
@@ -127,7 +122,7 @@ test("--keep refuses an incomplete copy", async () => {
 
 test("a viewer sees no file names, and an editor cannot choose a copy of a deployment with host access", async () => {
   await start("data:/data, /etc:/host");
-  await logDifference();
+  await findDifference();
   const [viewer, editor] = [
     userAt(node, { name: "vic", role: "viewer" }),
     userAt(node, { name: "ann", role: "editor" }),

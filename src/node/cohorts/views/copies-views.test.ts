@@ -76,6 +76,12 @@ test("copies with different histories show what each holds, and neither is synci
   expect(text).toMatch(/next: .*verify shop\/web --keep b; .*--keep c/);
 });
 
+test("a copy with differing blocks is syncing unless its resync is refused", () => {
+  const difference = { kind: "blocks", nodes: ["b", "c"], bytes: 1, files: [] } as const;
+  expect(shown({ ...syncing, difference })).toStartWith("b+c(syncing)");
+  expect(shown({ ...syncing, difference, problem: "both copies are kept" })).toStartWith("b+c(outdated)");
+});
+
 test("an unusable last copy points to the repair, and no copy is syncing", () => {
   const text = shown({ ...syncing, failure: "bad superblock" });
   expect(text).toStartWith("b+c(outdated)");

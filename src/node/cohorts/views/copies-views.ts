@@ -45,8 +45,14 @@ function copiesView(state: CohortState, replica: number, record: SlotCopies, nod
   const former = current.length > 1 ? [] : outdated.map(({ node }) => node);
   const differing: readonly NodeId[] = difference?.nodes ?? [];
   const shown = new Set([primary, ...current, secondary ?? primary, ...former, ...differing]);
+  // A copy with differing blocks still receives the writes that it has missed.
+  const mayCatchUp = difference?.kind === "blocks" && record.problem === undefined;
   const isSyncing = (node: NodeId): boolean =>
-    node === secondary && isUp(node) && isRunning && failure === undefined && !differing.includes(node);
+    node === secondary &&
+    isUp(node) &&
+    isRunning &&
+    failure === undefined &&
+    (mayCatchUp || !differing.includes(node));
   return {
     replica,
     copies: [...shown].map((node) => ({

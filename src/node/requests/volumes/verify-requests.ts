@@ -134,7 +134,10 @@ async function usableCopy(
   if (!survey.ok) return survey;
   const found = survey.value.find((copy) => copy.replica === replica);
   if (found !== undefined && found.state !== "inconsistent") return ok({ ...found, nodeName });
-  const reason = found === undefined ? "is missing" : "is incomplete, because a resync has not finished";
+  const reason =
+    found === undefined
+      ? "is missing"
+      : "is incomplete: its image was deleted or truncated, or a resync has not finished";
   return refused({ code: "conflict", message: `the copy of ${subject} on ${nodeName} ${reason}`, ...hint });
 }
 
