@@ -334,7 +334,7 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
     case "verify-again":
       return `fix the cause, and run muster volume verify ${name}`;
     case "check-data":
-      return `check the data in the replica${help.swap === undefined ? "" : `, swap the roles with ${commandOf(help.swap)}, and check it again`}`;
+      return `check the data after muster restart ${name} (the page cache can hide damage)${help.swap === undefined ? "" : `, swap the roles with ${commandOf(help.swap)}, and check it again`}`;
     case "raise-max":
       return "raise scale.max, or give each replica more CPU";
     case "raise-limit":

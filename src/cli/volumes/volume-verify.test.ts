@@ -41,10 +41,11 @@ async function start(mounts = "data:/data"): Promise<void> {
 
 /** Damages the copy on n3, and lets a comparison find that. */
 async function findDifference(): Promise<void> {
-  for (const { image } of node.world.node(3).disks.copies.values()) {
-    image.write("data/payroll", "damage");
-    image.flush();
-  }
+  for (const { name, disks } of node.world.nodes)
+    for (const { image } of disks.copies.values()) {
+      image.write("data/payroll", name === "n3" ? "damaged" : "intact");
+      image.flush();
+    }
   const { code, out } = await node.muster("volume verify db --json");
   expect([code, JSON.parse(out).replicas]).toMatchObject([1, [{ replica: 0, result: "different" }]]);
 }
