@@ -394,7 +394,9 @@ test("the dashboard shows each copy, and the node whose loss would stop the repl
   expect(screen).toMatch(/! db .*one current copy/);
   expect(screen).toMatch(/wiki .*\[=\]/);
   const { rows, machines } = state.fleet.viewModel;
-  expect(rows[0]?.dataText).toEndWith("n3 (secondary, syncing); the replica stops if n2 is lost");
+  expect(rows[0]?.dataText).toEndWith(
+    "n3 (secondary, syncing); the replica stops if n2 is lost; not verified yet",
+  );
   expect(machines.map(({ criticalText }) => criticalText)).toEqual(["", "its loss stops db", ""]);
 });
 
