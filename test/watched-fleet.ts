@@ -101,6 +101,16 @@ export class WatchedFleet {
     await this.#step(`power off n${index}`, async ({ world }) => world.powerOff(world.node(index)));
   }
 
+  /** Changes a block in each of the machine's copies of replicated volumes. */
+  async damageCopies(index: number): Promise<void> {
+    await this.#step(`damage the copies on n${index}`, async ({ world }) => {
+      for (const { image } of world.node(index).disks.copies.values()) {
+        image.write("data/file", "damaged");
+        image.flush();
+      }
+    });
+  }
+
   async powerOn(index: number): Promise<void> {
     await this.#step(`power on n${index}`, ({ world }) => world.startAgent(world.node(index)));
   }

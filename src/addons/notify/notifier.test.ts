@@ -149,3 +149,16 @@ test("one current copy and its recovery are reported, but the resync after a res
   await fleet.powerOff(2);
   expect((await within(60)).join()).toContain("default/db: no leader responds");
 });
+
+test("differing copies are reported, and do not hide a later outage", async () => {
+  fleet = await recorded("differing-copies", 3);
+  await fleet.muster("node taint n1 voter");
+  await fleet.muster("run web --name db -v data:/data --copies 2 --storage 64Mi --verify-every 1m --wait");
+  const { within } = await listen();
+  await within(10);
+  await fleet.damageCopies(3);
+  expect((await within(80)).join()).toMatch(/default\/db: the copies on .* differ.*--keep n3/s);
+  await fleet.powerOff(2);
+  await fleet.powerOff(3);
+  expect((await within(60)).join()).toContain("default/db: no leader responds");
+});
