@@ -19,8 +19,8 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
       "if (fault !== undefined) throw new Error(fault.detail);",
       "",
     ],
-    ["truncated in use", "core/replication/secondary.ts", "if (isAnyDamaged)", "if (false)"],
-    ["deletion of both images", machine, 'mustChoose && health === "damaged"', "false"],
+    ["truncated in use", "core/replication/secondary.ts", "hasImageFault || ", ""],
+    ["deletion of both images", machine, 'health === "damaged"', "false"],
     ["without an inode starts", `${node}/promotion.ts`, 'other.health !== "damaged"', "false"],
     [
       "not repaired while",
@@ -30,10 +30,10 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ],
     ["not exported while", `${node}/promotion.ts`, "if (this.#other !== undefined) {", "if (false) {"],
     ["starts on the equal copy", `${node}/handover.ts`, "? twin :", "? undefined :"],
-    ["needed a repair", `${node}/link.ts`, "metadata.damage !== undefined", "false"],
+    ["needed a repair", `${node}/link.ts`, "isInDoubt(metadata)", "false"],
     ["resync dies", `${node}/promotion.ts`, "await disks.undoResync(this.#id)", "void 0"],
     ["resync dies", "node/cohorts/copy-survey.ts", "(beforeResync ?? metadata)", "metadata"],
-    ["resync is truncated", `${node}/link.ts`, "await this.#nextRevision({ damage: undefined })", "{}"],
+    ["resync is truncated", `${node}/link.ts`, "await this.#nextRevision(trusted)", "{}"],
     [
       "boots a little later",
       `${node}/promotion.ts`,
@@ -44,6 +44,10 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["has started alone", `${node}/link.ts`, "!provesRestore(report.copy, peers.self, startedFrom)", "true"],
     ["known to differ", `${node}/secondary.ts`, "call.hasDifference === true", "false"],
     ["known to differ", machine, " && !this.#hasDifference", ""],
+    ["a third machine has replaced", `${node}/link.ts`, "return difference !== undefined", "return false"],
+    ["restore during a move", machine, "isLinked && ", 'stage === "synced" && '],
+    ["the other is intact", `${node}/promotion.ts`, "before.isModified === true", "false"],
+    ["are not exported", `${node}/promotion.ts`, "record?.difference !== undefined", "false"],
     ["is no difference", `${node}/verifier.ts`, "await this.#ports.disks.drain(this.#id);", ""],
     [
       "expires only while",
@@ -54,8 +58,8 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["expires only while", `${node}/replication.ts`, "await this.#isDispensable(metadata)", "true"],
   ],
   "./sim/storage/copy-disks.test.ts": [
-    ["daemon hangs", machine, 'mustChoose || health === "healthy"', "mustChoose"],
-    ["30000 ms", machine, 'mustChoose || health === "healthy"', "true"],
+    ["daemon hangs", machine, 'health === "healthy"', "false"],
+    ["30000 ms", machine, 'health === "healthy"', "true"],
     ["8000 ms", machine, "this.#health.probeMsSince(since)", "0"],
     ["disk hangs", `${node}/replication.ts`, "this.#copies.checks.unlessHung(id, done)", "done"],
     ["take few turns", `${node}/handover.ts`, "staysCurrent: true", ""],
@@ -72,6 +76,9 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["new agent: true", `${node}/replication.ts`, "mount?.isUnused === true", "false"],
     ["a node of 0.3.0", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
   ],
+  "./src/core/replication/primary.test.ts": [
+    ["count as a hang", "core/replication/disk-health.ts", "if (isAlone)", "if (false)"],
+  ],
   "./src/core/replication/start.test.ts": [
     ["was moving", "core/replication/start.ts", " && !thirds.includes(node)", ""],
   ],
@@ -82,10 +89,17 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["is undone", `${qemu}/secondary/undo-log.ts`, "writethrough: true", "writethrough: false"],
     ["a full disk takes", `${qemu}/image/copy-record.ts`, "rename(former, spare)", "Promise.resolve()"],
     ["until it is accepted", `${qemu}/image/copy-directory.ts`, "found.revision < stamp.revision", "false"],
-    ["only on request", `${qemu}/image/ext4.ts`, 'runCheck(device, "-fn", { timeoutMs: scanTimeoutMs })', ""],
+    [
+      "only on request",
+      `${qemu}/image/ext4.ts`,
+      'await runCheck(device, "-fn", hasRecordedError ? {} : { timeoutMs: scanTimeoutMs });',
+      "",
+    ],
     ["a hung daemon", `${qemu}/qemu-disks.ts`, "await primary.daemon.ping();", ""],
   ],
   "./test/integration/replicated-disks.test.ts": [
+    ["has no earlier state", `${qemu}/image/copy-directory.ts`, "!isUndoLogComplete(this.path)", "false"],
+    ["an ext4 error", `${qemu}/image/ext4.ts`, "if (hasRecordedError)", "if (false)"],
     ["is not listed", `${qemu}/qemu-disks.ts`, "copies.push(copy);", "{} copies.push(copy);"],
     [
       "another program writes",

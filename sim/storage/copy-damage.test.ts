@@ -132,6 +132,8 @@ test("an outdated copy becomes an old copy when the only current one needed a re
   await fleet.world.startAgent(secondary);
   await settlesOn(fleet, [primary, secondary]);
   expect([fleet.files(), hasFile(secondary, "first")]).toEqual([["alone"], true]);
+  expect(copyKindsOn(secondary)).toEqual(["copy", "old"]);
+  await fleet.shows("was repaired at this start");
 });
 
 test.each(["dies", "is truncated"])(
@@ -190,6 +192,60 @@ test("a restored primary that has started alone does not overwrite the later cop
   );
   await settlesOn(fleet, [secondary, primary]);
   expect([fleet.files(), hasFile(primary, "alone")]).toEqual([["first", "later"], true]);
+});
+
+test("the later copy is found also when a third machine has replaced it", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await restorePrimary(fleet);
+  for (const node of [primary, third]) await fleet.world.startAgent(node);
+  await fleet.world.until(() => fleet.resyncs.length === 2, 400_000, 1_000);
+  await fleet.world.startAgent(secondary);
+  await fleet.until("a difference", async () => (await copiesOf(fleet)).difference?.kind === "history");
+  expect(copyKindsOn(secondary)).toEqual(["copy"]);
+});
+
+test("a restore during a move of the second copy is found", async () => {
+  await using fleet = await startWithGate("digests");
+  await fleet.hold(() =>
+    fleet.request((agent) => agent.fleet.availabilities.set(fleet.secondary.name, "draining")),
+  );
+  await restorePrimary(fleet);
+  for (const node of fleet.world.nodes) await fleet.world.startAgent(node);
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first", "later"]);
+});
+
+test.each(["intact", "damaged"])(
+  "a modified image is preferred only to a damaged one (the other is %s)",
+  async (other) => {
+    await using fleet = await OneVolume.start();
+    const [primary, secondary] = rolesOf(fleet);
+    await whileStopped(fleet, () => {
+      Object.assign(copyOn(primary).metadata, { state: "consistent", isModified: true });
+      if (other === "damaged") damages["without an inode"](copyOn(secondary).image);
+    });
+    await fleet.replaced(undefined);
+    expect([fleet.primary.name, fleet.files()]).toEqual([
+      (other === "damaged" ? primary : secondary).name,
+      ["first"],
+    ]);
+  },
+);
+
+test("copies that differ are not exported, and forget says that one of them is lost", async () => {
+  await using fleet = await OneVolume.start();
+  const { secondary, world } = fleet;
+  copyOn(fleet.primary).image.write("data/first", "changed");
+  await verify(fleet);
+  await fleet.declare(plainSpec());
+  await fleet.shows("before you remove copies");
+  world.powerOff(secondary);
+  await world.run(15_000);
+  const preview = await ask(fleet, (agent, options) =>
+    agent.deployments.forgetData(key, secondary.name, { ...options, isDryRun: true }),
+  );
+  expect(JSON.stringify(preview)).toContain("only that copy has is lost");
 });
 
 test("a copy that is known to differ survives a crash of the primary, and a move", async () => {

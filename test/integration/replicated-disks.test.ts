@@ -105,7 +105,9 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     a.restartAgent();
     expect((await a.disks.status(id))?.link).toBe("broken");
     await a.disks.unlink(id);
-    await shell(`/sys/fs/ext4/${basename(await deviceOf(pair.data))}`, "echo test >trigger_fs_error");
+    // The next mount must not take the file that is deleted while open for damage.
+    const trigger = `/sys/fs/ext4/${basename(await deviceOf(pair.data))}/trigger_fs_error`;
+    await shell(pair.data, `exec 3>orphan; rm orphan; sync -f .; echo test >${trigger}`);
     a.restartAgent();
     const failure = await waitFor("the mount has failed", async () => (await a.disks.status(id))?.failure);
     expect(failure.detail).toContain("ext4");
@@ -265,11 +267,11 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     await using pair = await qemuPair();
     const { disks, root } = pair.a;
     await disks.create(id, metadata, sizeBytes);
-    await shell(root, `mkdir notes; cp -a ${id} ${id}.bak; cp -a ${id} ${id}1`);
+    await shell(root, `mkdir notes ${id}.old-1; cp -a ${id} ${id}.bak; cp -a ${id} ${id}1`);
     expect((await disks.list()).map((copy) => copy.id)).toEqual([id]);
   });
 
-  test("a closed image is marked as damaged when another program writes it, and not when it grows", async () => {
+  test("a closed image is marked as modified when another program writes it, and not when it grows", async () => {
     await using pair = await qemuPair();
     const { disks, image } = pair.a;
     await disks.create(id, metadata, sizeBytes);
@@ -278,8 +280,23 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     await disks.probe(id);
     expect((await disks.list())[0]?.metadata).toEqual({ ...metadata, state: "closed" });
     await programOutput(["touch", "--date=1 minute", image]);
-    expect((await disks.list())[0]?.metadata).toEqual({ ...metadata, damage: expect.any(String) });
+    expect((await disks.list())[0]?.metadata).toEqual({ ...metadata, isModified: true });
   });
+
+  test.each(["compare", "link"] as const)(
+    "a copy whose undo log is deleted after %s has no earlier state",
+    async (step) => {
+      await using pair = await qemuPair();
+      const { disks, image } = pair.b;
+      await pair.mount();
+      await disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+      await pair[step]();
+      await disks.stopServing(id);
+      await shell(dirname(image), "rm undo/*");
+      await disks.undoResync(id);
+      expect((await disks.list())[0]?.metadata.state).toBe("inconsistent");
+    },
+  );
 
   test("an undo log that outgrows its space ends the link, leaves space free, and is still undone", async () => {
     await using pair = await qemuPair();

@@ -88,7 +88,11 @@ function loggedRows(
       };
       const found = own.filter((one) => one.node === node && one.copy.replica === replica);
       if (found.length > 0 || (isUp(node) && state !== "current"))
-        return found.map((one) => ({ ...one, copy: { ...one.copy, ...facts } }));
+        return found.map((one) => {
+          // The log learns of an idle copy's lost image only at the next start.
+          const isLost = state === "current" && !one.isInUse && !one.copy.isConsistent;
+          return { ...one, copy: { ...one.copy, ...facts, ...(isLost ? { state: "unusable" } : {}) } };
+        });
       const sizeBytes = spec.storageBytes ?? storageBytesDefault;
       const copy = { ...facts, replica, sizeBytes, state: isUp(node) ? "missing" : state };
       const volumes = new Set(mounts.map((mount) => volumeName(mount, replica)));

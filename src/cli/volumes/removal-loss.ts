@@ -115,6 +115,7 @@ function plainLoss(
 }
 
 function isIntact({ copy }: CopyRow): boolean {
+  if (copy.problems?.includes("differs") === true) return false;
   return copy.isNodeUp && copy.isConsistent === true && ["current", "latest"].includes(copy.state);
 }
 

@@ -19,11 +19,15 @@ export class DiskHealth {
   #check: { readonly at: Instant; readonly probes: boolean } | undefined;
   #lastProbe = { at: -Infinity, tookMs: 0 };
   #last: { readonly at: Instant; readonly completed: number } | undefined;
+  /** Since when requests have kept waiting although all links had ended. */
+  #stuckSince: Instant | undefined;
   #hasWaited = false;
   #window = emptyWindow();
 
   fault(now: Instant): OwnFault | undefined {
-    return now >= (this.#check?.at ?? Infinity) + timing.hungMs ? hungFault : this.#fault;
+    return now >= Math.min(this.#check?.at ?? Infinity, this.#stuckSince ?? Infinity) + timing.hungMs
+      ? hungFault
+      : this.#fault;
   }
 
   /** Returns the duration of the last probe, if that began at or after `since`. */
@@ -56,6 +60,7 @@ export class DiskHealth {
     const [elapsedMs, requests] = [now - last.at, completed - last.completed];
     if (inFlight === 0) this.stalledSince = undefined;
     else if (requests !== 0 || this.stalledSince === undefined) this.stalledSince = now;
+    if (inFlight === 0 || requests !== 0) this.#stuckSince = undefined;
     this.#hasWaited ||= inFlight > 0 && elapsedMs > requests * timing.slowRequestMs;
     const window = this.#window;
     window.totalMs += elapsedMs;
@@ -66,7 +71,8 @@ export class DiskHealth {
   }
 
   /** Forgets the waits on a link that has ended. */
-  linkEnded(): void {
+  linkEnded(now: Instant, isAlone: boolean): void {
+    if (isAlone) this.#stuckSince ??= now;
     this.stalledSince = undefined;
     this.#window = emptyWindow();
     if (this.slowSide === "other") this.slowSide = undefined;

@@ -109,7 +109,7 @@ test.each([
 
 test("an adopted link stays only if the log lists the secondary as current", () => {
   const adopt = (): Harness => new Harness({ adopted: { peer: "s" } });
-  expect(adopt().respond(both).task).toBe("checkpoint");
+  expect(adopt().respond(both).machine.syncedPeer).toBe("s");
   expect(adopt().respond().prove().last("request")?.request.kind).toBe("begin");
 });
 
@@ -128,4 +128,21 @@ test("a start waits for its secondary only until the first failure or the time l
   expect(start().wait(timing.choiceWaitMs).last("ready")).toBeUndefined();
   expect(start().endTask({ error: "silent" }).last("ready")).toBeDefined();
   expect(start().wait(timing.startWaitMs).last("ready")).toBeDefined();
+});
+
+test("requests that still wait after the unlink count as a hang, although the probes succeed", () => {
+  const primary = new Harness().reach("link").stall().endTask().prove();
+  for (let waitedMs = 0; waitedMs < timing.hungMs; waitedMs += timing.checkMs) {
+    expect(primary.machine.ownFault).toBeUndefined();
+    primary.wait(timing.checkMs).prove();
+  }
+  expect(primary.machine.ownFault?.kind).toBe("hung");
+});
+
+test("a deleted image stays mounted, and outdates nothing, while the other copy's state is unknown", () => {
+  const deleted = { kind: "checked", fault: { kind: "unlinked", detail: "deleted" } } as const;
+  const primary = new Harness({ adopted: { peer: undefined } }).respond(both).feed(deleted);
+  primary.feed({ kind: "peer-checked", health: "unknown" }).wait(timing.statusMs);
+  expect([primary.last("fail"), primary.last("request")?.request.kind]).toEqual([undefined, "status"]);
+  expect(primary.feed({ kind: "peer-checked", health: "healthy" }).last("fail")).toBeDefined();
 });

@@ -52,7 +52,8 @@ const stages = [
 ] as const;
 type Stage = (typeof stages)[number];
 
-type Activity = "observe" | "request" | "heartbeat" | "check" | "check-peer" | "upkeep" | "task";
+type Activity =
+  "observe" | "request" | "heartbeat" | "check" | "check-peer" | "checkpoint" | "upkeep" | "task";
 
 const movingCause = "the second copy moves to another node";
 
@@ -116,6 +117,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       heartbeat: now,
       check: now,
       "check-peer": now,
+      checkpoint: now,
       upkeep: now,
       task: now,
     };
@@ -192,6 +194,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
       case "task-ended":
         if (input.id === this.#stageId) this.#taskEnded(input.error);
         return;
+      case "checkpoint-ended":
+        this.#end("checkpoint", timing.checkpointMs);
+        // A failed checkpoint is only repeated. If the link is at fault, the heartbeat finds that out.
+        this.#hasNewWrites ||= input.error !== undefined;
+        return;
       case "upkeep-ended":
         this.#inFlight.delete("upkeep");
         this.#growthProblem = input.error === undefined ? undefined : (this.#growthProblem ?? input.error);
@@ -210,9 +217,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     const needed: Activity[] = ["observe", "request", "check"];
     if (this.#former !== undefined || this.#isBetween("prepare", "synced")) needed.push("heartbeat");
     if (this.ownFault !== undefined && this.#other !== undefined) needed.push("check-peer");
+    const isLinked = stage === "synced" || (this.#former !== undefined && this.#isBetween("alone", "link"));
+    if (!this.#isClosing && isLinked && this.#hasNewWrites) needed.push("checkpoint");
     if (!this.#isClosing && (stage === "alone" || stage === "synced")) {
       if (this.#sizeBytes !== undefined && this.#kept === undefined) needed.push("upkeep");
-      if (stage === "alone" ? this.#target() !== undefined : this.#hasNewWrites) needed.push("task");
+      if (stage === "alone" && this.#target() !== undefined) needed.push("task");
     }
     return needed.filter((activity) => !this.#inFlight.has(activity));
   }
@@ -233,6 +242,9 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
         });
       case "check-peer":
         return void this.#effects.push({ kind, node: defined(this.#other, "the other copy") });
+      case "checkpoint":
+        this.#hasNewWrites = false;
+        return void this.#effects.push({ kind });
       case "upkeep": {
         this.#dueAt.upkeep = this.#now + timing.upkeepMs;
         const node = this.#former ?? this.syncedPeer;
@@ -240,15 +252,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
         return void this.#effects.push({ kind, sizeBytes: this.#sizeBytes ?? 0, node, discards });
       }
       case "task":
-        return this.#beginTask();
+        return this.#beginAttempt();
     }
   }
 
-  #beginTask(): void {
-    if (this.#stage === "synced") {
-      this.#hasNewWrites = false;
-      return void this.#effects.push({ kind: "task", id: this.#stageId, task: { kind: "checkpoint" } });
-    }
+  #beginAttempt(): void {
     this.#peer = defined(this.#target(), "the secondary");
     if (this.#former === undefined) this.#silentSince = undefined;
     this.#run({ kind: "inspect", node: this.#peer, generation: this.#generation });
@@ -367,7 +375,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     this.#kept = undefined;
     this.#problem = undefined;
     this.#hasNewWrites = true;
-    this.#dueAt.task = this.#dueAt.upkeep = this.#now;
+    this.#dueAt.checkpoint = this.#dueAt.upkeep = this.#now;
     if (this.#start !== undefined) this.#start.waits = false;
   }
 
@@ -425,9 +433,9 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #peerChecked(health: PeerHealth): void {
     const fault = this.ownFault;
     if (fault === undefined || this.#other === undefined) return;
-    const mustChoose = this.#stage === "prove" && fault.kind === "unlinked";
-    if (mustChoose && health === "damaged") this.#enter("begin");
-    else if (mustChoose || health === "healthy") this.#fail(fault.detail, fault);
+    if (health === "healthy") this.#fail(fault.detail, fault);
+    else if (health === "damaged" && this.#stage === "prove" && fault.kind === "unlinked")
+      this.#enter("begin");
   }
 
   #heartbeatEnded(result: "serving" | "refused" | "silent"): void {
@@ -442,13 +450,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
 
   #taskEnded(error: string | undefined): void {
     const stage = this.#stage;
-    this.#end("task", timing.checkpointMs);
-    // A failed checkpoint is only repeated. If the link is at fault, the heartbeat finds that out.
-    if (stage === "synced") this.#hasNewWrites ||= error !== undefined;
-    else if (error !== undefined)
+    if (error !== undefined)
       return stage === "unlink" || stage === "store" ? this.#fail(error) : this.#lose(error);
     else if (stage === "unlink") {
-      this.#health.linkEnded();
+      this.#health.linkEnded(this.#now, this.#former === undefined);
+      this.#inFlight.delete("checkpoint");
       this.#rest();
     } else if (stage === "inspect") this.#enter("confirm");
     else if (stage === "prepare") {
@@ -518,7 +524,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     this.#dueAt.task = this.#now + Math.min(delayMs, timing.retryMaxMs);
   }
 
-  #run(task: Exclude<Task, { kind: "checkpoint" }>): void {
+  #run(task: Task): void {
     this.#enter(task.kind);
     this.#effects.push({ kind: "task", id: this.#stageId, task });
   }

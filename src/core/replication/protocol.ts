@@ -56,7 +56,6 @@ export type Task =
   | { readonly kind: "link" }
   /** Marks the secondary's copy as consistent. */
   | { readonly kind: "finish" }
-  | { readonly kind: "checkpoint" }
   /** Stores a generation in which the copy on `node` is current too. */
   | { readonly kind: "store"; readonly node: NodeId; readonly generation: Generation }
   /** Ends the other of two links, and has the copy on `node` store the generation. */
@@ -93,6 +92,7 @@ export type PrimaryInput =
   | { readonly kind: "peer-checked"; readonly health: PeerHealth }
   | { readonly kind: "heartbeat"; readonly node: NodeId; readonly result: "serving" | "refused" | "silent" }
   | { readonly kind: "task-ended"; readonly id: number; readonly error?: string }
+  | { readonly kind: "checkpoint-ended"; readonly error?: string }
   | { readonly kind: "upkeep-ended"; readonly error?: string }
   /** The unmount begins. */
   | { readonly kind: "closing" };
@@ -102,6 +102,7 @@ export type PrimaryEffect =
   | { readonly kind: "observe" }
   | { readonly kind: "request"; readonly request: CopiesRequest }
   | { readonly kind: "heartbeat"; readonly node: NodeId }
+  | { readonly kind: "checkpoint" }
   | { readonly kind: "check"; readonly probes: boolean }
   | { readonly kind: "check-peer"; readonly node: NodeId }
   | { readonly kind: "task"; readonly id: number; readonly task: Task }

@@ -15,21 +15,36 @@ export type ResyncPlan =
   | { readonly kind: "create" }
   /** V7: the copy may have writes that the primary lacks. */
   | { readonly kind: "set-aside" }
-  /** V7: one of the two copies is damaged, so this one stays for a while as an old copy. */
+  /** V7: the copy is damaged, and stays for a while as an old copy. */
   | { readonly kind: "replace" }
   /** V6: without `checkpoint`, the images must be compared. */
   | { readonly kind: "overwrite"; readonly checkpoint?: string };
 
-/** Decides how a resync from a mount with these checkpoints treats this node's copy. */
+export function isInDoubt({ damage, isModified }: CopyMetadata): boolean {
+  return damage !== undefined || isModified === true;
+}
+
+export interface ResyncFacts {
+  /** The checkpoints of the primary's mount. */
+  readonly checkpoints: readonly string[];
+  /** The copy has a consistent state, with files that a repair may have removed from the primary's. */
+  readonly predatesRepair?: boolean;
+  readonly hasImageFault?: boolean;
+  /** The disk has space for a second image. */
+  readonly hasRoom?: boolean;
+}
+
+/** Decides how a resync treats this node's copy. */
 export function resyncPlan(
   copy: CopyMetadata | undefined,
   generation: Generation,
-  { checkpoints, isAnyDamaged }: { readonly checkpoints: readonly string[]; readonly isAnyDamaged: boolean },
+  { checkpoints, predatesRepair = false, hasImageFault = false, hasRoom = false }: ResyncFacts,
 ): ResyncPlan {
   if (copy === undefined) return { kind: "create" };
   const isInterrupted = copy.state === "inconsistent" && isSameGeneration(copy.generation, generation);
-  if (!isInterrupted && !isSupersededBy(copy, generation)) return { kind: "set-aside" };
-  if (isAnyDamaged) return { kind: "replace" };
+  if (predatesRepair || (!isInterrupted && !isSupersededBy(copy, generation))) return { kind: "set-aside" };
+  // Without room, an image that may still be repaired is overwritten, because that can be undone.
+  if (hasImageFault || (isInDoubt(copy) && hasRoom)) return { kind: "replace" };
   const checkpoint = checkpointOf(copy);
   return checkpoint !== undefined && checkpoints.includes(checkpoint)
     ? { kind: "overwrite", checkpoint }

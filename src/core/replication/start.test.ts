@@ -65,11 +65,16 @@ test("an empty volume is created only if no other node may have data", () => {
 });
 
 test("a resync overwrites only an earlier generation, and trusts only the mount's own checkpoints", () => {
-  const plan = (one: CopyMetadata) =>
-    resyncPlan(one, copy(4).generation, { checkpoints: ["closed-3", "x"], isAnyDamaged: false });
+  const plan = (one: CopyMetadata) => resyncPlan(one, copy(4).generation, { checkpoints: ["closed-3", "x"] });
   for (const one of [copy(4), copy(5), copy(1, {}, "b")]) expect(plan(one).kind).toBe("set-aside");
   for (const one of [copy(3, { checkpoint: "y" }), copy(2, { state: "closed" })])
     expect(plan(one)).toEqual({ kind: "overwrite" });
   expect(plan(copy(3, { state: "closed" }))).toMatchObject({ checkpoint: "closed-3" });
   expect(plan(copy(4, { ...inconsistent, checkpoint: "x" }))).toMatchObject({ checkpoint: "x" });
+});
+
+test("a copy with a damaged file system is overwritten only without room for another image", () => {
+  const plan = (hasRoom: boolean) =>
+    resyncPlan(copy(3, { damage: "inode" }), copy(4).generation, { checkpoints: [], hasRoom }).kind;
+  expect([plan(true), plan(false)]).toEqual(["replace", "overwrite"]);
 });

@@ -33,7 +33,10 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
 }
 
 /** Another node's copy, in its last consistent state if it has one. */
-export type ReportedCopy = Pick<CopyMetadata, "generation" | "state" | "peer" | "nextPeer" | "peerRevision">;
+export type ReportedCopy = Pick<
+  CopyMetadata,
+  "generation" | "state" | "peer" | "nextPeer" | "peerRevision" | "isModified"
+>;
 
 /** V11: returns whether the other copy has seen a later revision of this node's copy, which was thus restored. */
 export function provesRestore(

@@ -182,8 +182,10 @@ export interface CopyMetadata {
   readonly peerRevision?: number;
   /** The copy's state when a replica last started on it while another copy was current. */
   readonly startedFrom?: CopyVersion;
-  /** Why the file system is not trusted. A resync from or to this copy clears the field. */
+  /** The errors that a check has found in the file system. A resync from or to this copy clears the field. */
   readonly damage?: string;
+  /** The image's modification time changed while the copy was closed. Cleared like `damage`. */
+  readonly isModified?: true;
   /**
    * The progress of a conversion from or to plain volumes. While `importing` or `exporting`, the image has the
    * data, and the plain volumes are leftovers or incomplete. Once `exported`, the plain volumes have the data.

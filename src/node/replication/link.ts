@@ -1,4 +1,5 @@
 /** The primary's operations for one resync attempt, and for the link that results from it. */
+import { isInDoubt } from "../../core/replication/secondary.ts";
 import { provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -10,7 +11,7 @@ import type { CopiesDifference } from "../../model/storage/verification.ts";
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { defined } from "../../model/assert.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { copyIdOf, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
+import { copyIdOf, trusted, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
 import { volumeNamesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
@@ -27,14 +28,16 @@ export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): s
 export async function discardCopies(
   { peers, dataPlaces }: ReplicationPorts,
   { deployment, replica, generation }: Slot & { readonly generation: Generation },
-  except?: NodeId,
+  isSpared: (node: NodeId) => Promise<boolean> = async () => false,
 ): Promise<void> {
   const locations = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
-  const nodes = locations.flatMap(({ node, isGone }) =>
-    isGone || [peers.self, except].includes(node) ? [] : node,
-  );
   const call = { deployment, replica, generation };
-  await Promise.allSettled(peers.callEach(nodes, methods.discardCopy, call, queryTimeoutMs));
+  await Promise.allSettled(
+    locations.map(async ({ node, isGone }) => {
+      if (!isGone && node !== peers.self && !(await isSpared(node)))
+        await peers.call(node, methods.discardCopy, call, queryTimeoutMs);
+    }),
+  );
 }
 
 export class Link {
@@ -47,6 +50,8 @@ export class Link {
   readonly #cancelled = new AbortController();
   readonly #begunAt: number;
   #isPending = false;
+  /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. */
+  #hasCopyOfOldRelease = false;
   #token = "";
   #session = "";
   #prepared: { readonly target: LinkTarget; readonly checkpoint: string } | undefined;
@@ -89,17 +94,27 @@ export class Link {
 
   /** Returns a difference if the other copy has writes that this one lost when it was restored (V11). */
   async inspect(): Promise<CopiesDifference | undefined> {
-    const { peers, nameOf } = this.#ports;
-    const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
-    const report = await this.#result(peers.call(this.node, methods.inspectCopy, call, queryTimeoutMs));
-    if (report.isPrimary) throw new Error(`an earlier replica on ${nameOf(this.node)} is still stopping`);
+    const name = this.#ports.nameOf(this.node);
+    const { report, difference } = await this.#inspect(this.node);
+    if (report.isPrimary) throw new Error(`an earlier replica on ${name} is still stopping`);
     this.#token = report.token;
+    this.#hasCopyOfOldRelease =
+      report.copy !== undefined &&
+      report.copy.state !== "inconsistent" &&
+      report.copy.writtenMs === undefined;
     this.#isPending = true;
+    return difference;
+  }
+
+  async #inspect(node: NodeId) {
+    const { peers } = this.#ports;
+    const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
+    const report = await this.#result(peers.call(node, methods.inspectCopy, call, queryTimeoutMs));
     const { startedFrom } = (await this.#copies.get(this.#id)).metadata;
-    if (startedFrom?.generation.lineage !== this.generation.lineage) return undefined;
-    if (!provesRestore(report.copy, peers.self, startedFrom)) return undefined;
+    if (startedFrom?.generation.lineage !== this.generation.lineage) return { report };
+    if (!provesRestore(report.copy, peers.self, startedFrom)) return { report };
     const times = { restoredMs: startedFrom.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };
-    return { kind: "history", nodes: [peers.self, this.node], ...times };
+    return { report, difference: { kind: "history", nodes: [peers.self, node], ...times } as const };
   }
 
   async prepare({
@@ -116,7 +131,11 @@ export class Link {
     const { metadata, sizeBytes } = await this.#copies.get(this.#id);
     const { checkpoints = [] } = (await this.#step(disks.status(this.#id))) ?? {};
     const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
-    const doubts = { isRepaired: metadata.damage !== undefined, hasDifference };
+    const doubts = { isRepaired: isInDoubt(metadata), hasDifference };
+    if (doubts.isRepaired && this.#hasCopyOfOldRelease)
+      throw new Error(
+        "the primary's image was repaired; upgrade the secondary, so that it keeps its own image as an old copy",
+      );
     const open = { ...this.#call, token: this.#token, group, namespace, name, ...image, ...doubts };
     const opened = await this.#result(peers.call(this.node, methods.openResync, open, diskTimeoutMs));
     this.#session = opened.session;
@@ -176,7 +195,7 @@ export class Link {
   async finish(): Promise<void> {
     const { peers, logger, clock, nameOf } = this.#ports;
     // The secondary is about to drop its earlier state. The write rejects if the image was lost meanwhile.
-    const call = { ...this.#inSession(), ...(await this.#nextRevision({ damage: undefined })) };
+    const call = { ...this.#inSession(), ...(await this.#nextRevision(trusted)) };
     this.#peerRevision = (
       await this.#result(peers.call(this.node, methods.finishResync, call, diskTimeoutMs))
     ).revision;
@@ -207,8 +226,10 @@ export class Link {
     this.#peerRevision = (
       await this.#result(peers.call(this.node, methods.checkpointCopy, call, diskTimeoutMs))
     ).revision;
+    // The resync of another link needs the earlier checkpoints, so none is added or dropped meanwhile.
+    if (!isOnlyLink()) return;
     this.#unconfirmed = undefined;
-    if (isOnlyLink()) await disks.dropCheckpointsBefore(this.#id, checkpoint);
+    await disks.dropCheckpointsBefore(this.#id, checkpoint);
   }
 
   /** Has the secondary store a generation in which its copy stays current. */
@@ -250,8 +271,13 @@ export class Link {
   }
 
   /** Sets the copies of earlier secondaries aside. Both ends of this link must be current. Never rejects. */
-  discardOthers(): Promise<void> {
-    return discardCopies(this.#ports, this.#call, this.node);
+  discardOthers(report: (difference: CopiesDifference) => Promise<void>): Promise<void> {
+    return discardCopies(this.#ports, this.#call, async (node) => {
+      if (node === this.node) return true;
+      const { difference } = await this.#inspect(node);
+      if (difference !== undefined) await report(difference);
+      return difference !== undefined;
+    });
   }
 
   async #checkSource(): Promise<void> {

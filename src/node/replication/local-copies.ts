@@ -23,12 +23,16 @@ type Optional =
   | "peerRevision"
   | "startedFrom"
   | "damage"
+  | "isModified"
   | "conversion"
   | "sharedSources";
 /** An optional field that is set to undefined is deleted. */
 export type MetadataChange = Partial<Omit<CopyMetadata, Optional>> & {
   readonly [Field in Optional]?: CopyMetadata[Field] | undefined;
 };
+
+/** The change that ends the doubts about a copy's content. */
+export const trusted: MetadataChange = { damage: undefined, isModified: undefined };
 
 export class LocalCopies {
   /** The copies that are being created. */

@@ -36,6 +36,10 @@ export interface PrimaryPorts extends ReplicationPorts {
   readonly diskFailed: (fault: OwnFault) => void;
 }
 
+export interface MountOptions extends Omit<PrimaryOptions, "self"> {
+  readonly wasRepaired?: boolean;
+}
+
 export class Primary {
   readonly terms: PromiseTerms;
   readonly #ports: PrimaryPorts;
@@ -45,6 +49,7 @@ export class Primary {
   readonly #machine: PrimaryMachine;
   readonly #periodicSync: PeriodicSync;
   readonly #verifier: Verifier;
+  readonly #wasRepaired: boolean;
   readonly #ready = Promise.withResolvers<void>();
   /** Unlinks and aborts, which must end before the copy is mounted again. */
   #interruptions: Promise<unknown> = Promise.resolve();
@@ -63,12 +68,7 @@ export class Primary {
   #isClosing = false;
   #isStopped = false;
 
-  constructor(
-    ports: PrimaryPorts,
-    copies: LocalCopies,
-    terms: PromiseTerms,
-    options: Omit<PrimaryOptions, "self">,
-  ) {
+  constructor(ports: PrimaryPorts, copies: LocalCopies, terms: PromiseTerms, options: MountOptions) {
     this.terms = terms;
     this.#ports = ports;
     this.#copies = copies;
@@ -76,6 +76,7 @@ export class Primary {
     this.#logger = ports.logger.child({ deployment: deploymentName(terms), replica: terms.replica });
     this.#machine = new PrimaryMachine({ ...options, self: ports.peers.self }, ports.clock.now());
     this.#periodicSync = new PeriodicSync({ ...ports, logger: this.#logger }, this.#id);
+    this.#wasRepaired = options.wasRepaired === true;
     this.#verifier = new Verifier(ports, terms);
     const { generation, adopted } = options;
     if (adopted?.peer !== undefined) this.#linkTo(adopted.peer, generation);
@@ -167,6 +168,10 @@ export class Primary {
         const { health } = await checkPeer(this.#ports, this.terms, { node: effect.node, probes: true });
         return this.#feed({ kind: "peer-checked", health });
       }
+      case "checkpoint": {
+        const done = defined(this.#current, "the link").checkpoint(() => this.#attempt === undefined);
+        return this.#feed({ kind: "checkpoint-ended", ...(await failureOf(done)) });
+      }
       case "task":
         return this.#feed({
           kind: "task-ended",
@@ -175,7 +180,8 @@ export class Primary {
         });
       case "upkeep": {
         const link = this.#linkOf(effect.node);
-        if (effect.discards) void link?.discardOthers();
+        if (effect.discards)
+          void link?.discardOthers((found) => this.#verifier.reportDifference(link, found));
         return this.#feed({ kind: "upkeep-ended", ...(await failureOf(this.#grow(effect.sizeBytes, link))) });
       }
       case "ready":
@@ -206,7 +212,9 @@ export class Primary {
   async #request(request: CopiesRequest): Promise<void> {
     const isBehind = isFleetBehind(this.#ports);
     const { ownFault, slowNode } = this.#machine;
-    const warnings = isBehind ? [] : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage });
+    const warnings = isBehind
+      ? []
+      : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage, wasRepaired: this.#wasRepaired });
     const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
     this.#feed({
       kind: "response",
@@ -226,8 +234,6 @@ export class Primary {
         return attempt().connect(this.#current === undefined ? "peer" : "nextPeer");
       case "finish":
         return attempt().finish();
-      case "checkpoint":
-        return defined(this.#current, "the link").checkpoint(() => this.#attempt === undefined);
       case "store": {
         const change = { generation: task.generation, peer: task.node };
         return this.#interrupt(async () => void (await this.#copies.update(this.#id, change)));

@@ -1,5 +1,4 @@
 /** One attempt to make this node's copy the primary (V3), and to mount or export it. */
-import type { PrimaryOptions } from "../../core/replication/primary.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
 import {
@@ -33,8 +32,9 @@ import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
 import { checkPeer, type Handovers, type PeerReport } from "./handover.ts";
 import { checkAdded, checkPerReplica, otherNameOf } from "./hidden-data.ts";
 import { discardCopies, newCheckpoint, queryTimeoutMs } from "./link.ts";
-import { copyIdOf, type LocalCopies } from "./local-copies.ts";
+import { copyIdOf, trusted, type LocalCopies } from "./local-copies.ts";
 import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
+import type { MountOptions } from "./primary.ts";
 import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
 
 export interface PromotionPorts extends ReplicationPorts {
@@ -75,7 +75,7 @@ export class Promotion {
   }
 
   /** Claims and mounts the copy. After a rejection, the caller removes the mount. */
-  async mount(): Promise<Omit<PrimaryOptions, "self">> {
+  async mount(): Promise<MountOptions> {
     const { disks, peers } = this.#ports;
     const { copies: record, storageBytes } = await this.#claim();
     if (record === undefined) await this.#adoptOrCreate(storageBytes);
@@ -89,13 +89,19 @@ export class Promotion {
     this.#signal.throwIfAborted();
     // Only a complete start can close both copies again, and the next start would otherwise outdate the other one.
     if (before.state === "closed" && this.#other?.health === "healthy") this.#signal = this.#abandoned;
-    const isClosed = await this.#proveByMounting(before);
+    const { wasRepaired } = await this.#proveByMounting(before);
+    const isClosed = before.state === "closed" && !wasRepaired;
     // The replica waits for the short resync of a closed copy, so this generation need not outdate that copy.
-    const keepsCurrent = isClosed && this.#other?.health === "healthy" && !isFleetBehind(this.#ports);
+    const keepsCurrent =
+      isClosed &&
+      this.#other?.health === "healthy" &&
+      this.#other.copy?.isModified !== true &&
+      !isFleetBehind(this.#ports);
     const { generation, current } = await this.#begin(record, { ...before, volumes }, keepsCurrent);
     const kept = current.find((node) => node !== peers.self);
     return {
       generation,
+      wasRepaired,
       waitsForSecondary: isClosed || before.generation.number === 0,
       ...omitUndefined({ kept }),
     };
@@ -104,6 +110,8 @@ export class Promotion {
   /** Claims the copy, and turns it into plain volumes for a template without `copies`. */
   async export(): Promise<void> {
     const { copies: record } = await this.#claim();
+    if (record?.difference !== undefined)
+      throw new Error("the two copies differ; choose one of them before you remove copies");
     if (record === undefined && (await this.#adopt()) === undefined) return;
     const { metadata: found } = await this.#verify(record);
     checkPerReplica(this.#terms, found.volumes);
@@ -147,9 +155,12 @@ export class Promotion {
     await this.#onOwnDisk(async () => {
       const { disks } = this.#ports;
       const copy = await this.#copies.find(this.#id);
-      if (copy !== undefined && response.copies?.isForced === true) await disks.acceptImage(this.#id);
+      const isChosen = copy !== undefined && response.copies?.isForced === true;
+      if (isChosen) await disks.acceptImage(this.#id);
       if (copy?.beforeResync !== undefined && (await disks.check(this.#id)) === undefined)
         await disks.undoResync(this.#id);
+      // The user may have repaired the image, so the mount checks it again.
+      if (isChosen) await this.#copies.update(this.#id, trusted);
     });
     return response;
   }
@@ -205,9 +216,13 @@ export class Promotion {
     }
   }
 
-  /** V9: mounts the copy while the other one is still current. Returns whether both were closed together. */
-  async #proveByMounting(before: CopyMetadata): Promise<boolean> {
-    const { disks, nameOf } = this.#ports;
+  /** V9: mounts the copy while the other one is still current. */
+  async #proveByMounting(before: CopyMetadata): Promise<{ readonly wasRepaired: boolean }> {
+    const { disks, logger } = this.#ports;
+    const other = this.#other;
+    const mayBeIntact = other !== undefined && other.health !== "damaged";
+    if (before.isModified === true && mayBeIntact && other.copy?.isModified !== true)
+      return this.#unusable({ kind: "failed", detail: "another program has changed the image" });
     const closed = before.state === "closed" ? checkpointOf(before) : undefined;
     const damage = await this.#onOwnDisk(async () => {
       await this.#copies.update(this.#id, {
@@ -218,16 +233,15 @@ export class Promotion {
       this.#signal.throwIfAborted();
       return before.damage ?? (await this.#mountIfIntact(closed ?? newCheckpoint(this.#ports)));
     });
-    if (damage === undefined) return closed !== undefined;
-    const other = this.#other;
+    if (damage === undefined) return { wasRepaired: false };
     // A repair can delete files that the other copy still has.
-    if (other !== undefined && other.health !== "damaged")
-      return this.#unusable({
-        kind: "failed",
-        detail: `${damage}; ${nameOf(other.node)} has the other copy`,
-      });
+    if (mayBeIntact) return this.#unusable({ kind: "failed", detail: damage });
     await this.#onOwnDisk(() => disks.mount(this.#id, newCheckpoint(this.#ports), { repairs: true }));
-    return false;
+    logger.warn("repaired the file system of a replicated volume", {
+      deployment: deploymentName(this.#terms),
+      damage,
+    });
+    return { wasRepaired: true };
   }
 
   /** Returns the damage if the file system has any, and stores it. */
@@ -265,12 +279,9 @@ export class Promotion {
         kind: "keep-copy",
         deployment: deploymentName(terms),
         replica: terms.replica,
-        nodeName: nameOf(peers.self),
+        nodeName: other.health === "unknown" ? nameOf(peers.self) : "NODE",
       } as const;
-      parts.push(
-        `the copy on ${nameOf(other.node)} ${state}`,
-        `to continue with this copy, run ${commandOf(keep)}`,
-      );
+      parts.push(`the copy on ${nameOf(other.node)} ${state}`, `to choose a copy, run ${commandOf(keep)}`);
     }
     throw new Error(parts.join("; "));
   }

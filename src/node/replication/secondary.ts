@@ -11,7 +11,7 @@ import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import { copyIdOf, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
+import { copyIdOf, trusted, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
 import { plainSinceMs, plainVolumesOf } from "./plain-volumes.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 
@@ -119,6 +119,7 @@ export class Secondary {
         peer: metadata.peer,
         nextPeer: metadata.nextPeer,
         peerRevision: metadata.peerRevision,
+        isModified: metadata.isModified,
       }),
     };
     const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;
@@ -147,10 +148,14 @@ export class Secondary {
     if ("missing" in capacity) throw new Error(capacity.missing);
     const fault = await disks.check(id);
     const before = fault?.kind === "metadata" ? undefined : await copies.find(id);
-    const isDamaged = fault !== undefined || before?.metadata.damage !== undefined;
     const hasData = before !== undefined && (before.beforeResync ?? before.metadata).state !== "inconsistent";
-    const isAnyDamaged = isDamaged || (call.isRepaired === true && hasData);
-    const plan = resyncPlan(before?.metadata, generation, { checkpoints: call.checkpoints, isAnyDamaged });
+    const predatesRepair = call.isRepaired === true && hasData && fault === undefined;
+    const facts = {
+      predatesRepair,
+      hasImageFault: fault !== undefined,
+      hasRoom: capacity.freeBytes >= sizeBytes,
+    };
+    const plan = resyncPlan(before?.metadata, generation, { checkpoints: call.checkpoints, ...facts });
     const checkpoint = plan.kind === "overwrite" ? plan.checkpoint : undefined;
     if (call.hasDifference === true && hasData && fault === undefined && checkpoint === undefined)
       throw new Error("its copy differs from the primary's, and is kept until you choose one");
@@ -165,8 +170,7 @@ export class Secondary {
       await copies.update(id, { ...fields, checkpoint, conversion: undefined });
     } else {
       // An intact copy stays in place unless its successor fits beside it.
-      if (plan.kind === "replace" && call.isRepaired === true && fault === undefined)
-        await this.#makeRoom(call);
+      if (predatesRepair) await this.#makeRoom(call);
       if (before !== undefined) await copies.setAside(call, { expires: plan.kind === "replace" });
       await this.#makeRoom(call);
       await copies.create({ deployment, namespace, name, replica, ...fields }, sizeBytes);
@@ -205,7 +209,7 @@ export class Secondary {
 
   async #finish(id: CopyId, { revision }: Request<"finishResync">): Promise<object> {
     if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
-    await this.#copies.update(id, { state: "consistent", peerRevision: revision });
+    await this.#copies.update(id, { ...trusted, state: "consistent", peerRevision: revision });
     this.#copies.revokeToken(id);
     this.#sessions.delete(id);
     return this.#copies.revision(id);
@@ -213,7 +217,7 @@ export class Secondary {
 
   async #heartbeat(from: NodeId, call: LinkCall): Promise<object> {
     await this.#linked(from, call);
-    const fault = await this.#copies.checks.check(copyIdOf(call));
+    const fault = await this.#copies.checks.checkBriefly(copyIdOf(call));
     if (fault !== undefined) throw new Error(fault.detail);
     return {};
   }

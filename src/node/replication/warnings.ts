@@ -10,6 +10,7 @@ interface Condition {
   readonly ownFault: OwnFault | undefined;
   readonly slowNode: NodeId | undefined;
   readonly usage: VolumeUsage | undefined;
+  readonly wasRepaired: boolean;
 }
 
 /** A program that gets ENOSPC often deletes its partial file, so a full volume keeps some free blocks. */
@@ -17,7 +18,7 @@ const fullShare = 0.98;
 
 export function warningsOf(
   { peers, nameOf }: ReplicationPorts,
-  { ownFault, slowNode, usage }: Condition,
+  { ownFault, slowNode, usage, wasRepaired }: Condition,
 ): readonly VolumeWarning[] {
   const self = nameOf(peers.self);
   const warnings: VolumeWarning[] = [];
@@ -34,6 +35,11 @@ export function warningsOf(
     warn(
       "slow",
       `the volume is slow because writes wait for ${nameOf(slowNode)}; check that machine's disk and network, or drain it`,
+    );
+  if (wasRepaired)
+    warn(
+      "disk",
+      `the file system on ${self} was repaired at this start, which may have removed files; check the data, and restart the deployment to clear this warning`,
     );
   if (usage?.freeInodes === 0)
     warn("full", "the volume is full: all inodes are used; delete files, or raise storage");

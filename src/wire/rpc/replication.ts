@@ -67,6 +67,7 @@ export const replicationMethods = {
           peer: v.exactOptional(idSchema),
           nextPeer: v.exactOptional(idSchema),
           peerRevision: v.exactOptional(countSchema),
+          isModified: v.exactOptional(v.literal(true)),
           writtenMs: v.exactOptional(millisSchema),
         }),
       ),
@@ -85,7 +86,7 @@ export const replicationMethods = {
       mounted: volumesSchema,
       sizeBytes: sizeSchema,
       checkpoints: v.array(checkpointSchema),
-      /** The primary's file system was repaired, so the copy may have files that the primary has lost. */
+      /** The primary's image was repaired or changed, so the copy may have files that the primary has lost. */
       isRepaired: v.exactOptional(v.boolean()),
       /** The copies are known to differ, so the resync must send only new writes. */
       hasDifference: v.exactOptional(v.boolean()),

@@ -82,7 +82,9 @@ export class QemuDisks implements ReplicatedDisks {
         const copy = await new CopyDirectory(this.#root, name, this.#mode).read();
         if (slot === `${copy.metadata.deployment}-${copy.metadata.replica}`) copies.push(copy);
       } catch (error) {
-        if ((await readdir(this.#root)).includes(name)) throw copyError("read", name, error);
+        // No replica starts on an old copy, and the ID of replica 1 is also a prefix of that of replica 10.
+        const isNeeded = name === slot && (name === prefix || !copyName.test(prefix));
+        if (isNeeded && (await readdir(this.#root)).includes(name)) throw copyError("read", name, error);
       }
     }
     return copies;
@@ -340,10 +342,11 @@ export class QemuDisks implements ReplicatedDisks {
 
 /** The record says whether the undo log is valid, so the log is emptied before a resync and removed after it. */
 async function updateMetadata({ files, secondary, undo }: Copy, metadata: CopyMetadata): Promise<void> {
-  const { beforeResync } = await files.read();
-  if (beforeResync === undefined) await undo.discard();
+  const wasResyncing = (await files.read()).metadata.state === "inconsistent";
+  const isResyncing = metadata.state === "inconsistent";
+  if (!wasResyncing) await undo.discard();
   await files.update(metadata);
-  if (beforeResync === undefined || metadata.state === "inconsistent") return;
+  if (!wasResyncing || isResyncing) return;
   await stopSavingBlocks(secondary);
   await undo.discard();
 }

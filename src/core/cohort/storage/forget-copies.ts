@@ -42,17 +42,18 @@ export function forgetCopies(draft: Draft, lost: NodeId, fallbacks: readonly Cop
   const eventCount = draft.history.length;
   for (const [slot, record] of draft.copies) {
     if (!dispensableNodes(draft, slot, record).includes(lost)) continue;
+    const differs = record.difference?.nodes.includes(lost) === true;
     setCopies(draft, slot, {
       ...record,
       current: record.current.filter((node) => node !== lost),
       outdated: record.outdated.filter(({ node }) => node !== lost),
       ...(record.secondary === lost ? { secondary: undefined, moveTo: undefined, refusal: undefined } : {}),
-      ...(record.difference?.nodes.includes(lost) === true ? { difference: undefined } : {}),
+      ...(differs ? { difference: undefined } : {}),
     });
     note(draft, {
       kind: "copies",
       node: lost,
-      cause: `its copy of replica ${slot} is forgotten; no data is lost`,
+      cause: `its copy of replica ${slot} is forgotten${differs ? ", although it differs" : "; no data is lost"}`,
     });
   }
   for (const fallback of fallbacks) {

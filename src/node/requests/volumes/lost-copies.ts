@@ -105,11 +105,20 @@ function lossOf(
   replica: number,
 ): SlotLoss | undefined {
   const nameOf = (node: NodeId): string => nodeNameOf(ports.view, node);
-  const { copies = [], problem = "" } = deployment.copies?.find((one) => one.replica === replica) ?? {};
+  const {
+    copies = [],
+    problem = "",
+    difference,
+  } = deployment.copies?.find((one) => one.replica === replica) ?? {};
   const places = locations.filter((place) => (place.replica ?? replica) === replica);
   const obsolete = places.filter(({ node }) => node === lost);
   const other = copies.find(({ node, state }) => node !== lost && state === "current");
   if (other !== undefined) {
+    if (difference?.nodeNames.includes(nameOf(lost)) === true)
+      return {
+        obsolete,
+        note: `replica ${replica} continues from the copy on ${other.nodeName}; the copy on ${nameOf(lost)} differs from it, and the data that only that copy has is lost`,
+      };
     const hadCopy = obsolete.length > 0 || copies.some(({ node }) => node === lost);
     return hadCopy
       ? { obsolete, note: `replica ${replica} loses no data: the copy on ${other.nodeName} is current` }

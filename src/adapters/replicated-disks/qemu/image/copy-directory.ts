@@ -18,6 +18,7 @@ import {
 import { checkFileSystem, makeFileSystem } from "./ext4.ts";
 import { imageName, openImage, reserveImage, spanOf, type CacheMode } from "./image-file.ts";
 import { readStamp, stampOffsetOf, writeStamp, type Stamp } from "./stamp.ts";
+import { isUndoLogComplete } from "./undo-markers.ts";
 import { childPath, contentMountName, exportVolumes, importVolumes } from "./volume-content.ts";
 
 /** Marks a directory that is being created or removed. No ID starts like this. */
@@ -182,16 +183,17 @@ export class CopyDirectory {
     await rm(this.#partial, { recursive: true, force: true });
   }
 
-  /** A closed image that another program has written no longer equals the other copy. */
+  /** Reads the record, and corrects it for what other programs have done to the undo log or to a closed image. */
   async #record(): Promise<CopyRecord> {
     const record = await readRecord(this.path);
+    if (record.beforeResync !== undefined && !isUndoLogComplete(this.path))
+      return { ...record, beforeResync: undefined };
     const file = record.closedAt === undefined ? undefined : await stat(this.image).catch(unlessMissing);
     if (file === undefined || secondsOf(file) === record.closedAt) return record;
     await using image = await this.open("read", record.sizeBytes);
     // A later stamp is the first half of `#store`.
     if ((await readStamp(image))?.revision !== record.stamp?.revision) return record;
-    const damage = "another program has changed the image";
-    return { ...record, metadata: { ...reopened(record.metadata), damage } };
+    return { ...record, metadata: { ...reopened(record.metadata), isModified: true } };
   }
 
   async #store(record: CopyRecord): Promise<void> {

@@ -40,6 +40,7 @@ const metadataSchema = v.looseObject({
   startedFrom: v.exactOptional(
     v.object({ generation: generationSchema, revision: countSchema, writtenMs: millisSchema }),
   ),
+  isModified: v.exactOptional(v.literal(true)),
   damage: v.exactOptional(textSchema),
   conversion: v.exactOptional(v.picklist(["importing", "exporting", "exported"])),
   sharedSources: v.exactOptional(v.array(textSchema)),
@@ -64,7 +65,13 @@ export async function readRecord(directory: string): Promise<CopyRecord> {
     );
   if (record.stamp !== undefined) return record;
   // 0.3.0 keeps these fields without updating them.
-  const { peerRevision: _revision, startedFrom: _start, damage: _damage, ...metadata } = record.metadata;
+  const {
+    peerRevision: _revision,
+    startedFrom: _start,
+    damage: _damage,
+    isModified: _isModified,
+    ...metadata
+  } = record.metadata;
   return { ...record, metadata };
 }
 

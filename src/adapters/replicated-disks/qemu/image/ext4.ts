@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory, writeDurably } from "../../../../linux/durable-file.ts";
-import { runProgram, type ProgramOptions } from "../../../../linux/run-program.ts";
+import { programOutput, runProgram, type ProgramOptions } from "../../../../linux/run-program.ts";
 import { runTool, toolCommand } from "../tools.ts";
 
 const blockBytes = 4_096;
@@ -47,15 +47,17 @@ export async function checkBeforeMount(device: string, copy: string, repairs: bo
   if (existsSync(join(copy, growthMarker))) return checkFileSystem(device, copy);
   if (repairs) return runCheck(device, "-fp");
   // e2fsck would silently continue from a backup of the superblock.
-  await superblockOf(device).catch((error: unknown) => {
-    throw new CheckError("the image has no valid ext4 superblock", { cause: error });
-  });
+  const { exitCode, stdout } = await runProgram(toolCommand("dumpe2fs", "-h", device));
+  if (exitCode === 1) throw new CheckError("the image has no valid ext4 superblock");
+  // The link also carries the record of an error that ext4 found on the other copy. With that record, e2fsck would
+  // drop the list of orphans, and then report each file that was deleted while open.
+  const hasRecordedError = /^Filesystem state:.*errors|^Journal errno:/m.test(stdout);
+  if (hasRecordedError)
+    await programOutput(toolCommand("debugfs", "-w", "-f", "-", device), {
+      input: "journal_run\nset_super_value state 1\n",
+    });
   await runCheck(device, "-pEjournal_only");
-  if (/^Filesystem state:\s*clean$/m.test(await superblockOf(device)))
-    return runCheck(device, "-fn", { timeoutMs: scanTimeoutMs });
-  // The link also carries the record of an error that ext4 found on the other copy.
-  await runCheck(device, "-fn");
-  await runCheck(device, "-p");
+  await runCheck(device, "-fn", hasRecordedError ? {} : { timeoutMs: scanTimeoutMs });
 }
 
 /** Returns the paths of the files that have data in these ranges of a device. */
@@ -78,10 +80,6 @@ export async function filesInRanges(
   return (await query("ncheck", await query("icheck", blocks))).map((path) => path.replace(/^\/+/, ""));
 }
 
-function superblockOf(device: string): Promise<string> {
-  return runTool("dumpe2fs", "-h", device);
-}
-
 export async function growUnmounted(device: string, sizeBytes: number, copy: string): Promise<void> {
   await runCheck(device, "-fp");
   await writeDurably(join(copy, growthMarker), "");
@@ -99,16 +97,22 @@ async function runCheck(device: string, flags: string, options: ProgramOptions =
     toolCommand("e2fsck", flags, device),
     options,
   );
-  if (exitCode < 4 || (isKilled && options.timeoutMs !== undefined)) return;
-  if (exitCode >= 16) throw new Error(`e2fsck exited with ${exitCode}`);
+  if (exitCode < 4) return;
+  // Only the exit code tells whether a finding is an error.
+  if (isKilled && options.timeoutMs !== undefined)
+    return stdout.includes("? no") ? runCheck(device, flags) : undefined;
   const findings = `${stdout}\n${stderr}`
     .replaceAll(/^(?:Pass \d|e2fsck \d).*$/gm, "")
     .replaceAll(device, "image");
-  throw new CheckError(`e2fsck found errors: ${findings.trim().replaceAll(/\s+/g, " ").slice(0, 200)}`);
+  const detail = findings.trim().replaceAll(/\s+/g, " ").slice(0, 200);
+  // See EXIT CODE in e2fsck(8).
+  if (exitCode < 16 && (exitCode & 4) !== 0) throw new CheckError(`e2fsck found errors: ${detail}`);
+  throw new Error(`e2fsck failed with exit code ${exitCode}: ${detail}`);
 }
 
 export async function isSmallerThan(device: string, sizeBytes: number): Promise<boolean> {
-  const bytes = Number(/^Block count:\s*(\d+)$/m.exec(await superblockOf(device))?.[1]) * blockBytes;
+  const bytes =
+    Number(/^Block count:\s*(\d+)$/m.exec(await runTool("dumpe2fs", "-h", device))?.[1]) * blockBytes;
   return sizeBytes - bytes >= (bytes % groupBytes === 0 ? shortGroupBytesMax : blockBytes);
 }
 

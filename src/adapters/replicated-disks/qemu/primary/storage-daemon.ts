@@ -66,7 +66,7 @@ export class StorageDaemon {
   /** Resolves once the daemon responds or has ended. While a link may block the monitor, only its process counts. */
   async ping(): Promise<void> {
     const run = this.#run;
-    while (run.isBlocked("daemon")) await Bun.sleep(blockedPollMs);
+    for (const name of ["nbdfuse", "daemon"]) while (run.isBlocked(name)) await Bun.sleep(blockedPollMs);
     if (!run.has("running") || run.has("link-command")) return;
     await this.monitor((qmp) => qmp.execute("query-version")).catch((error: unknown) => {
       if (run.has("running") && run.isRunning("daemon") && !run.has("aborted")) throw error;

@@ -14,6 +14,7 @@ import { applyPatch, inverseOf, type OpenImage } from "../image/comparison.ts";
 import type { CopyDirectory } from "../image/copy-directory.ts";
 import { unlessMissing } from "../image/copy-record.ts";
 import { type CacheMode, diskOptions } from "../image/image-file.ts";
+import { firstPatch, linkLog, markedFiles, setMarker, undoDirectory } from "../image/undo-markers.ts";
 import { monitorArguments } from "../daemon-arguments.ts";
 import { freeBytesAt } from "../requirements.ts";
 import type { RunDirectory } from "../run-directory.ts";
@@ -21,7 +22,6 @@ import type { RunDirectory } from "../run-directory.ts";
 /** In the server's run directory. */
 export const undoSocket = "undo/nbd";
 
-const linkLog = "link.qcow2";
 /** More than the requests of a resync that are in flight at once. */
 const marginBytes = 8 * 2 ** 20;
 const noSpace =
@@ -40,7 +40,7 @@ export class UndoLog {
     this.#files = files;
     this.#run = run;
     this.#mode = mode;
-    this.#path = join(files.path, "undo");
+    this.#path = join(files.path, undoDirectory);
   }
 
   async saveBefore(image: OpenImage, patch: Uint8Array): Promise<void> {
@@ -50,6 +50,7 @@ export class UndoLog {
     await writeDurably(join(this.#path, String(patches.count + 1)), inverse);
     patches.count += 1;
     patches.bytes += inverse.length;
+    await setMarker(this.#files.path, firstPatch, true);
   }
 
   /** Starts the daemon that stores a server's overwritten blocks. Only an export can sync after each write. */
@@ -79,6 +80,7 @@ export class UndoLog {
     });
     await file.sync();
     await renameDurably(join(this.#path, "new"), join(this.#path, linkLog));
+    await setMarker(this.#files.path, linkLog, true);
   }
 
   /** Undoes the writes of the last link. No server may run. */
@@ -102,6 +104,7 @@ export class UndoLog {
     }
     await using image = await this.#files.open("write");
     await image.file.sync();
+    await setMarker(this.#files.path, linkLog, false);
     await rm(join(this.#path, linkLog));
     await syncDirectory(this.#path);
     this.#linkBytes = file.size;
@@ -119,6 +122,7 @@ export class UndoLog {
   async discard(): Promise<void> {
     this.#patches = undefined;
     this.#linkBytes = 0;
+    for (const name of markedFiles) await setMarker(this.#files.path, name, false);
     await rm(this.#path, { recursive: true, force: true });
   }
 
