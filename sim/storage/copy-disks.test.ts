@@ -132,7 +132,7 @@ test("a volume without free inodes has a warning", async () => {
   expect((await copiesOf(fleet)).warnings).toMatchObject([{ kind: "full" }]);
 });
 
-test("a new agent still reports that the file system has not grown", async () => {
+test("a new agent still reports that the file system has not grown, also without a secondary", async () => {
   await using fleet = await OneVolume.start();
   const { primary, world } = fleet;
   primary.disks.canGrowMounted = false;
@@ -140,6 +140,7 @@ test("a new agent still reports that the file system has not grown", async () =>
   await fleet.shows("cannot grow");
   world.killAgent(primary);
   await world.startAgent(primary);
-  await world.run(10_000);
+  world.powerOff(fleet.secondary);
+  await world.run(25_000);
   expect((await copiesOf(fleet)).growthProblem).toBeDefined();
 });

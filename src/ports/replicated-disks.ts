@@ -66,8 +66,10 @@ export type VolumeDirectories = ReadonlyMap<string, string>;
 /** The maximum size of the digests or the patch that one call returns. */
 export const comparisonBytesMax = 512 * 1024;
 
-/** The unit in which images are compared and resynced. */
+/** The unit in which images are resynced. */
 export const blockBytes = 65_536;
+/** The unit of every write, in which linked copies are compared. A write thus hides no damage next to it. */
+export const pageBytes = 4_096;
 
 export interface CopyFiles {
   /** Returns the space for new copies, or what this machine lacks to keep any. */
@@ -124,9 +126,9 @@ export interface PrimaryDisks {
   dropCheckpointsBefore(id: CopyId, checkpoint: string): Promise<void>;
   /** Yields patches for the blocks that differ from the secondary's `digests`. */
   differences(id: CopyId, digests: Uint8Array): AsyncIterable<Uint8Array>;
-  /** Maps the offset of each block that differs from `digests` to a text that identifies both contents. */
+  /** Maps the offset of each page that differs from the `digests` of pages to a text that identifies both contents. */
   mismatches(id: CopyId, digests: Uint8Array): Promise<ReadonlyMap<number, string>>;
-  /** Returns the paths of some files that have data in these blocks. */
+  /** Returns the paths of some files that have data in these pages. */
   filesAt(id: CopyId, offsets: readonly number[]): Promise<readonly string[]>;
   /** Waits until the requests in flight have completed on all linked nodes. */
   drain(id: CopyId): Promise<void>;
@@ -155,8 +157,12 @@ export interface PrimaryDisks {
 }
 
 export interface SecondaryDisks {
-  /** Returns the digests of the blocks from `offset` on, and the next offset unless the image ends. */
-  digests(id: CopyId, offset: number): Promise<{ readonly digests: Uint8Array; readonly next?: number }>;
+  /** Returns the digests of the blocks or pages from `offset` on, and the next offset unless the image ends. */
+  digests(
+    id: CopyId,
+    offset: number,
+    unitBytes?: typeof blockBytes | typeof pageBytes,
+  ): Promise<{ readonly digests: Uint8Array; readonly next?: number }>;
   patch(id: CopyId, patch: Uint8Array): Promise<void>;
   /** Starts a new server for one link, after `stopServing`. */
   serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget>;

@@ -4,6 +4,7 @@ import type { CopyMetadata } from "../../src/model/storage/replication.ts";
 import {
   comparisonBytesMax,
   DamagedFileSystemError,
+  pageBytes,
   type LinkTarget,
   type ReplicatedDisks,
 } from "../../src/ports/replicated-disks.ts";
@@ -528,15 +529,16 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
     scenario("a comparison of linked copies names the file with a changed block", async (pair, a, b) => {
       await pair.start();
       await pair.write("early");
+      await pair.write("neighbour");
       await a.settle(pair.data);
       await b.damage("content");
       const offsets: number[] = [];
       for (let offset: number | undefined = 0; offset !== undefined;) {
-        const { digests, next } = await b.disks.digests(id, offset);
+        const { digests, next } = await b.disks.digests(id, offset, pageBytes);
         offsets.push(...(await a.disks.mismatches(id, digests)).keys());
         offset = next;
       }
-      expect(await a.disks.filesAt(id, offsets)).toContain("data/early");
+      expect(await a.disks.filesAt(id, offsets)).toEqual(["data/early"]);
     });
 
     scenario("status reports a dead daemon, and the next mount has the data", async (pair, a) => {

@@ -53,7 +53,7 @@ async function findDifference(): Promise<void> {
 test("a difference is a problem everywhere until a copy is kept, and the other image becomes an old copy", async () => {
   await start();
   await findDifference();
-  expect(await output("ps")).toContain("the copies on n2 and n3 differ in 64Ki");
+  expect(await output("ps")).toContain("the copies on n2 and n3 differ in 4Ki");
   expect(await output("inspect db")).toMatch(/volume move db --to n3 .* --keep n2; .* --keep n3/);
   expect(await output("volume ls")).toMatch(/primary: current, differs\n.*secondary: current, differs/);
   const metrics = metricsText(

@@ -291,7 +291,8 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     // The leader replaces a secondary whose problem lasts, which must not interrupt a long resync.
     if (this.#isBetween("prepare", "link") && this.#now >= this.#stageSince + timing.longResyncMs)
       this.#problem = this.#growthProblem = undefined;
-    return { kind: "status", ...omitUndefined({ problem: this.#problem?.text ?? this.#growthProblem }) };
+    const problem = [this.#growthProblem ?? [], this.#problem?.text ?? []].flat().join("; ") || undefined;
+    return { kind: "status", ...omitUndefined({ problem }) };
   }
 
   #responded(response: CopiesResponse | undefined): void {
@@ -507,7 +508,8 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     if (this.#start !== undefined) this.#start.waits = false;
     // Each new text is a log entry, so only an attempt that got further, or a repeated refusal, replaces the problem.
     const rank = this.#isBetween("adopted", "synced") ? 0 : stages.indexOf(stage);
-    const isRepeated = stage === "prepare" && cause === this.#lastCause && cause !== this.#problem?.text;
+    const isRepeated =
+      this.#isBetween("inspect", "prepare") && cause === this.#lastCause && cause !== this.#problem?.text;
     const isNew = isRepeated || rank > (this.#problem?.rank ?? -1);
     this.#lastCause = cause;
     if (isNew) this.#problem = { rank, text: cause };

@@ -42,7 +42,7 @@ export type CopiesDifference = {
       /** Both copies have received the same writes, so one disk has changed data. */
       readonly kind: "blocks";
       readonly bytes: number;
-      /** Some files in or next to the differing blocks, as `VOLUME/PATH`. */
+      /** Some files with differing blocks, as `VOLUME/PATH`. */
       readonly files: readonly string[];
     }
   | {

@@ -242,13 +242,13 @@ export class Link {
   /** Compares one range of the linked copies. A write in flight can look like a mismatch. */
   async mismatches(
     offset: number,
-  ): Promise<{ readonly blocks: ReadonlyMap<number, string>; readonly next: number | undefined }> {
+  ): Promise<{ readonly pages: ReadonlyMap<number, string>; readonly next: number | undefined }> {
     const { peers, disks } = this.#ports;
     const call = { ...this.#call, offset };
     const { digests, next } = await this.#result(
       peers.call(this.node, methods.verifyCopy, call, diskTimeoutMs),
     );
-    return { blocks: await this.#step(disks.mismatches(this.#id, digests)), next };
+    return { pages: await this.#step(disks.mismatches(this.#id, digests)), next };
   }
 
   async reserve(sizeBytes: number): Promise<void> {

@@ -281,7 +281,10 @@ export class Promotion {
         replica: terms.replica,
         nodeName: other.health === "unknown" ? nameOf(peers.self) : "NODE",
       } as const;
-      parts.push(`the copy on ${nameOf(other.node)} ${state}`, `to choose a copy, run ${commandOf(keep)}`);
+      parts.push(
+        `the copy on ${nameOf(other.node)} ${state}`,
+        `to choose a copy, run ${commandOf(keep)} (see "Repair an image" in docs/guides/repair-volumes.md)`,
+      );
     }
     throw new Error(parts.join("; "));
   }

@@ -9,7 +9,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
-import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
+import { pageBytes, type CopyId, type LinkTarget } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { copyIdOf, trusted, type LocalCopies, type MetadataChange, type Slot } from "./local-copies.ts";
 import { plainSinceMs, plainVolumesOf } from "./plain-volumes.ts";
@@ -61,7 +61,7 @@ export class Secondary {
     // Without the lock, so that a long sync does not look like a dead node.
     peers.handle(methods.copyHeartbeat, (from, call) => outcomeOf(this.#heartbeat(from, call)));
     peers.handle(methods.verifyCopy, (from, call) =>
-      outcomeOf(this.#linked(from, call).then(() => disks.digests(copyIdOf(call), call.offset))),
+      outcomeOf(this.#linked(from, call).then(() => disks.digests(copyIdOf(call), call.offset, pageBytes))),
     );
     peers.handle(methods.advanceCopy, (from, call) =>
       this.#onLink(from, call, (id) => this.#store(id, { generation: call.next })),

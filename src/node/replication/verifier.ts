@@ -10,7 +10,7 @@ import {
   type CopiesDifference,
 } from "../../model/storage/verification.ts";
 import { pause } from "../../ports/clock.ts";
-import { blockBytes, type CopyId } from "../../ports/replicated-disks.ts";
+import { pageBytes, type CopyId } from "../../ports/replicated-disks.ts";
 import type { Link } from "./link.ts";
 import { copyIdOf } from "./local-copies.ts";
 import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
@@ -20,14 +20,14 @@ type Result = { readonly difference?: CopiesDifference } | { readonly error: str
 
 /** The longest wait for the first comparison, and for the next one after an error. */
 const retryMs = 3_600_000;
-/** A block differs only if it has the same two contents in this many reads, which a block in use does not. */
+/** A page differs only if it has the same two contents in this many reads, which a page in use does not. */
 const confirmations = 8;
 /** A scheduled comparison pauses this many times as long as it reads. */
 const pauseFactor = 3;
 /** Attempts at one range, which outlast a restart of the secondary's agent. */
 const attempts = 5;
 const attemptPauseMs = 5_000;
-const namedBlocksMax = 16;
+const namedPagesMax = 256;
 const pathLengthMax = 200;
 
 export class Verifier {
@@ -100,8 +100,8 @@ export class Verifier {
       const begunAt = clock.now();
       const { offsets, next } = await this.#withRetries(() => this.#compareRange(link, offset), isWanted);
       const inside = offsets.filter((one) => one < storageBytes);
-      bytes += inside.length * blockBytes;
-      named.push(...inside.slice(0, namedBlocksMax - named.length));
+      bytes += inside.length * pageBytes;
+      named.push(...inside.slice(0, namedPagesMax - named.length));
       offset = next;
       if (copies?.verification?.isRequested !== true)
         await pause(clock, pauseFactor * (clock.now() - begunAt));
@@ -119,17 +119,17 @@ export class Verifier {
     offset: number,
   ): Promise<{ readonly offsets: readonly number[]; readonly next: number }> {
     const first = await link.mismatches(offset);
-    let suspects = [...first.blocks];
+    let suspects = [...first.pages];
     let next = first.next ?? Infinity;
     for (let reads = 1; reads < confirmations && suspects.length > 0; reads++) {
       // A write that has reached only one copy would stay the same mismatch for as long as the link is slow.
       await this.#ports.disks.drain(this.#id);
       const again = await link.mismatches(offset);
-      suspects = suspects.filter(([block, contents]) => again.blocks.get(block) === contents);
+      suspects = suspects.filter(([page, contents]) => again.pages.get(page) === contents);
       // A range has a fixed amount of data, so new data shortens it.
       next = Math.min(next, again.next ?? Infinity);
     }
-    return { offsets: suspects.map(([block]) => block), next };
+    return { offsets: suspects.map(([page]) => page), next };
   }
 
   async #withRetries<T>(operation: () => Promise<T>, isWanted: () => boolean): Promise<T> {

@@ -52,7 +52,7 @@ export const replicationMethods = {
       probes: v.exactOptional(v.boolean()),
     },
     {
-      /** What is wrong with the image or its file system. */
+      /** The fault of the image or of its file system. */
       damage: v.exactOptional(textSchema),
       token: idSchema,
       isPrimary: v.boolean(),

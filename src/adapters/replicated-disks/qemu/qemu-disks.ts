@@ -258,11 +258,11 @@ export class QemuDisks implements ReplicatedDisks {
     });
   }
 
-  digests(id: CopyId, offset: number): ReturnType<ReplicatedDisks["digests"]> {
+  digests(id: CopyId, offset: number, unitBytes?: number): ReturnType<ReplicatedDisks["digests"]> {
     return this.#change("compare", id, async (copy) => {
       if (!copy.secondary.isRunning("server")) await resumeUndoLog(copy);
       await using image = await copy.files.open("read");
-      return await readDigests(image, offset);
+      return await readDigests(image, offset, unitBytes);
     });
   }
 

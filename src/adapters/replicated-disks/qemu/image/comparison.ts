@@ -6,12 +6,18 @@
  *   The last range is unbounded, so the two files may differ in length.
  * - Patch: the index and content of each block.
  *
+ * A verification uses the same digests with pages in place of blocks.
  * The block with an image's stamp counts as zeros, and is never patched.
  */
 import type { FileHandle } from "node:fs/promises";
 import { constants } from "node:os";
 import { openLibc } from "../../../../linux/libc.ts";
-import { blockBytes, comparisonBytesMax, type SecondaryDisks } from "../../../../ports/replicated-disks.ts";
+import {
+  blockBytes,
+  comparisonBytesMax,
+  pageBytes,
+  type SecondaryDisks,
+} from "../../../../ports/replicated-disks.ts";
 import { alignedBuffer } from "./image-file.ts";
 
 const indexBytes = 4;
@@ -21,9 +27,9 @@ const patchEntryBytes = indexBytes + blockBytes;
 const patchEntriesMax = Math.floor(comparisonBytesMax / patchEntryBytes);
 const unbounded = 0xff_ff_ff_ff;
 /** The event loop runs between two reads. */
-const blocksPerRead = 16;
+const bytesPerRead = 2 ** 20;
 /** Keeps a call on a slow disk shorter than an RPC's timeout. */
-const blocksPerCall = 512;
+const bytesPerCall = 32 * 2 ** 20;
 const zeros = Buffer.alloc(blockBytes);
 const SEEK_DATA = 3;
 const POSIX_FADV_RANDOM = 1;
@@ -40,27 +46,31 @@ export interface OpenImage {
   readonly stampOffset: number;
 }
 
-export async function readDigests(image: OpenImage, offset: number): ReturnType<SecondaryDisks["digests"]> {
-  const start = offset / blockBytes;
+export async function readDigests(
+  image: OpenImage,
+  offset: number,
+  unitBytes: number = blockBytes,
+): ReturnType<SecondaryDisks["digests"]> {
+  const start = offset / unitBytes;
   if (!Number.isInteger(start) || start < 0 || start >= unbounded)
     throw new Error(`${offset} is not the offset of a block`);
   const entries: Uint8Array[] = [];
   let end = unbounded;
   let count = 0;
-  for await (const [index, content] of dataBlocks(image, start, unbounded)) {
-    if (count++ === blocksPerCall) {
+  for await (const [index, content] of dataBlocks(image, { start, end: unbounded, unitBytes })) {
+    if (count++ === bytesPerCall / unitBytes) {
       end = index;
       break;
     }
-    if (!content.equals(zeros)) entries.push(encodeIndex(index), digestOf(content));
+    if (!isZeros(content)) entries.push(encodeIndex(index), digestOf(content));
   }
   const digests = Buffer.concat([encodeIndex(start), encodeIndex(end), ...entries]);
-  return end === unbounded ? { digests } : { digests, next: end * blockBytes };
+  return end === unbounded ? { digests } : { digests, next: end * unitBytes };
 }
 
 export async function* readPatches(image: OpenImage, digests: Uint8Array): AsyncIterable<Uint8Array> {
   const entries: Uint8Array[] = [];
-  for await (const [index, content] of differingBlocks(image, Buffer.from(digests)))
+  for await (const [index, content] of differingBlocks(image, Buffer.from(digests), blockBytes))
     if (entries.push(Buffer.concat([encodeIndex(index), content])) === patchEntriesMax)
       yield Buffer.concat(entries.splice(0));
   if (entries.length > 0) yield Buffer.concat(entries);
@@ -68,8 +78,8 @@ export async function* readPatches(image: OpenImage, digests: Uint8Array): Async
 
 export async function readMismatches(image: OpenImage, digests: Uint8Array): Promise<Map<number, string>> {
   const found = new Map<number, string>();
-  for await (const [index, content, theirs] of differingBlocks(image, Buffer.from(digests)))
-    found.set(index * blockBytes, `${digestOf(content).toHex()} ${theirs?.toHex()}`);
+  for await (const [index, content, theirs] of differingBlocks(image, Buffer.from(digests), pageBytes))
+    found.set(index * pageBytes, `${digestOf(content).toHex()} ${theirs?.toHex()}`);
   return found;
 }
 
@@ -109,18 +119,19 @@ async function parsePatch({ file, stampOffset }: OpenImage, patch: Uint8Array): 
 async function* differingBlocks(
   image: OpenImage,
   digests: Buffer,
+  unitBytes: number,
 ): AsyncIterable<readonly [...Block, theirs: Buffer | undefined]> {
   if (digests.length < headerBytes) throw new Error("the peer's list of digests has no range");
   const [start, end] = [digests.readUInt32BE(0), digests.readUInt32BE(indexBytes)];
   if (start >= end) throw new Error("the peer's list of digests has an empty range");
   const theirs = parseEntries("list of digests", digests.subarray(headerBytes), digestEntryBytes, start, end);
-  for await (const [index, content] of dataBlocks(image, start, end)) {
+  for await (const [index, content] of dataBlocks(image, { start, end, unitBytes })) {
     const digest = theirs.get(index);
     theirs.delete(index);
-    if (!(digest?.equals(digestOf(content)) ?? content.equals(zeros))) yield [index, content, digest];
+    if (!(digest?.equals(digestOf(content)) ?? isZeros(content))) yield [index, content, digest];
   }
   // The remaining blocks are holes here.
-  for (const [index, digest] of theirs) yield [index, zeros, digest];
+  for (const [index, digest] of theirs) yield [index, zeros.subarray(0, unitBytes), digest];
 }
 
 function parseEntries(
@@ -145,27 +156,30 @@ function parseEntries(
 /** Yields at least the blocks that are not holes. A content is valid until the next block is requested. */
 async function* dataBlocks(
   { file, stampOffset }: OpenImage,
-  start: number,
-  end: number,
+  { start, end, unitBytes }: { readonly start: number; readonly end: number; readonly unitBytes: number },
 ): AsyncIterable<Block> {
-  const last = Math.min(end, Math.ceil((await file.stat()).size / blockBytes));
-  const buffer = alignedBuffer(blocksPerRead * blockBytes);
+  const last = Math.min(end, Math.ceil((await file.stat()).size / unitBytes));
+  const buffer = alignedBuffer(bytesPerRead);
   // Cached pages of reserved space count as data. Without O_DIRECT, readahead would thus lead through the whole image.
   libc.symbols.posix_fadvise(file.fd, 0n, 0n, POSIX_FADV_RANDOM);
-  for (let index = nextData(file, start); index < last; index = nextData(file, index)) {
-    const length = Math.min(blocksPerRead, last - index) * blockBytes;
-    const { bytesRead } = await file.read(buffer, 0, length, index * blockBytes);
+  for (let index = nextData(file, start, unitBytes); index < last; index = nextData(file, index, unitBytes)) {
+    const length = Math.min(bytesPerRead, (last - index) * unitBytes);
+    const { bytesRead } = await file.read(buffer, 0, length, index * unitBytes);
     if (bytesRead !== length) throw new Error(`the blocks from ${index} on were read only in part`);
-    for (let at = 0; at < length; at += blockBytes, index++)
-      if (index * blockBytes !== stampOffset) yield [index, buffer.subarray(at, at + blockBytes)];
+    for (let at = 0; at < length; at += unitBytes, index++)
+      if (index * unitBytes !== stampOffset) yield [index, buffer.subarray(at, at + unitBytes)];
   }
 }
 
 /** Only ENXIO means that the rest is a hole. After any other error, the block is read. */
-function nextData(file: FileHandle, index: number): number {
-  const offset = Number(libc.symbols.lseek(file.fd, BigInt(index * blockBytes), SEEK_DATA));
-  if (offset >= 0) return Math.floor(offset / blockBytes);
+function nextData(file: FileHandle, index: number, unitBytes: number): number {
+  const offset = Number(libc.symbols.lseek(file.fd, BigInt(index * unitBytes), SEEK_DATA));
+  if (offset >= 0) return Math.floor(offset / unitBytes);
   return libc.errno() === constants.errno.ENXIO ? unbounded : index;
+}
+
+function isZeros(content: Buffer): boolean {
+  return content.compare(zeros, 0, content.length) === 0;
 }
 
 function digestOf(content: Buffer): Buffer {

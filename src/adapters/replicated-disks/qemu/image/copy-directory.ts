@@ -77,7 +77,7 @@ export class CopyDirectory {
 
   async acceptImage(): Promise<void> {
     const record = await this.#record();
-    if ((await this.#faultOf(record)) === undefined) return;
+    if ((await this.#faultOf(record)) === undefined && record.metadata.isModified !== true) return;
     await reserveImage(this.image, record.sizeBytes);
     // The saved blocks of a resync belong to the earlier image.
     await this.#store({
@@ -161,6 +161,8 @@ export class CopyDirectory {
   async setAside(atMs: number, expires: boolean): Promise<void> {
     if (((await stat(this.image).catch(unlessMissing))?.size ?? 0) === 0) return this.remove();
     const old = `${this.path}.old-${Math.floor(atMs)}`;
+    // An operator may have renamed an old copy to use it again.
+    await rm(join(this.path, expiryMarker), { force: true });
     await renameDurably(this.path, old);
     if (expires) await writeFile(join(old, expiryMarker), "");
   }

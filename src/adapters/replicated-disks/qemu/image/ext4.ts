@@ -60,12 +60,8 @@ export async function checkBeforeMount(device: string, copy: string, repairs: bo
   await runCheck(device, "-fn", hasRecordedError ? {} : { timeoutMs: scanTimeoutMs });
 }
 
-/** Returns the paths of the files that have data in these ranges of a device. */
-export async function filesInRanges(
-  device: string,
-  offsets: readonly number[],
-  lengthBytes: number,
-): Promise<readonly string[]> {
+/** Returns the paths of the files that have data at these offsets of a device. */
+export async function filesAtOffsets(device: string, offsets: readonly number[]): Promise<readonly string[]> {
   const query = async (
     command: string,
     numbers: readonly (number | string)[],
@@ -74,9 +70,7 @@ export async function filesInRanges(
     const { stdout } = await runProgram(argv, { timeoutMs: scanTimeoutMs });
     return [...new Set(stdout.matchAll(/^\d+\t([\d/].*)$/gm).map(([, value = ""]) => value))];
   };
-  const blocks = offsets.flatMap((offset) =>
-    Array.from({ length: lengthBytes / blockBytes }, (_, index) => offset / blockBytes + index),
-  );
+  const blocks = offsets.map((offset) => offset / blockBytes);
   return (await query("ncheck", await query("icheck", blocks))).map((path) => path.replace(/^\/+/, ""));
 }
 
@@ -104,7 +98,10 @@ async function runCheck(device: string, flags: string, options: ProgramOptions =
   const findings = `${stdout}\n${stderr}`
     .replaceAll(/^(?:Pass \d|e2fsck \d).*$/gm, "")
     .replaceAll(device, "image");
-  const detail = findings.trim().replaceAll(/\s+/g, " ").slice(0, 200);
+  const detail = findings
+    .trim()
+    .replaceAll(/\s+/g, " ")
+    .replace(/^(?=.{201})(.{1,200}) .*/, "$1 ...");
   // See EXIT CODE in e2fsck(8).
   if (exitCode < 16 && (exitCode & 4) !== 0) throw new CheckError(`e2fsck found errors: ${detail}`);
   throw new Error(`e2fsck failed with exit code ${exitCode}: ${detail}`);

@@ -8,11 +8,11 @@
 import { renameSync } from "node:fs";
 import { dirname } from "node:path";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
-import { blockBytes, type MountStatus, type PrimaryDisks } from "../../../../ports/replicated-disks.ts";
+import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
 import {
   canGrowMounted,
   checkBeforeMount,
-  filesInRanges,
+  filesAtOffsets,
   growFileSystem,
   growUnmounted,
   isSmallerThan,
@@ -104,7 +104,7 @@ export class PrimaryMount {
   }
 
   filesAt(offsets: readonly number[]): Promise<readonly string[]> {
-    return this.#locks.run("device", () => filesInRanges(`/dev/${this.#device.name}`, offsets, blockBytes));
+    return this.#locks.run("device", () => filesAtOffsets(`/dev/${this.#device.name}`, offsets));
   }
 
   async usage(): ReturnType<PrimaryDisks["usage"]> {
