@@ -140,6 +140,7 @@ test("a new agent still reports that the file system has not grown, also without
   await fleet.shows("cannot grow");
   world.killAgent(primary);
   await world.startAgent(primary);
+  await world.run(5_000);
   world.powerOff(fleet.secondary);
   await world.run(25_000);
   expect((await copiesOf(fleet)).growthProblem).toBeDefined();
