@@ -1,4 +1,4 @@
-/** What an application sees of a failover: its files that it never synced, and its clients that await a reply. */
+/** Tests a failover with files that were never synced, and with a client that awaits a reply. */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
