@@ -30,7 +30,7 @@ const { values } = parseArgs({
   options: { rounds: { type: "string" }, seconds: { type: "string" }, against: { type: "string" } },
 });
 if (values.against !== undefined) {
-  await compareBuilds(resolve(values.against), Number(values.rounds ?? 6), Number(values.seconds ?? 4));
+  await compareBuilds(resolve(values.against), Number(values.rounds ?? 7), Number(values.seconds ?? 4));
   process.exit();
 }
 const rounds = Number(values.rounds ?? 3);
