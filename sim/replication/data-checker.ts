@@ -105,7 +105,7 @@ export class DataChecker {
     // No check before a mount can prevent damage after it. The process gets I/O errors.
     if (!isComplete && damage !== undefined && damage.mount === mount) return undefined;
     if (head === undefined) return void this.#fail("R1", writer, "starts on corrupt files");
-    if (!isComplete && damage?.isRestored === true) this.#forkIfPeerWasSilent(writer, head);
+    if (!isComplete && this.#usesRestoredCopy(writer)) this.#forkIfPeerWasSilent(writer, head);
     const history = this.#historyOf(writer);
     if (!includes(head, history.acknowledged))
       this.#fail("R2", writer, `starts at transaction ${head.id}, without ${history.acknowledged.id}`);
@@ -154,12 +154,21 @@ export class DataChecker {
 
   checkAbandonedCopies(): void {
     const heads = this.#world.nodes.flatMap(({ disks }) =>
-      [...disks.copies.values()].flatMap((copy) => this.#headOf(copy) ?? []),
+      [...disks.copies.values()]
+        .filter(({ expires }) => expires !== true)
+        .flatMap((copy) => this.#headOf(copy) ?? []),
     );
     for (const [replica, { abandoned }] of this.#slots)
       for (const { acknowledged } of abandoned)
         if (!heads.some((head) => includes(head, acknowledged)))
           this.report(`R4: no copy of db/${replica} keeps the abandoned transaction ${acknowledged.id}`);
+  }
+
+  #usesRestoredCopy({ node, replica, copy }: Writer): boolean {
+    return node.disks.copies.values().some(({ id, image, metadata }) => {
+      const isSource = copy === undefined ? metadata.conversion === "exported" : id === copy;
+      return isSource && metadata.replica === replica && this.damaged.get(image)?.isRestored === true;
+    });
   }
 
   /** A restored copy may run if its peer does not respond. R4 then requires that the later writes are kept. */

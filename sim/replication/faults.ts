@@ -211,7 +211,20 @@ export class FaultInjector {
       const end = diskFaults[name](fleet, node);
       if (rng.int(2) === 0) fleet.after(forMs, end);
       else this.#endAfterOutage(rng.int(8) === 0 ? 150_000 : 30_000, end);
-    } else fleet.damage.inject(name, node, forMs);
+    } else {
+      fleet.damage.inject(name, node, forMs);
+      if (name === "restored machine" && !node.isPowered && rng.int(3) === 0)
+        this.#powerOffPeers(node, forMs + 30_000);
+    }
+  }
+
+  /** Makes a restored node start while no other copy can reveal the restore. */
+  #powerOffPeers(node: SimulatedNode, forMs: number): void {
+    const fleet = this.#fleet;
+    const end = fleet.world.clock.now() + forMs;
+    this.endsAt = Math.max(this.endsAt, end);
+    fleet.checker.disruptedUntil = Math.max(fleet.checker.disruptedUntil, end);
+    for (const other of holders(fleet)) if (other !== node) powerOff(fleet, other, forMs);
   }
 
   /** Ends a fault after `delayMs`, but not while R10 waits for a replica. */

@@ -142,3 +142,20 @@ test("a secondary takes over although the plain volumes once moved away from its
   target.disks.failDisk();
   expect(await runsOn(fleet, source)).toBe(true);
 });
+
+test("the copy with the later writes does not expire after a restored copy is exported", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, primary, secondary } = await start(fleet);
+  await fleet.run(15_000);
+  fleet.damage.inject("restored machine", secondary, 0);
+  powerOff(fleet, primary, Infinity);
+  expect(await runsOn(fleet, secondary)).toBe(true);
+  await user.actions["add or remove copies"]();
+  await expectConverged(fleet);
+  fleet.restarts.clear();
+  await fleet.run(5_000);
+  // A new agent repeats the request to discard the other copies.
+  fleet.world.killAgent(secondary);
+  await fleet.run(15_000);
+  expect([...primary.disks.copies.values()].map(({ expires = false }) => expires)).toEqual([false]);
+});

@@ -6,7 +6,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Generation } from "../../model/storage/replication.ts";
+import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
 import type { CopiesDifference } from "../../model/storage/verification.ts";
 import type { CopyId, LinkTarget } from "../../ports/replicated-disks.ts";
 import { defined } from "../../model/assert.ts";
@@ -25,10 +25,10 @@ export function newCheckpoint({ entropy }: Pick<ReplicationPorts, "entropy">): s
 }
 
 /** Asks the other nodes to turn their copies of earlier generations into old copies. Never rejects. */
-export async function discardCopies(
+async function discardCopies(
   { peers, dataPlaces }: ReplicationPorts,
   { deployment, replica, generation }: Slot & { readonly generation: Generation },
-  isSpared: (node: NodeId) => Promise<boolean> = async () => false,
+  isSpared: (node: NodeId) => Promise<boolean>,
 ): Promise<void> {
   const locations = await dataPlaces.ofReplica(deployment, replica).catch(() => []);
   const call = { deployment, replica, generation };
@@ -38,6 +38,18 @@ export async function discardCopies(
         await peers.call(node, methods.discardCopy, call, queryTimeoutMs);
     }),
   );
+}
+
+/** Discards the other copies of an exported one, unless they have writes that it lost in a restore (V11). */
+export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetadata): Promise<void> {
+  const { peers } = ports;
+  const { deployment, namespace, replica, startedFrom } = exported;
+  return discardCopies(ports, exported, async (node) => {
+    if (startedFrom === undefined) return false;
+    const call = { deployment, namespace, replica, volumes: [] };
+    const report = await peers.call(node, methods.inspectCopy, call, queryTimeoutMs);
+    return !report.ok || provesRestore(report.value.copy, peers.self, startedFrom);
+  });
 }
 
 export class Link {

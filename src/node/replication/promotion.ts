@@ -31,7 +31,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
 import { checkPeer, type Handovers, type PeerReport } from "./handover.ts";
 import { checkAdded, checkPerReplica, otherNameOf } from "./hidden-data.ts";
-import { discardCopies, newCheckpoint, queryTimeoutMs } from "./link.ts";
+import { discardAfterExport, newCheckpoint, queryTimeoutMs } from "./link.ts";
 import { copyIdOf, trusted, type LocalCopies } from "./local-copies.ts";
 import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
 import type { MountOptions } from "./primary.ts";
@@ -121,7 +121,7 @@ export class Promotion {
     if ((await this.#request({ kind: "exported", basis: metadata.generation })).copies !== undefined)
       throw new Error("the deployment's record of the copies changed during the export");
     await this.#retire(await this.#copies.update(this.#id, { conversion: "exported" }));
-    void discardCopies(this.#ports, metadata);
+    void discardAfterExport(this.#ports, metadata);
   }
 
   /** Outdates the other copy. A failed extraction is retried in its generation, so that the log does not grow. */

@@ -20,7 +20,7 @@ import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 import { HungDiskError } from "./disk-checks.ts";
 import { Handovers } from "./handover.ts";
 import { checkBorrowed } from "./hidden-data.ts";
-import { discardCopies } from "./link.ts";
+import { discardAfterExport } from "./link.ts";
 import { copyIdOf, LocalCopies, type Slot } from "./local-copies.ts";
 import { plainSinceMs, volumeNamesOf } from "./plain-volumes.ts";
 import { Primary } from "./primary.ts";
@@ -250,7 +250,7 @@ export class Replication implements VolumeMounter {
           if (!(await this.#secondary.isInUse(id, abandonedServerMs))) await disks.stopServing(id);
         });
       } else if (metadata.conversion === "exported") {
-        await discardCopies(this.#ports, metadata);
+        await discardAfterExport(this.#ports, metadata);
         if (clock.wallMs() >= setAsideMs + oldCopyKeptMs) await this.#copies.remove(copy);
       } else if (copy.expires === true && clock.wallMs() >= setAsideMs + oldCopyKeptMs) {
         if (await this.#isDispensable(metadata)) await this.#copies.remove(copy);
