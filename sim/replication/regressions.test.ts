@@ -159,3 +159,18 @@ test("the copy with the later writes does not expire after a restored copy is ex
   await fleet.run(15_000);
   expect([...primary.disks.copies.values()].map(({ expires = false }) => expires)).toEqual([false]);
 });
+
+test("a restart just before a new secondary replaces the old one keeps two copies current", async () => {
+  await using fleet = new Fleet({ seed: 1, nodes: 3 });
+  const { user, primary, third } = await start(fleet);
+  fleet.availability.expectsTwoCopies = true;
+  fleet.onDiskCall = (method, node) => {
+    if (method !== "writeMetadata" || node !== third || third.disks.servers.size === 0) return;
+    fleet.onDiskCall = () => {};
+    fleet.world.stopAgent(third, 700);
+    void primary.agent?.deployments.restart(key, { requestId: "restart" });
+  };
+  await user.request((agent) => agent.moves.begin({ ...key, to: third.name }, {}));
+  expect(await runsOn(fleet, third)).toBe(true);
+  await expectConverged(fleet);
+});

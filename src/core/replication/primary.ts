@@ -139,9 +139,12 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     return this.#stage === "synced" && !this.#isClosing ? this.#peer : undefined;
   }
 
-  /** True until the copy that the log has kept current through this start is resynced or outdated. */
-  get awaitsKeptCopy(): boolean {
-    return this.#kept !== undefined;
+  /** True during the short steps that carry a second current copy into a new generation. */
+  get isCopyPending(): boolean {
+    return (
+      this.#kept !== undefined ||
+      this.#isBetween(this.#former === undefined ? "advance" : "finish", "propose")
+    );
   }
 
   /** A fault that has not led to a handover, because no other copy can take over. */

@@ -90,8 +90,8 @@ export class Primary {
   /** Resolves when the replica may start. */
   async ready(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
-    const aborted = new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
-    await Promise.race([this.#ready.promise, aborted]);
+    signal.addEventListener("abort", () => this.#ready.resolve(), { once: true });
+    await this.#ready.promise;
     if (this.#failure !== undefined) throw new Error(this.#failure);
   }
 
@@ -100,9 +100,11 @@ export class Primary {
     this.#isClosing = true;
     await beforeUnmount();
     this.#periodicSync.stop();
-    // The unmount can close a copy that has stayed current only after its short resync.
-    if (this.#machine.awaitsKeptCopy)
-      await Promise.race([this.#ready.promise, pause(this.#ports.clock, timing.closeWaitMs)]);
+    // The unmount cannot close a pending copy, and the next start would then outdate that copy.
+    const { clock } = this.#ports;
+    const end = clock.now() + timing.closeWaitMs;
+    while (this.#machine.isCopyPending && !this.#isStopped && clock.now() < end)
+      await pause(clock, timing.requestRetryMs);
     this.#feed({ kind: "closing" });
     await this.#interruptions;
     const isClean = await this.#ports.disks.unmount(this.#id);
