@@ -1,22 +1,13 @@
 /** One attempt to make this node's copy the primary (V3), and to mount or export it. */
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
-import {
-  adoptionOf,
-  copyFault,
-  isSolePrimary,
-  olderCopyCause,
-  provesRestore,
-  type Adoption,
-  type Doubt,
-  type Witness,
-} from "../../core/replication/start.ts";
+import { copyFault, isSolePrimary, olderCopyCause, provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import { commandOf, removeVolumeCommand } from "../../model/problems/advice-text.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 import {
   isSameGeneration,
   type CopiesRequest,
@@ -27,13 +18,13 @@ import {
 } from "../../model/storage/replication.ts";
 import { pause } from "../../ports/clock.ts";
 import { DamagedFileSystemError, type CopyId, type StoredCopy } from "../../ports/replicated-disks.ts";
-import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
+import { checkMachine, DataSearch } from "./data-search.ts";
 import { checkPeer, type Handovers, type PeerReport } from "./handover.ts";
-import { checkAdded, checkPerReplica, otherNameOf } from "./hidden-data.ts";
-import { discardAfterExport, newCheckpoint, queryTimeoutMs } from "./link.ts";
+import { checkAdded, checkPerReplica } from "./hidden-data.ts";
+import { discardAfterExport, newCheckpoint } from "./link.ts";
 import { copyIdOf, trusted, type LocalCopies } from "./local-copies.ts";
-import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
+import { PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
 import type { MountOptions } from "./primary.ts";
 import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
 
@@ -55,6 +46,7 @@ export class Promotion {
   readonly #ports: PromotionPorts;
   readonly #copies: LocalCopies;
   readonly #plain: PlainVolumes;
+  readonly #search: DataSearch;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
   readonly #abandoned: AbortSignal;
@@ -68,6 +60,7 @@ export class Promotion {
     this.#ports = ports;
     this.#copies = copies;
     this.#plain = new PlainVolumes(ports, copies, terms);
+    this.#search = new DataSearch(ports, copies, terms);
     this.#terms = terms;
     this.#id = copyIdOf(terms);
     this.#abandoned = signals.abandoned;
@@ -78,7 +71,7 @@ export class Promotion {
   async mount(): Promise<MountOptions> {
     const { disks, peers } = this.#ports;
     const { copies: record, storageBytes } = await this.#claim();
-    if (record === undefined) await this.#adoptOrCreate(storageBytes);
+    if (record === undefined) await this.#search.adoptOrCreate(storageBytes);
     const found = await this.#verify(record);
     const before = await this.#plain.settle(found.metadata);
     checkPerReplica(this.#terms, before.volumes);
@@ -112,7 +105,7 @@ export class Promotion {
     const { copies: record } = await this.#claim();
     if (record?.difference !== undefined)
       throw new Error("the two copies differ; choose one of them before you remove copies");
-    if (record === undefined && (await this.#adopt()) === undefined) return;
+    if (record === undefined && (await this.#search.adopt()) === undefined) return;
     const { metadata: found } = await this.#verify(record);
     checkPerReplica(this.#terms, found.volumes);
     const before = found.conversion === "importing" ? await this.#plain.settle(found) : found;
@@ -120,7 +113,7 @@ export class Promotion {
     await this.#plain.extract(metadata);
     if ((await this.#request({ kind: "exported", basis: metadata.generation })).copies !== undefined)
       throw new Error("the deployment's record of the copies changed during the export");
-    await this.#retire(await this.#copies.update(this.#id, { conversion: "exported" }));
+    await this.#search.retire(await this.#copies.update(this.#id, { conversion: "exported" }));
     void discardAfterExport(this.#ports, metadata);
   }
 
@@ -196,7 +189,7 @@ export class Promotion {
     const imageFault = await this.#copies.checks.check(this.#id);
     if (imageFault !== undefined) return this.#unusable(imageFault);
     await this.#onOwnDisk(async () => {
-      await this.#checkMachine();
+      await checkMachine(this.#ports);
       // The other node is silent, so the first resync must look for a restore.
       if (this.#other?.health === "unknown") await this.#copies.update(this.#id, { startedFrom: version });
     });
@@ -295,11 +288,6 @@ export class Promotion {
     throw new Error(cause);
   }
 
-  async #checkMachine(): Promise<void> {
-    const capacity = await this.#ports.disks.capacity();
-    if ("missing" in capacity) throw new MachineMountError(capacity.missing);
-  }
-
   /** Starts the next generation, first in the log and then on disk. */
   async #begin(record: SlotCopies | undefined, before: CopyMetadata, keeps: boolean): Promise<SlotCopies> {
     const { self } = this.#ports.peers;
@@ -323,108 +311,6 @@ export class Promotion {
     const change = { generation, peer, volumes: before.volumes, checkpoint: undefined };
     await this.#copies.update(this.#id, { ...change, state: "consistent" });
     return after;
-  }
-
-  async #adoptOrCreate(sizeBytes: number): Promise<CopyMetadata> {
-    const { peers, nameOf } = this.#ports;
-    const adopted = await this.#adopt();
-    if (adopted !== undefined) return adopted;
-    const volumes = volumeNamesOf(this.#terms);
-    const sources = await this.#plain.sources(volumes);
-    const others = await this.#plain.sources(volumes.map((one) => otherNameOf(one, this.#terms.replica)));
-    // The shared volumes of other nodes were not this replica's.
-    const shared = [...sources.shared, ...others.shared.filter(({ node }) => node === peers.self)];
-    checkPerReplica(this.#terms, [...sources.own, ...others.own, ...shared.map(({ volume }) => volume)]);
-    const away = sources.shared.find(({ node }) => node !== peers.self);
-    if (away !== undefined) {
-      if (sources.own.length === 0 && sources.shared.every(({ node }) => node === away.node))
-        return this.#redirect(away.node);
-      throw new Error(
-        `the shared volume ${away.volume} is on ${nameOf(away.node)}, apart from the replica's other volumes; move them to one node before you add copies`,
-      );
-    }
-    await this.#checkMachine();
-    return this.#plain.import(sources, this.#newLineage(), sizeBytes);
-  }
-
-  /**
-   * For a slot without a record. Returns this node's copy if that has the latest data. Returns undefined if
-   * plain volumes have the data, or nothing has, and this node then has no copy.
-   */
-  async #adopt(): Promise<CopyMetadata | undefined> {
-    const own = (await this.#copies.find(this.#id))?.metadata;
-    const volumes = volumeNamesOf(this.#terms);
-    // No copy is created beside a plain volume of the same name, so such a volume came later.
-    const isPlain =
-      own?.conversion === undefined
-        ? (await plainSinceMs(this.#ports.volumes, this.#terms, volumes, own)) !== undefined
-        : own.conversion === "exported";
-    const adoption = isPlain ? undefined : await this.#adoptionOf(own);
-    if (adoption?.kind === "redirect") return this.#redirect(adoption.node);
-    if (adoption?.kind === "wait") return this.#wait(adoption.node, adoption.doubt);
-    if (own === undefined) return undefined;
-    if (adoption?.kind !== "adopt") return this.#retire(own);
-    if (!adoption.isForced) return own;
-    const generation = { lineage: this.#newLineage(), number: own.generation.number };
-    return this.#copies.update(this.#id, { generation, state: "consistent", peer: undefined });
-  }
-
-  async #adoptionOf(own: CopyMetadata | undefined): Promise<Adoption> {
-    const { disks, peers } = this.#ports;
-    const witnesses = await this.#witnesses(own);
-    const isAbandoned = witnesses.some(({ node, isGone }) => node === peers.self && isGone);
-    // A user who has abandoned a damaged copy wants to start without it.
-    if (own !== undefined && isAbandoned && (own.damage ?? (await disks.check(this.#id))) !== undefined)
-      return adoptionOf({ ...own, state: "inconsistent" }, witnesses);
-    return adoptionOf(own, witnesses);
-  }
-
-  async #retire(metadata: CopyMetadata): Promise<undefined> {
-    if (metadata.conversion === "exported") await this.#plain.share(metadata);
-    await this.#copies.setAside(metadata);
-    return undefined;
-  }
-
-  async #witnesses(own: CopyMetadata | undefined): Promise<readonly Witness[]> {
-    const { dataPlaces, peers, keyring } = this.#ports;
-    const { deployment, namespace, replica } = this.#terms;
-    const known: Witness[] = [...(await dataPlaces.ofReplica(deployment, replica))];
-    if (own?.peer !== undefined && !known.some(({ node }) => node === own.peer))
-      known.push({ node: own.peer, atMs: 0, isGone: keyring.isForgotten(own.peer) });
-    const call = { deployment, namespace, replica, volumes: volumeNamesOf(this.#terms) };
-    const ask = async (witness: Witness): Promise<Witness> => {
-      if (witness.isGone && witness.node !== own?.peer) return witness;
-      const response = await peers
-        .call(witness.node, methods.inspectCopy, call, queryTimeoutMs)
-        .catch(() => undefined);
-      return response?.ok === true ? { ...witness, report: response.value } : witness;
-    };
-    return Promise.all(known.filter(({ node, isGone }) => isGone || node !== peers.self).map(ask));
-  }
-
-  async #redirect(node: NodeId): Promise<never> {
-    await this.#ports.request(this.#terms.id, { kind: "redirect", node });
-    throw new Error(`the latest data is on ${this.#ports.nameOf(node)}`);
-  }
-
-  async #wait(node: NodeId, doubt: Doubt): Promise<never> {
-    const terms = this.#terms;
-    const nodeName = this.#ports.nameOf(node);
-    // A user can abandon only data that the directory lists. Any existing entry is later than this one.
-    await this.#ports.dataPlaces.register(terms.deployment, { node, replica: terms.replica, atMs: 0 });
-    const forget = commandOf({ kind: "forget-data", deployment: deploymentName(terms), nodeName });
-    const remove = removeVolumeCommand(terms, volumeNamesOf(terms)[0] ?? "VOLUME");
-    const reasons: Record<Doubt, string> = {
-      unreachable: `${nodeName} may have later data, and does not respond; if it is lost for good, run ${forget}`,
-      lost: `${nodeName} had a copy that may have been later, and has lost it; to continue without it, run ${forget}`,
-      mounted: `an earlier replica on ${nodeName} still uses the volume`,
-      diverged: `this node and ${nodeName} have data with different histories; stop the deployment, and run ${remove} on the node whose data you do not want`,
-    };
-    throw new Error(reasons[doubt]);
-  }
-
-  #newLineage(): string {
-    return this.#ports.entropy.bytes(12).toHex();
   }
 
   async #request(request: CopiesRequest): Promise<CopiesResponse> {
