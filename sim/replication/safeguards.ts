@@ -77,6 +77,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["a node of 0.3.0", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
   ],
   "./src/core/replication/primary.test.ts": [
+    ["is not repeated", machine, " && isNew", " && false"],
     ["count as a hang", "core/replication/disk-health.ts", "if (isAlone)", "if (false)"],
   ],
   "./src/core/replication/start.test.ts": [

@@ -146,3 +146,11 @@ test("a deleted image stays mounted, and outdates nothing, while the other copy'
   expect([primary.last("fail"), primary.last("request")?.request.kind]).toEqual([undefined, "status"]);
   expect(primary.feed({ kind: "peer-checked", health: "healthy" }).last("fail")).toBeDefined();
 });
+
+test("a begin is not repeated once the image is deleted", () => {
+  const primary = new Harness({ adopted: { peer: undefined } }).respond(both).prove().wait(timing.checkMs);
+  expect(primary.last("request")?.request.kind).toBe("begin");
+  primary.feed({ kind: "checked", fault: { kind: "unlinked", detail: "deleted" } });
+  primary.feed({ kind: "response", response: undefined }).wait(timing.requestRetryMs);
+  expect(primary.last("request")?.request.kind).toBe("status");
+});

@@ -426,8 +426,11 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
 
   #checked(fault: OwnFault | undefined): void {
     const isFresh = this.#end("check", timing.checkMs);
+    const isNew = fault !== undefined && this.ownFault === undefined;
     this.#health.endCheck(fault, this.#now);
     if (fault?.kind === "lost" || fault?.kind === "replaced") this.#fail(fault.detail, fault);
+    // The proof no longer holds, so a `begin` that waits for a leader is not repeated.
+    else if (this.#stage === "begin" && isNew) this.#goAlone();
     else if (this.#stage !== "prove" || !isFresh) return;
     else if (fault === undefined) this.#enter("begin");
     else if (fault.kind !== "unlinked") this.#fail(fault.detail, fault);
