@@ -23,7 +23,9 @@ beforeEach(async () => {
 afterEach(() => node.close());
 
 function muster(text: string, input = ""): Promise<CliResult> {
-  return runAgainst(node.socketPath, text.split(" "), input);
+  // The flag skips the read before the write, so that a command's first read is its first poll.
+  const flags = /^(scale|delete) /.test(text) ? ["--discard-unnamed"] : [];
+  return runAgainst(node.socketPath, [...text.split(" "), ...flags], input);
 }
 
 /**
