@@ -43,6 +43,8 @@ export class AvailabilityChecker {
     for (const replica of this.#runnableSince.keys())
       if (state === undefined || !this.#isRunnable(state, replica)) this.#runnableSince.delete(replica);
     if (state === undefined) return;
+    // A deployment that is created again has a new record.
+    for (const replica of this.#broken.keys()) if (!state.copies.has(replica)) this.#broken.delete(replica);
     for (const [replica, { difference }] of state.copies) {
       this.#trackBrokenCopy(state, replica);
       if (!this.#runnableSince.has(replica) && this.#isRunnable(state, replica))

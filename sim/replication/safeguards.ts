@@ -48,6 +48,11 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["restore during a move", machine, "isLinked && ", 'stage === "synced" && '],
     ["the other is intact", `${node}/promotion.ts`, "before.isModified === true", "false"],
     ["are not exported", `${node}/promotion.ts`, "record?.difference !== undefined", "false"],
+    ["outlasts a deletion", `${node}/link.ts`, "this.#isLogNew()", "false"],
+    ["wait for the choice", "core/cohort/storage/secondary-watch.ts", "hasUndecidedCopies(record)", "false"],
+    ["wait for the choice", "core/cohort/storage/apply-roles.ts", "hasUndecidedCopies(record)", "false"],
+    ["disk fails", `${node}/secondary.ts`, "call.probes !== undefined", "call.probes === true"],
+    ["deleted during its mount", `${node}/promotion.ts`, "lateFault !== undefined", "false"],
     ["is no difference", `${node}/verifier.ts`, "await this.#ports.disks.drain(this.#id);", ""],
     [
       "expires only while",
@@ -64,6 +69,18 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["disk hangs", `${node}/replication.ts`, "this.#copies.checks.unlessHung(id, done)", "done"],
     ["take few turns", `${node}/handover.ts`, "staysCurrent: true", ""],
     ["take few turns", `${node}/handover.ts`, "timing.handoverMs", "0"],
+    [
+      "replica afterwards",
+      `${node}/replication.ts`,
+      "this.#ports.mountFailed(terms.id, hungFault.detail);",
+      "",
+    ],
+    [
+      "container is created",
+      `${node}/replication.ts`,
+      "this.#copies.checks.unlessHung(id, directory)",
+      "directory",
+    ],
     ["failsMounts", "core/cohort/storage/copy-choice.ts", "node === record.failedOn", "false"],
     ["has not grown", `${node}/primary.ts`, "this.#grownBytes ?? 0", "this.#grownBytes ?? Infinity"],
   ],
@@ -79,6 +96,9 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   "./src/core/replication/primary.test.ts": [
     ["is not repeated", machine, " && isNew", " && false"],
     ["count as a hang", "core/replication/disk-health.ts", "if (isAlone)", "if (false)"],
+  ],
+  "./src/core/cohort/storage/copies.test.ts": [
+    ["old refusal", "core/cohort/scheduling/data-node-scheduler.ts", " && !waits(slot)", ""],
   ],
   "./src/core/replication/start.test.ts": [
     ["was moving", "core/replication/start.ts", " && !thirds.includes(node)", ""],

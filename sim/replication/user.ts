@@ -21,6 +21,7 @@ export class User {
   #version = 0;
   #storageBytes = gibibyte;
   #requests = 0;
+  #hasChosenCopy = false;
 
   readonly actions = {
     update: () => {
@@ -54,6 +55,8 @@ export class User {
       return this.request((agent) => agent.moves.begin({ ...key, replica, to }, {}));
     },
     "delete and create": async () => {
+      // Without a record, Muster waits for a user to choose between two lineages.
+      if (this.#hasChosenCopy && this.#fleet.damage.unrepaired.size > 0) return false;
       await this.request((agent, requestId) => agent.deployments.delete(key, { requestId }));
       return this.#declareLater();
     },
@@ -113,6 +116,7 @@ export class User {
       const [intact] = fleet.intactHolders(replica);
       if (record?.difference !== undefined && intact !== undefined) {
         const choice = { replica, node: intact.name, mayLoseWrites: true };
+        this.#hasChosenCopy = true;
         fleet.world.trace(`user: keep ${intact.name}`);
         await this.request((agent, requestId) => agent.deployments.keepCopy(key, choice, { requestId }));
       } else if (damage === undefined) continue;

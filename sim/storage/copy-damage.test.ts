@@ -307,3 +307,53 @@ test("a replaced copy expires only while two other copies are current", async ()
   await fleet.hasCurrent(2);
   expect(await sweep()).toEqual([]);
 });
+
+test("a known difference outlasts a deletion of the deployment", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  copyOn(primary).image.write("data/first", "changed");
+  await verify(fleet);
+  primary.disks.killDaemons();
+  await fleet.shows("is kept until you choose one");
+  await fleet.delete();
+  await fleet.apply(replicatedSpec());
+  await fleet.world.run(10_000);
+  expect([(await copiesOf(fleet)).difference?.kind, hasFile(secondary, "first")]).toEqual(["blocks", true]);
+});
+
+test("a drain and a move wait for the choice between two copies", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  copyOn(primary).image.write("data/first", "changed");
+  await verify(fleet);
+  await ask(fleet, (agent) => agent.moves.begin({ ...key, to: third.name }, {}).catch(String));
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "draining"));
+  await fleet.shows("stays until you choose");
+  await fleet.world.run(10_000);
+  await settlesOn(fleet, [primary, secondary], 0);
+  await fleet.request((agent, options) => agent.deployments.keepCopy(key, { node: primary.name }, options));
+  await settlesOn(fleet, [primary, third]);
+});
+
+test("a damaged copy is not repaired while the other copy's disk fails", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  await whileStopped(fleet, () => {
+    damages["without an inode"](copyOn(primary).image);
+    secondary.disks.failDisk();
+  });
+  await fleet.world.run(15_000);
+  secondary.disks.isDiskFailing = false;
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("an image that is deleted during its mount does not outdate the other copy", async () => {
+  await using fleet = await OneVolume.start();
+  const { primary, world } = fleet;
+  await whileStopped(fleet, () => fleet.declare({ ...plainSpec(), replicas: 0 }));
+  expect(await world.until(() => primary.disks.mounts.size > 0, 30_000, 1)).toBe(true);
+  damages.deleted(copyOn(primary).image);
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first"]);
+});

@@ -145,3 +145,37 @@ test("a new agent still reports that the file system has not grown, also without
   await world.run(25_000);
   expect((await copiesOf(fleet)).growthProblem).toBeDefined();
 });
+
+test("a move to a machine that has failed to mount tries that machine again", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  await whileStopped(fleet, () => (primary.disks.failsMounts = secondary.disks.failsMounts = true));
+  await fleet.world.run(5_000);
+  secondary.disks.failsMounts = false;
+  await fleet.request((agent) => agent.moves.begin({ ...key, to: secondary.name }, {}));
+  await settlesOn(fleet, [secondary, primary], 15_000);
+});
+
+test("a new agent that finds the only current copy's disk hung restarts the replica afterwards", async () => {
+  await using fleet = await OneVolume.start();
+  const { primary, secondary, world } = fleet;
+  world.powerOff(secondary);
+  await fleet.write("alone");
+  const [container] = primary.machine.all();
+  primary.disks.isDiskHung = true;
+  world.killAgent(primary);
+  await world.startAgent(primary);
+  await world.run(25_000);
+  primary.disks.isDiskHung = false;
+  await world.run(30_000);
+  expect([container?.status.phase, fleet.files()]).toEqual(["exited", ["alone", "first"]]);
+});
+
+test("a disk that hangs while the container is created hands over", async () => {
+  let hung: SimulatedNode | undefined;
+  const options = withDiskHook("directory", async (node) => void (node.disks.isDiskHung = node === hung));
+  await using fleet = await OneVolume.start(replicatedSpec(), options);
+  const [primary, secondary] = rolesOf(fleet);
+  await whileStopped(fleet, () => (hung = primary));
+  await settlesOn(fleet, [secondary]);
+});

@@ -21,7 +21,9 @@ export function replicatedSpec(mounts?: readonly VolumeMount[]): DeploymentSpec 
 }
 
 /** Returns the options of a fleet whose agents await `hook` before each call of one method of their disks. */
-export function withDiskHook<Name extends "create" | "mount" | "resync" | "digests" | "syncFileSystem">(
+export function withDiskHook<
+  Name extends "create" | "mount" | "resync" | "digests" | "directory" | "syncFileSystem",
+>(
   name: Name,
   hook: (node: SimulatedNode, args: Parameters<ReplicatedDisks[Name]>) => Promise<void>,
 ): Partial<WorldOptions> {

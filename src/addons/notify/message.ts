@@ -29,6 +29,8 @@ export interface Message {
  */
 const textMaxBytes = 2_700;
 const lineMaxBytes = 300;
+/** The details of one item share this size, so that a single piece of advice is not cut before its last choice. */
+const detailsMaxBytes = 2_100;
 const titleMaxBytes = 140;
 const detailsMax = 6;
 
@@ -69,7 +71,9 @@ export function messageOf(all: readonly Item[], atMs: number): Message {
     const short = {
       ...item,
       headline: toLine(item.headline, lineMaxBytes),
-      details: details.map((one) => toLine(one, lineMaxBytes)),
+      details: details.map((one) =>
+        toLine(one, Math.min(2 * lineMaxBytes, detailsMaxBytes / details.length)),
+      ),
     };
     bytesLeft -= sizeOf(formatItem(short)) + 1;
     if (bytesLeft < 0) break;

@@ -186,6 +186,8 @@ export interface CopyMetadata {
   readonly damage?: string;
   /** The image's modification time changed while the copy was closed. Cleared like `damage`. */
   readonly isModified?: true;
+  /** The log's `difference` in this lineage, which must outlast a deletion of the deployment. */
+  readonly difference?: CopiesDifference;
   /**
    * The progress of a conversion from or to plain volumes. While `importing` or `exporting`, the image has the
    * data, and the plain volumes are leftovers or incomplete. Once `exported`, the plain volumes have the data.

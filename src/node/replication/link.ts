@@ -52,6 +52,14 @@ export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetada
   });
 }
 
+export interface LinkOptions {
+  readonly terms: PromiseTerms;
+  readonly node: NodeId;
+  readonly generation: Generation;
+  /** Returns whether the log has no result of any comparison, and so may have lost a difference. */
+  readonly isLogNew: () => boolean;
+}
+
 export class Link {
   readonly node: NodeId;
   readonly #ports: ReplicationPorts;
@@ -60,6 +68,7 @@ export class Link {
   readonly #id: CopyId;
   #call: Slot & { readonly generation: Generation };
   readonly #cancelled = new AbortController();
+  readonly #isLogNew: () => boolean;
   readonly #begunAt: number;
   #isPending = false;
   /** The secondary has a copy and runs 0.3.0, which ignores `isRepaired`. */
@@ -78,7 +87,7 @@ export class Link {
   constructor(
     ports: ReplicationPorts,
     copies: LocalCopies,
-    { terms, node, generation }: { terms: PromiseTerms; node: NodeId; generation: Generation },
+    { terms, node, generation, isLogNew }: LinkOptions,
   ) {
     this.node = node;
     this.#ports = ports;
@@ -86,6 +95,7 @@ export class Link {
     this.#terms = terms;
     this.#id = copyIdOf(terms);
     this.#call = { deployment: terms.deployment, replica: terms.replica, generation };
+    this.#isLogNew = isLogNew;
     this.#begunAt = ports.clock.now();
   }
 
@@ -104,7 +114,7 @@ export class Link {
     return this.#connecting?.catch(() => {});
   }
 
-  /** Returns a difference if the other copy has writes that this one lost when it was restored (V11). */
+  /** Returns a difference that only the disks know: a restore of this copy (V11), or one from a lost log. */
   async inspect(): Promise<CopiesDifference | undefined> {
     const name = this.#ports.nameOf(this.node);
     const { report, difference } = await this.#inspect(this.node);
@@ -122,7 +132,12 @@ export class Link {
     const { peers } = this.#ports;
     const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
     const report = await this.#result(peers.call(node, methods.inspectCopy, call, queryTimeoutMs));
-    const { startedFrom } = (await this.#copies.get(this.#id)).metadata;
+    const { startedFrom, difference: own } = (await this.#copies.get(this.#id)).metadata;
+    const stored =
+      report.copy?.generation.lineage === this.generation.lineage
+        ? (own ?? report.copy.difference)
+        : undefined;
+    if (stored?.nodes.includes(node) === true && this.#isLogNew()) return { report, difference: stored };
     if (startedFrom?.generation.lineage !== this.generation.lineage) return { report };
     if (!provesRestore(report.copy, peers.self, startedFrom)) return { report };
     const times = { restoredMs: startedFrom.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };

@@ -24,6 +24,7 @@ type Optional =
   | "startedFrom"
   | "damage"
   | "isModified"
+  | "difference"
   | "conversion"
   | "sharedSources";
 /** An optional field that is set to undefined is deleted. */
@@ -108,6 +109,7 @@ export class LocalCopies {
     const { disks, clock } = this.#ports;
     const before = (await this.get(id)).metadata;
     const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
+    if (merged.generation.lineage !== before.generation.lineage) merged.difference = undefined;
     const isSameLink = merged.peer === before.peer && isSameGeneration(merged.generation, before.generation);
     const metadata = omitUndefined(
       isSameLink ? merged : { ...merged, peerRevision: undefined, nextPeer: undefined },

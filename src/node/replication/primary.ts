@@ -77,7 +77,7 @@ export class Primary {
     this.#machine = new PrimaryMachine({ ...options, self: ports.peers.self }, ports.clock.now());
     this.#periodicSync = new PeriodicSync({ ...ports, logger: this.#logger }, this.#id);
     this.#wasRepaired = options.wasRepaired === true;
-    this.#verifier = new Verifier(ports, terms);
+    this.#verifier = new Verifier(ports, copies, terms);
     const { generation, adopted } = options;
     if (adopted?.peer !== undefined) this.#linkTo(adopted.peer, generation);
     this.#feed({ kind: "timeout" });
@@ -251,6 +251,7 @@ export class Primary {
     const difference = await link.inspect();
     if (difference === undefined) return;
     await this.#verifier.reportDifference(link, difference);
+    if (difference.kind === "blocks") throw new Error("the copies are known to differ");
     throw new Error(
       `the primary's copy was restored to an earlier state, and ${this.#ports.nameOf(link.node)} has the later writes; both copies are kept`,
     );
@@ -261,7 +262,12 @@ export class Primary {
   }
 
   #linkTo(node: NodeId, generation: Generation): Link {
-    this.#attempt = new Link(this.#ports, this.#copies, { terms: this.terms, node, generation });
+    this.#attempt = new Link(this.#ports, this.#copies, {
+      terms: this.terms,
+      node,
+      generation,
+      isLogNew: () => this.#verifier.isLogNew,
+    });
     this.#keepInView([node, this.#current?.node ?? node]);
     return this.#attempt;
   }

@@ -291,6 +291,9 @@ export class Promotion {
   /** Starts the next generation, first in the log and then on disk. */
   async #begin(record: SlotCopies | undefined, before: CopyMetadata, keeps: boolean): Promise<SlotCopies> {
     const { self } = this.#ports.peers;
+    // The mount may have taken long.
+    const lateFault = this.#other && (await this.#copies.checks.check(this.#id));
+    if (lateFault !== undefined) return this.#unusable(lateFault);
     const basis = record?.generation;
     const stored = before.generation;
     const optional = omitUndefined({ basis, keepsCurrent: keeps || undefined });

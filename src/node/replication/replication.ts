@@ -87,6 +87,8 @@ export class Replication implements VolumeMounter {
     )
       return this.#primaryOf(terms)?.ready(signal);
     abandoned.abort();
+    // The container of an earlier agent may still run on the aborted mount.
+    this.#ports.mountFailed(terms.id, hungFault.detail);
     await this.#handovers.report(terms, hungFault);
     throw new Error(hungFault.detail);
   }
@@ -153,7 +155,9 @@ export class Replication implements VolumeMounter {
       return undefined;
     const primary = this.#primaryOf(terms);
     if (primary?.isUsable !== true) throw new Error(`volume ${mount.volume} is not mounted`);
-    return this.#ports.disks.directory(copyIdOf(terms), volumeName(mount, terms.replica));
+    const id = copyIdOf(terms);
+    const directory = this.#ports.disks.directory(id, volumeName(mount, terms.replica));
+    return this.#copies.checks.unlessHung(id, directory);
   }
 
   async abort(terms: PromiseTerms): Promise<void> {

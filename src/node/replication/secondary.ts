@@ -103,7 +103,8 @@ export class Secondary {
     const token = this.#copies.token(id);
     const isPrimary = await this.#copies.isPrimary(id);
     const fault = await this.#copies.checks.check(id, call.probes);
-    if (fault?.kind === "failed" && call.probes === true) throw new Error(fault.detail);
+    // A disk that fails now may still have an intact image.
+    if (fault?.kind === "failed" && call.probes !== undefined) throw new Error(fault.detail);
     // A search for the latest data names volumes, and must not take unreadable metadata for a missing copy.
     const stored =
       fault?.kind === "metadata" && call.volumes.length === 0 ? undefined : await this.#copies.find(id);
@@ -120,6 +121,7 @@ export class Secondary {
         nextPeer: metadata.nextPeer,
         peerRevision: metadata.peerRevision,
         isModified: metadata.isModified,
+        difference: metadata.difference,
       }),
     };
     const plainVolumes = (await plainVolumesOf(this.#ports.volumes, call, call.volumes)).names;

@@ -12,7 +12,7 @@ import {
 import { pause } from "../../ports/clock.ts";
 import { pageBytes, type CopyId } from "../../ports/replicated-disks.ts";
 import type { Link } from "./link.ts";
-import { copyIdOf } from "./local-copies.ts";
+import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { isFleetBehind, type ReplicationPorts } from "./replication-ports.ts";
 import { errorLengthMax } from "./secondary.ts";
 
@@ -32,6 +32,7 @@ const pathLengthMax = 200;
 
 export class Verifier {
   readonly #ports: ReplicationPorts;
+  readonly #copies: LocalCopies;
   readonly #terms: PromiseTerms;
   readonly #id: CopyId;
   readonly #mountedMs: number;
@@ -39,11 +40,16 @@ export class Verifier {
   #link: Link | undefined;
   #isRunning = false;
 
-  constructor(ports: ReplicationPorts, terms: PromiseTerms) {
+  constructor(ports: ReplicationPorts, copies: LocalCopies, terms: PromiseTerms) {
+    this.#copies = copies;
     this.#ports = ports;
     this.#terms = terms;
     this.#id = copyIdOf(terms);
     this.#mountedMs = ports.clock.wallMs();
+  }
+
+  get isLogNew(): boolean {
+    return this.#response?.copies?.verification?.endedMs === undefined;
   }
 
   /** Takes the link while both copies are current, and the leader's response if there is a new one. */
@@ -85,7 +91,19 @@ export class Verifier {
     const result = await this.#compare(link, response, isWanted).catch((error: unknown) => ({
       error: errorMessage(error).slice(0, errorLengthMax),
     }));
+    if (isWanted() && !("error" in result)) await this.#store(link, result.difference);
     while (isWanted() && !(await this.#report(link, result))) await pause(this.#ports.clock, attemptPauseMs);
+  }
+
+  /** Keeps the result beside the copy. A disk that refuses the write must not keep the result from the log. */
+  async #store({ node }: Link, difference: CopiesDifference | undefined): Promise<void> {
+    const copies = this.#copies;
+    const store = async (): Promise<void> => {
+      const { difference: before } = (await copies.get(this.#id)).metadata;
+      if (before?.nodes.includes(node) ?? difference !== undefined)
+        await copies.update(this.#id, { difference });
+    };
+    await copies.locked(this.#id, store).catch(() => {});
   }
 
   async #compare(

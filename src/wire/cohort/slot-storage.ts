@@ -22,7 +22,7 @@ const warningsSchema = v.pipe(
 );
 
 const nodes = v.pipe(v.tuple([idSchema, idSchema]), v.readonly());
-const differenceSchema = v.variant("kind", [
+export const differenceSchema = v.variant("kind", [
   v.object({
     kind: v.literal("blocks"),
     nodes,

@@ -1,7 +1,7 @@
 /** The RPCs from a replicated volume's primary to its secondary. See docs/internals/protocols/replication.md. */
 import * as v from "valibot";
 import { storageBytesMax } from "../../model/storage/replication.ts";
-import { generationSchema } from "../cohort/slot-storage.ts";
+import { differenceSchema, generationSchema } from "../cohort/slot-storage.ts";
 import {
   bytesSchema,
   countSchema,
@@ -67,6 +67,7 @@ export const replicationMethods = {
           peer: v.exactOptional(idSchema),
           nextPeer: v.exactOptional(idSchema),
           peerRevision: v.exactOptional(countSchema),
+          difference: v.exactOptional(differenceSchema),
           isModified: v.exactOptional(v.literal(true)),
           writtenMs: v.exactOptional(millisSchema),
         }),

@@ -90,7 +90,14 @@ export class DataNodeScheduler {
       if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
       else if (step.fleet.alive.has(node) && !uncleared.has(node)) willing.add(node);
     }
-    const open = choices.filter(({ node }) => willing.has(node));
+    // A node that has just failed waits for the poll of a copy whose refusal may be long out of date.
+    const polled = reachable.filter(({ node }) => {
+      const refused = this.#refused.get(node);
+      return refused?.callId !== undefined && refused.dueAt > step.now;
+    });
+    const waits = ({ node, replica }: BoundSlot): boolean =>
+      step.state.copies.get(replica)?.failedOn === node && polled.some((other) => other.replica === replica);
+    const open = choices.filter((slot) => willing.has(slot.node) && !waits(slot));
     const awarded = Map.groupBy(open, ({ replica }) => replica);
     const awards = [...awarded.values()].flatMap((nodes) => nodes.slice(0, 1));
     const { templateHash, spec } = step.state;

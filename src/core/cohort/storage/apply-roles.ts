@@ -7,7 +7,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import { applyRelease } from "../log/release.ts";
 import { note, type Draft } from "../log/draft.ts";
-import { holderOfSlot, setCopies } from "./records.ts";
+import { hasUndecidedCopies, holderOfSlot, setCopies } from "./records.ts";
 
 export type SecondaryStep =
   | { readonly kind: "choose"; readonly node: NodeId }
@@ -45,7 +45,7 @@ export function applySecondary(draft: Draft, { replica, basis, step }: Secondary
     case "swap": {
       const holder = holderOfSlot(draft, replica);
       if (holder?.node !== record.primary || basis === undefined || !record.current.includes(basis)) return;
-      setCopies(draft, replica, { ...record, moveTo: basis });
+      setCopies(draft, replica, { ...record, moveTo: basis, failedOn: undefined });
       return applyRelease(draft, { promises: [holder.id], reason: step.reason });
     }
     case "stay":
@@ -101,7 +101,13 @@ export function applyPrimaryMove(draft: Draft, { replica, to }: PrimaryMove): Pr
       message: `${subject} does not run, and only a running replica can make a new copy`,
       ...advise`start it and run the command again; ${{ kind: "inspect", deployment }} shows its status`,
     };
-  if (to === record.secondary) setCopies(draft, replica, { ...record, moveTo: to });
+  if (hasUndecidedCopies(record) && !record.current.includes(to))
+    return {
+      code: "conflict",
+      message: `the two copies of ${subject} differ, and a move would outdate one of them`,
+      ...advise`choose a copy first; ${{ kind: "inspect", deployment }} shows how`,
+    };
+  if (to === record.secondary) setCopies(draft, replica, { ...record, moveTo: to, failedOn: undefined });
   else choose(draft, replica, { ...record, moveTo: to }, to);
   if (holder === undefined) draft.homes = new Map(draft.homes).set(replica, to);
   note(draft, { kind: "moving", node: to, cause: `replica ${replica} moves here once this copy is current` });

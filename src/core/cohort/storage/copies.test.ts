@@ -140,6 +140,13 @@ describe("a slot", () => {
     expect(cohort.report("b", "g/1", 2, "stopped").places()).toEqual(["g/2 0@c awarded"]);
   });
 
+  test("does not return to a failed node before the other copy's old refusal is checked", () => {
+    const cohort = new Cohort().report("b", "g/1", 2, "stopped").refuse("b", "g/2").promiseAll();
+    const request = { kind: "unusable", basis, cause: "hung", staysCurrent: true } as const;
+    cohort.wait(60_000).send(request, "c", "g/3").report("c", "g/3", 2, "stopped");
+    expect(cohort.places()).toEqual([]);
+  });
+
   test("is released for a swap only while both copies are current", () => {
     const cohort = new Cohort()
       .send({ kind: "begin", basis, stored: basis })

@@ -35,6 +35,11 @@ export function withCurrent(record: SlotCopies, current: readonly NodeId[], atMs
   return { ...record, current, outdated };
 }
 
+/** Returns whether both current copies differ, so that a user can still choose either without losing a write. */
+export function hasUndecidedCopies({ difference, current }: SlotCopies): boolean {
+  return difference?.nodes.every((node) => current.includes(node)) === true;
+}
+
 export function holderOfSlot(
   { promises }: Pick<CohortState, "promises">,
   slot: number,

@@ -14,6 +14,7 @@ import type { PreparationResponse } from "../messages.ts";
 import { prepareEffect } from "../scheduling/preparation.ts";
 import type { PromiseRecord } from "../state.ts";
 import type { SecondaryStep } from "./apply-roles.ts";
+import { hasUndecidedCopies } from "./records.ts";
 import { detailLengthMax, SecondarySearch, type SearchPorts } from "./secondary-search.ts";
 
 export interface WatchedSlot {
@@ -63,11 +64,14 @@ export class SecondaryWatch {
       };
     const isReady = this.#response?.kind === "ready" && step.fleet.alive.has(secondary ?? "");
     if (maySwap && isReady && !isReplaced) return { kind: "swap", reason: moveReason };
-    this.search = isReplaced ? (this.search ?? new SecondarySearch(this.#ports)) : undefined;
+    const isHeld = isReplaced && hasUndecidedCopies(record);
+    this.search = isReplaced && !isHeld ? (this.search ?? new SecondarySearch(this.#ports)) : undefined;
     const node = this.search?.advance(step, holder.replica, record);
     this.#deadline = earlier(this.#deadline, this.search?.deadline());
     if (node !== undefined) return { kind: "choose", node };
-    const placementProblem = this.search && (this.search.problem ?? record.placementProblem);
+    const placementProblem = isHeld
+      ? "the second copy stays until you choose one of the two copies that differ"
+      : this.search && (this.search.problem ?? record.placementProblem);
     if (placementProblem === record.placementProblem && refusal === record.refusal) return undefined;
     return { kind: "explain", ...omitUndefined({ placementProblem, refusal }) };
   }

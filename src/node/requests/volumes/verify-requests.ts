@@ -181,6 +181,6 @@ function lossesOf(
   return losses.length > 0
     ? losses
     : [
-        `the copy on ${nodeName} has received every acknowledged write, but any damage or manual change in its image is kept too`,
+        `the copy on ${nodeName} has received every acknowledged write, and its image is kept as it is now: damage stays, and if you have restored an older image, the later writes are lost`,
       ];
 }

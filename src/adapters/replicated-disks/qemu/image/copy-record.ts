@@ -6,7 +6,7 @@ import * as v from "valibot";
 import { syncDirectory } from "../../../../linux/durable-file.ts";
 import { isErrno } from "../../../../linux/files.ts";
 import type { CopyMetadata } from "../../../../model/storage/replication.ts";
-import { generationSchema } from "../../../../wire/cohort/slot-storage.ts";
+import { differenceSchema, generationSchema } from "../../../../wire/cohort/slot-storage.ts";
 import { countSchema, idSchema, millisSchema, textSchema } from "../../../../wire/schemas/scalars.ts";
 import type { Stamp } from "./stamp.ts";
 
@@ -40,6 +40,7 @@ const metadataSchema = v.looseObject({
   startedFrom: v.exactOptional(
     v.object({ generation: generationSchema, revision: countSchema, writtenMs: millisSchema }),
   ),
+  difference: v.exactOptional(differenceSchema),
   isModified: v.exactOptional(v.literal(true)),
   damage: v.exactOptional(textSchema),
   conversion: v.exactOptional(v.picklist(["importing", "exporting", "exported"])),
