@@ -143,7 +143,7 @@ describe("a slot", () => {
   test("does not return to a failed node before the other copy's old refusal is checked", () => {
     const cohort = new Cohort().report("b", "g/1", 2, "stopped").refuse("b", "g/2").promiseAll();
     const request = { kind: "unusable", basis, cause: "hung", staysCurrent: true } as const;
-    cohort.wait(60_000).send(request, "c", "g/3").report("c", "g/3", 2, "stopped");
+    cohort.pass(60_000).send(request, "c", "g/3").report("c", "g/3", 2, "stopped");
     expect(cohort.places()).toEqual([]);
   });
 
