@@ -23,7 +23,7 @@ import { CopyDirectory, partialPrefix } from "./image/copy-directory.ts";
 import { CheckError } from "./image/ext4.ts";
 import { type CacheMode, diskOptions } from "./image/image-file.ts";
 import { contentMountName } from "./image/volume-content.ts";
-import { checkListener } from "./daemon-arguments.ts";
+import { checkListener } from "./daemon-start.ts";
 import { PrimaryMount } from "./primary/primary-mount.ts";
 import { capacityAt } from "./requirements.ts";
 import { RunDirectory } from "./run-directory.ts";

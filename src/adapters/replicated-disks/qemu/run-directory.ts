@@ -27,6 +27,13 @@ const launcher = `read -r stat </proc/self/stat && echo "$stat" >"$0.stat" || ex
 { echo -1000 >/proc/self/oom_score_adj; renice -n -15 -p $$; echo -15 >/proc/self/autogroup; } >/dev/null 2>&1
 exec setpriv --pdeathsig clear "$@"`;
 
+/** The file descriptors 0, 1 and 3 of a new process. */
+export interface Descriptors {
+  readonly stdin?: number;
+  readonly stdout?: number;
+  readonly socket?: number;
+}
+
 export class RunDirectory {
   readonly path: string;
   #imageDescriptor = "";
@@ -87,12 +94,7 @@ export class RunDirectory {
   async start(
     name: string,
     argv: readonly string[],
-    options: {
-      readonly stdin?: number;
-      readonly stdout?: number;
-      readonly socket?: number;
-      readonly isReady?: () => boolean;
-    } = {},
+    options: Descriptors & { readonly isReady?: () => boolean } = {},
   ): Promise<void> {
     const {
       stdin = "ignore",

@@ -14,7 +14,7 @@ import type { Qmp } from "../../../../linux/qmp.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { blockBytes, type LinkTarget, type MountStatus } from "../../../../ports/replicated-disks.ts";
 import { awaitJob, jobId, jobPollMs, queryJob } from "../block-job.ts";
-import { checkListener, serverCommand, writeKey } from "../daemon-arguments.ts";
+import { checkListener, serverCommand, writeKey } from "../daemon-start.ts";
 import type { RunDirectory } from "../run-directory.ts";
 import { bitmapOf, blockNodes, type StorageDaemon } from "./storage-daemon.ts";
 

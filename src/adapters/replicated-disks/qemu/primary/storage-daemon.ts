@@ -11,7 +11,7 @@ import * as v from "valibot";
 import { KeyedLock } from "../../../../linux/keyed-lock.ts";
 import { type Qmp, withQmp } from "../../../../linux/qmp.ts";
 import { blockBytes } from "../../../../ports/replicated-disks.ts";
-import { eventArguments, monitorArguments, openEventInput } from "../daemon-arguments.ts";
+import { eventArguments, openEventInput, startDaemon } from "../daemon-start.ts";
 import type { RunDirectory } from "../run-directory.ts";
 
 const blockedPollMs = 50;
@@ -46,7 +46,7 @@ export class StorageDaemon {
     run.write("span", String(spanBytes));
     await using input = await openEventInput(run);
     await using events = await open(run.at("events"), "a");
-    await run.start("daemon", daemonCommand(disk, spanBytes), { stdin: input.fd, stdout: events.fd });
+    await startDaemon(run, "daemon", daemonCommand(disk, spanBytes), { stdin: input.fd, stdout: events.fd });
   }
 
   /** The monitor serves one connection at a time. */
@@ -146,9 +146,8 @@ function daemonCommand(disk: string, spanBytes: number): readonly string[] {
   return [
     "qemu-storage-daemon",
     ...nodes.flatMap((node) => ["--blockdev", node]),
-    ...monitorArguments(),
     ...eventArguments,
     ...["--nbd-server", "addr.type=unix,addr.path=top"],
-    ...["--export", "nbd,id=export,node-name=top,name=copy,writable=on", "--pidfile", "daemon.ready"],
+    ...["--export", "nbd,id=export,node-name=top,name=copy,writable=on"],
   ];
 }

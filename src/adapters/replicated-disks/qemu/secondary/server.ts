@@ -11,13 +11,7 @@ import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
 import { SIGKILL } from "../../../../linux/processes.ts";
 import { withQmp } from "../../../../linux/qmp.ts";
 import type { LinkTarget } from "../../../../ports/replicated-disks.ts";
-import {
-  eventArguments,
-  monitorArguments,
-  openEventInput,
-  serverCommand,
-  writeKey,
-} from "../daemon-arguments.ts";
+import { eventArguments, openEventInput, serverCommand, startDaemon, writeKey } from "../daemon-start.ts";
 import { poll, type RunDirectory } from "../run-directory.ts";
 import { runTool } from "../tools.ts";
 import { undoSocket } from "./undo-log.ts";
@@ -60,7 +54,7 @@ export async function startServer(
     const socket = Number(Reflect.get(listener, "fd"));
     disableNagle(socket);
     const descriptors = { socket, stdin: input.fd, stdout: events.fd };
-    started = run.start("server", [...server, ...monitorArguments(), ...eventArguments], descriptors);
+    started = startDaemon(run, "server", [...server, ...eventArguments], descriptors);
   } finally {
     // Only QEMU may accept, so the agent closes its descriptor before the event loop runs.
     listener.stop(true);

@@ -15,7 +15,7 @@ import type { CopyDirectory } from "../image/copy-directory.ts";
 import { unlessMissing } from "../image/copy-record.ts";
 import { type CacheMode, diskOptions } from "../image/image-file.ts";
 import { firstPatch, linkLog, markedFiles, setMarker, undoDirectory } from "../image/undo-markers.ts";
-import { monitorArguments } from "../daemon-arguments.ts";
+import { startDaemon } from "../daemon-start.ts";
 import { freeBytesAt } from "../requirements.ts";
 import type { RunDirectory } from "../run-directory.ts";
 
@@ -148,7 +148,7 @@ export class UndoLog {
 
   #start(argv: readonly string[]): Promise<void> {
     this.#run.makeDirectory("undo");
-    return this.#run.start("undo", [...argv, ...monitorArguments("undo"), "--pidfile", "undo.ready"]);
+    return startDaemon(this.#run, "undo", argv, { directory: "undo" });
   }
 
   async #runJob(command: string, options: object): Promise<void> {

@@ -1,7 +1,8 @@
-/** The arguments and files of storage daemons: NBD servers with a pre-shared key, and monitors. */
+/** The arguments, files and start of storage daemons: NBD servers with a pre-shared key, and monitors. */
 import { type FileHandle, open } from "node:fs/promises";
+import { withQmp } from "../../../linux/qmp.ts";
 import type { LinkTarget } from "../../../ports/replicated-disks.ts";
-import type { RunDirectory } from "./run-directory.ts";
+import type { Descriptors, RunDirectory } from "./run-directory.ts";
 import { runTool } from "./tools.ts";
 
 /** The group ffdhe2048 of RFC 7919. Without this file, QEMU spends seconds on generating a group. */
@@ -46,9 +47,22 @@ export function serverCommand(
   ];
 }
 
-/** Returns the arguments for a monitor on the socket `qmp` in a directory. */
-export function monitorArguments(directory = "."): readonly string[] {
-  return ["--chardev", `socket,id=qmp,path=${directory}/qmp,server=on,wait=off`, "--monitor", "qmp"];
+/**
+ * Starts a daemon with a monitor on the socket `qmp` in `directory`. QEMU can hang if a client connects while the
+ * socket passes from the main thread to the monitor's thread (fixed by its commit e714f1a3). With `wait=on`, the
+ * first client connects before that step, and the reply to it proves that the step is over.
+ */
+export async function startDaemon(
+  run: RunDirectory,
+  name: string,
+  argv: readonly string[],
+  { directory = ".", ...descriptors }: Descriptors & { readonly directory?: string },
+): Promise<void> {
+  const monitor = ["--chardev", `socket,id=qmp,path=${directory}/qmp,server=on,wait=on`, "--monitor", "qmp"];
+  // The socket's file exists before QEMU listens, and this message follows.
+  const isReady = (): boolean => run.lastError(name).includes("waiting for connection");
+  await run.start(name, [...argv, ...monitor], { ...descriptors, isReady });
+  await withQmp(run.at(directory), async () => {});
 }
 
 /** The arguments for a second monitor, which writes events to stdout, also while no agent runs. */
