@@ -1,7 +1,7 @@
 /** The default and the limits of `syncEvery`, the interval at which a primary syncs a replicated volume. */
 
 /** The primary applies this default, so no spec stores it. */
-export const syncEveryMsDefault = 2_000;
+export const syncEveryMsDefault = 3_000;
 export const syncEveryMsMin = 100;
 /** By default, Linux itself writes back data of this age. */
 export const syncEveryMsMax = 30_000;
