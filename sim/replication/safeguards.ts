@@ -31,6 +31,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["not exported while", `${node}/promotion.ts`, "if (this.#other !== undefined) {", "if (false) {"],
     ["starts on the equal copy", `${node}/handover.ts`, "? twin :", "? undefined :"],
     ["needed a repair", `${node}/link.ts`, "isInDoubt(metadata)", "false"],
+    ["secondary of 0.3.0", `${node}/link.ts`, "&& this.#hasCopyOfOldRelease", "&& false"],
     ["resync dies", `${node}/promotion.ts`, "await disks.undoResync(this.#id)", "void 0"],
     ["resync dies", "node/cohorts/copy-survey.ts", "(beforeResync ?? metadata)", "metadata"],
     ["resync is truncated", `${node}/link.ts`, "await this.#nextRevision(trusted)", "{}"],
@@ -82,6 +83,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
       "directory",
     ],
     ["failsMounts", "core/cohort/storage/copy-choice.ts", "node === record.failedOn", "false"],
+    ["that machine again", "core/cohort/storage/apply-roles.ts", "to, failedOn: undefined", "to"],
     ["has not grown", `${node}/primary.ts`, "this.#grownBytes ?? 0", "this.#grownBytes ?? Infinity"],
   ],
   "./sim/storage/copy-planned-work.test.ts": [
@@ -93,11 +95,22 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["new agent: true", `${node}/replication.ts`, "mount?.isUnused === true", "false"],
     ["a node of 0.3.0", `${node}/replication-ports.ts`, ".length > 0", ".length < 0"],
   ],
+  "./sim/storage/periodic-sync.test.ts": [
+    ["never synced", `${node}/periodic-sync.ts`, "await disks.syncFileSystem(this.#id);", ""],
+  ],
+  "./sim/cohorts/voters.test.ts": [
+    ["survives the loss", "core/cohort/voters.ts", "?.isDraining === true", " === null"],
+    ["restarted sole voter", "node/cohorts/raft/member-role.ts", "this.#progress.clear();", ""],
+  ],
+  "./sim/deployments/exclusive.test.ts": [
+    ["cannot record", "core/supervisor/machine.ts", "this.#leaseFailed(input, now)", "undefined"],
+  ],
   "./src/core/replication/primary.test.ts": [
     ["is not repeated", machine, " && isNew", " && false"],
     ["count as a hang", "core/replication/disk-health.ts", "if (isAlone)", "if (false)"],
   ],
   "./src/core/cohort/storage/copies.test.ts": [
+    ["has failed before", "core/cohort/storage/apply-roles.ts", "basis, failedOn: undefined", "basis"],
     ["old refusal", "core/cohort/scheduling/data-node-scheduler.ts", " && !waits(slot)", ""],
   ],
   "./src/core/replication/start.test.ts": [
@@ -118,9 +131,24 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ],
     ["a hung daemon", `${qemu}/qemu-disks.ts`, "await primary.daemon.ping();", ""],
   ],
+  "./test/contract/guard.process.test.ts": [
+    [
+      "disk is mounted",
+      "adapters/runtimes/guard/process-guard.ts",
+      "${options.pathPrefix}leases",
+      "${options.legacyDirectory}/leases",
+    ],
+  ],
+  "./test/contract/store.sqlite.test.ts": [
+    ["every freed block", "adapters/stores/sqlite-store.ts", '"r+"', '"w"'],
+  ],
+  "./test/integration/replicated-disks-sync.test.ts": [
+    ["a slow sync", `${qemu}/primary/primary-mount.ts`, "await this.sync.settled();", ""],
+  ],
   "./test/integration/replicated-disks.test.ts": [
     ["has no earlier state", `${qemu}/image/copy-directory.ts`, "!isUndoLogComplete(this.path)", "false"],
     ["an ext4 error", `${qemu}/image/ext4.ts`, "if (hasRecordedError)", "if (false)"],
+    ["its time limit", `${qemu}/image/ext4.ts`, 'stdout.includes("? no")', "false"],
     ["is not listed", `${qemu}/qemu-disks.ts`, "copies.push(copy);", "{} copies.push(copy);"],
     [
       "another program writes",

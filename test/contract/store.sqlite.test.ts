@@ -108,6 +108,23 @@ describe("sqlite store", () => {
     await SqliteStore.open(directory).close();
   });
 
+  test("a store opens on a full disk while another process takes every freed block", async () => {
+    const directory = newDirectory();
+    const first = SqliteStore.open(directory);
+    first.setAside();
+    await first.close();
+    const empty = await fillDisk();
+    try {
+      const script = 'echo; exec >>"$0" 2>&-; while :; do echo; done';
+      await using writer = Bun.spawn(["sh", "-c", script, join(disk, "filler")]);
+      await writer.stdout.getReader().read();
+      for (let count = 0; count < 200; count++) await SqliteStore.open(directory).close();
+      expect(writer.exitCode).toBeNull();
+    } finally {
+      await empty();
+    }
+  });
+
   test("reserved space allows commits on a full disk, also after a restart", async () => {
     const directory = newDirectory();
     let store = SqliteStore.open(directory);

@@ -1,6 +1,7 @@
 /** Tests `syncFileSystem` of the real replicated disks, with files that their writer never syncs. */
 import { expect, test } from "bun:test";
 import { join } from "node:path";
+import { releaseWaitMs } from "../../src/adapters/replicated-disks/qemu/tools.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
 import { diskPrograms, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, rejection, type DiskPair } from "../contract/replicated-disks-suite.ts";
@@ -25,6 +26,12 @@ async function readAfterFailover({ a, b }: DiskPair, name: string): Promise<stri
   return b.read(await b.disks.directory(id, "data"), name);
 }
 
+async function syncProcesses(): Promise<string[]> {
+  return (await programOutput(["pgrep", "--parent", String(process.pid), "--exact", "sync"]))
+    .trim()
+    .split("\n");
+}
+
 if (canRun("syncs of replicated disks", diskPrograms)) {
   test("a sync sends a new file to the secondary", async () => {
     await using pair = await qemuPair();
@@ -43,7 +50,7 @@ if (canRun("syncs of replicated disks", diskPrograms)) {
     expect(await readAfterFailover(pair, "old")).toBe("unsynced");
   });
 
-  test("an unmount during a waiting sync is clean", async () => {
+  test("an unmount is clean although a slow sync keeps the file system open", async () => {
     await using pair = await qemuPair();
     await startIdle(pair);
     await writeUnsynced(pair, "new");
@@ -51,8 +58,13 @@ if (canRun("syncs of replicated disks", diskPrograms)) {
     // The sync rejects if the unmount has begun when it ends.
     const sync = Promise.allSettled([pair.a.disks.syncFileSystem(id)]);
     await pair.untilStalled();
+    const [pid] = await syncProcesses();
+    process.kill(Number(pid), "SIGSTOP");
     const unmount = pair.a.disks.unmount(id);
     pair.b.pauseServer(false);
+    // The sync outlasts the time that an unmount gives other users of the file system.
+    await Promise.race([unmount, Bun.sleep(releaseWaitMs + 1_000)]);
+    process.kill(Number(pid), "SIGCONT");
     expect(await unmount).toBe(true);
     await sync;
   });
@@ -64,9 +76,7 @@ if (canRun("syncs of replicated disks", diskPrograms)) {
     pair.b.pauseServer(true);
     const syncs = [1, 2, 3].map(() => rejection(pair.a.disks.syncFileSystem(id)));
     await pair.untilStalled();
-    expect(
-      await programOutput(["pgrep", "--count", "--parent", String(process.pid), "--exact", "sync"]),
-    ).toBe("1\n");
+    expect(await syncProcesses()).toHaveLength(1);
     await pair.a.disks.abort(id);
     await Promise.all(syncs);
   });

@@ -3,18 +3,20 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { existsSync, readdirSync, readFileSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
 import { diskOptions, spanOf } from "../../src/adapters/replicated-disks/qemu/image/image-file.ts";
 import { BlockDevice } from "../../src/adapters/replicated-disks/qemu/primary/block-device.ts";
 import { StorageDaemon } from "../../src/adapters/replicated-disks/qemu/primary/storage-daemon.ts";
 import { QemuDisks } from "../../src/adapters/replicated-disks/qemu/qemu-disks.ts";
-import { programOutput } from "../../src/linux/run-program.ts";
+import * as programs from "../../src/linux/run-program.ts";
 import { storageBytesMax } from "../../src/model/storage/replication.ts";
 import { diskPrograms, qemuPair } from "../contract/qemu-disk-machine.ts";
 import { id, listener, metadata, rejection, sizeBytes } from "../contract/replicated-disks-suite.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { canRun } from "./machine-needs.ts";
+
+const { programOutput } = programs;
 
 function shell(directory: string, script: string): Promise<string> {
   return programOutput(["sh", "-ec", `cd "$0"\n${script}`, directory]);
@@ -117,6 +119,19 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     await a.primary.kill("nbdfuse");
     a.restartAgent();
     expect((await a.disks.status(id))?.failure).toEqual({ source: "other", detail: "nbdfuse has exited" });
+  });
+
+  test("a check that reaches its time limit after a finding still refuses the mount", async () => {
+    await using pair = await qemuPair();
+    const { disks, image } = pair.a;
+    await disks.create(id, metadata, sizeBytes, new Map([["data", pair.a.makePlain({ file: "text" })]]));
+    await programOutput(["debugfs", "-w", "-R", "clri data/file", image]);
+    const { runProgram } = programs;
+    using _ = spyOn(programs, "runProgram").mockImplementation(async (argv, options) => ({
+      ...(await runProgram(argv, options)),
+      ...(options?.timeoutMs === undefined ? {} : { exitCode: 137, isKilled: true }),
+    }));
+    expect(await rejection(disks.mount(id, "first"))).toContain("e2fsck found errors");
   });
 
   test("an unmount is not clean while another mount holds the file system, which then cannot write", async () => {

@@ -3,7 +3,7 @@ import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
 import { programOutput } from "../../../linux/run-program.ts";
 
-const releaseWaitMs = 3_000;
+export const releaseWaitMs = 3_000;
 const releasePollMs = 50;
 
 /** The kernel sends no signal for a parent that died before setpriv ran (prctl(2)), so the child checks. */

@@ -147,6 +147,25 @@ describe("a slot", () => {
     expect(cohort.places()).toEqual([]);
   });
 
+  test("goes to the secondary in a swap, although that node has failed before", () => {
+    const cohort = new Cohort().report("b", "g/1", 2, "stopped").refuse("b", "g/2").promiseAll();
+    const request = { kind: "unusable", basis, cause: "hung", staysCurrent: true } as const;
+    cohort
+      .pass(60_000)
+      .send(request, "c", "g/3")
+      .report("c", "g/3", 2, "stopped")
+      .offers({ b: 1 })
+      .promiseAll();
+    expect([cohort.places(), cohort.record?.failedOn]).toEqual([["g/4 0@b promised"], "c"]);
+    const { copies } = cohort.after({
+      kind: "secondary",
+      replica: 0,
+      basis: "c",
+      step: { kind: "swap", reason: "" },
+    });
+    expect([copies.get(0)?.moveTo, copies.get(0)?.failedOn]).toEqual(["c", undefined]);
+  });
+
   test("is released for a swap only while both copies are current", () => {
     const cohort = new Cohort()
       .send({ kind: "begin", basis, stored: basis })
