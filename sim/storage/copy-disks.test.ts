@@ -83,6 +83,7 @@ test("two machines that cannot mount keep both copies current, and take few turn
   await whileStopped(fleet, () => (primary.disks.failsMounts = secondary.disks.failsMounts = true));
   await fleet.world.run(20_000);
   expect(fleet.lines.filter((line) => line.includes("replica admitted")).length).toBeLessThan(6);
+  expect((await copiesOf(fleet)).stopsWithout).toHaveLength(1);
   primary.disks.failsMounts = false;
   await settlesOn(fleet, [primary, secondary], 90_000);
 });

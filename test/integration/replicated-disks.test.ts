@@ -313,6 +313,19 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     },
   );
 
+  test("a damaged undo log refuses the next resync, and the error names the remedy", async () => {
+    await using pair = await qemuPair();
+    const { disks, image } = pair.b;
+    await disks.create(id, metadata, sizeBytes);
+    await disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+    await disks.serve(id, listener);
+    await disks.stopServing(id);
+    await shell(dirname(image), "echo >undo/link.qcow2");
+    expect(await rejection(disks.serve(id, listener))).toContain("remove that outdated copy");
+    await disks.remove(id);
+    expect(await disks.list()).toEqual([]);
+  });
+
   test("an undo log that outgrows its space ends the link, leaves space free, and is still undone", async () => {
     await using pair = await qemuPair();
     const { a, b } = pair;

@@ -354,7 +354,12 @@ async function updateMetadata({ files, secondary, undo }: Copy, metadata: CopyMe
 /** Returns the undo log if the copy has an earlier state to keep. No server may run. */
 async function resumeUndoLog({ files, undo }: Copy): Promise<UndoLog | undefined> {
   if ((await files.read()).beforeResync === undefined) return undefined;
-  await undo.rollBackLink();
+  await undo.rollBackLink().catch((cause: unknown) => {
+    throw new Error(
+      `the last resync cannot be undone (${errorMessage(cause)}); if this lasts, remove that outdated copy`,
+      { cause },
+    );
+  });
   return undo;
 }
 

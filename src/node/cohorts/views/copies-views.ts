@@ -107,10 +107,11 @@ function differenceView(difference: CopiesDifference, { nameOf }: Nodes): Differ
 
 function indispensable(
   voters: readonly NodeId[],
-  { current, secondary, refusal }: SlotCopies,
+  { current, secondary, refusal, failedOn }: SlotCopies,
   isUp: Nodes["isUp"],
 ): readonly NodeId[] {
-  const usable = current.filter((node) => node !== secondary || refusal === undefined);
+  const unable = failedOn ?? (refusal === undefined ? undefined : secondary);
+  const usable = current.filter((node) => node !== unable);
   const able = usable.some(isUp) ? usable.filter(isUp) : usable;
   const liveVoters = voters.filter(isUp);
   const hasSpareVoter = liveVoters.length - 1 > voters.length / 2;
