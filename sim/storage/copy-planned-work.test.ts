@@ -44,6 +44,28 @@ test("a second copy moves back to a machine that has space for only one image", 
   expect(copyKindsOn(secondary)).toEqual(["copy"]);
 });
 
+test("an old copy that an operator has renamed can be kept, and both later copies stay", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  const copy = { ...copyOn(secondary) };
+  await drain(fleet, secondary);
+  await fleet.until("the old copy", () => copyKindsOn(secondary).join() === "expiring");
+  await fleet.write("later");
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "open"));
+  await whileStopped(fleet, () => {
+    secondary.disks.copies.clear();
+    secondary.disks.copies.set(copy.id, copy);
+    const choice = { node: secondary.name, mayLoseWrites: true };
+    return fleet.request((agent, options) => agent.deployments.keepCopy(key, choice, options));
+  });
+  await settlesOn(fleet, [secondary, primary]);
+  expect([fleet.files(), copyKindsOn(primary), copyKindsOn(third)]).toEqual([
+    ["first"],
+    ["copy", "old"],
+    ["copy"],
+  ]);
+});
+
 test("the secondary takes over if the primary dies during a clean start", async () => {
   await using fleet = await startWithGate("resync");
   const [primary, secondary] = rolesOf(fleet);

@@ -10,6 +10,7 @@ import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { isSameName } from "../../../model/fleet/member.ts";
 import { behindProblem, copyChecksSince } from "../../../model/fleet/protocol.ts";
+import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
 import { activeCopies } from "../../../model/problems/copies-diagnosis.ts";
@@ -21,6 +22,7 @@ import type { DeploymentView } from "../../../model/views.ts";
 import { surveyCopies } from "../../cohorts/copy-survey.ts";
 import { mayRespond, nodeNameOf } from "../../cohorts/views/deployment-views.ts";
 import { confirmedView } from "../../cohorts/views/located-view.ts";
+import { findMember } from "../../fleet/node-settings/run-on-node.ts";
 import { copyNodeNamed, type LostCopiesPorts } from "./lost-copies.ts";
 
 export interface VerifyPorts extends LostCopiesPorts {
@@ -117,11 +119,17 @@ async function usableCopy(
 ): Promise<Outcome<ChosenCopy, Problem>> {
   const subject = `replica ${replica} of ${deploymentName(deployment)}`;
   const hint = advise`${{ kind: "list-volumes" }} lists the copies`;
+  const noCopy = refused({
+    code: "not-found",
+    message: `${subject} has no copy on ${wanted}`,
+    ...hint,
+  } as const);
   // A lost machine may have had the same name, and `copyNodeNamed` would prefer that one.
   const live = copies.find(({ nodeName, isNodeUp }) => isNodeUp && isSameName(nodeName, wanted));
-  const node = live?.node ?? (await copyNodeNamed(ports, deployment, wanted));
-  if (node === undefined)
-    return refused({ code: "not-found", message: `${subject} has no copy on ${wanted}`, ...hint });
+  const listed = live?.node ?? (await copyNodeNamed(ports, deployment, wanted));
+  // No record lists an old copy that an operator has renamed to use it again.
+  const node = listed ?? (await liveNodeNamed(ports, wanted));
+  if (node === undefined) return noCopy;
   const view = await confirmedView(ports, [node]);
   const nodeName = nodeNameOf(view, node);
   if (!mayRespond(view, node))
@@ -134,11 +142,17 @@ async function usableCopy(
   if (!survey.ok) return survey;
   const found = survey.value.find((copy) => copy.replica === replica);
   if (found !== undefined && found.state !== "inconsistent") return ok({ ...found, nodeName });
+  if (found === undefined && listed === undefined) return noCopy;
   const reason =
     found === undefined
       ? "is missing"
       : "is incomplete: its image was deleted or truncated, or a resync has not finished";
   return refused({ code: "conflict", message: `the copy of ${subject} on ${nodeName} ${reason}`, ...hint });
+}
+
+async function liveNodeNamed({ discovery }: VerifyPorts, wanted: string): Promise<NodeId | undefined> {
+  const member = await findMember(discovery, wanted, ["alive"]);
+  return member.ok ? member.value.id : undefined;
 }
 
 function consequencesOf(
