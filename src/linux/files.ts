@@ -1,5 +1,5 @@
-/** Functions for reading files that may not exist, on disk and in /proc. */
-import { readFileSync } from "node:fs";
+/** Functions for files that may not exist, on disk and in /proc. */
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
 
 /**
  * Returns the text of a file, or undefined if the file does not exist or, in /proc, its process has exited.
@@ -11,6 +11,13 @@ export function readIfExists(path: string): string | undefined {
     if (isErrno(error, "ENOENT", "ESRCH", "ENOTDIR")) return undefined;
     throw error;
   }
+}
+
+/** Replaces a file atomically, without a sync. A file that already has the text stays, which works on a full disk. */
+export function writeIfChanged(path: string, text: string): void {
+  if (readIfExists(path) === text) return;
+  writeFileSync(`${path}.new`, text, { mode: 0o600 });
+  renameSync(`${path}.new`, path);
 }
 
 /** Returns whether `error` has one of the given codes, such as `ENOENT`. */

@@ -5,8 +5,9 @@
  * A marker file is created before the table and deleted after it. An agent that starts without replicas and
  * finds the marker runs `nft` to delete the table, which a crash may have left behind.
  */
-import { existsSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
+import { existsSync, mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { writeIfChanged } from "../../../linux/files.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { EndpointRecord } from "./endpoints/endpoint-records.ts";
@@ -123,7 +124,7 @@ export class NodeTable {
 
   async #write(): Promise<void> {
     mkdirSync(this.#options.statePath, { recursive: true, mode: 0o700 });
-    writeFileSync(this.#marker, `${this.#options.table}\n`);
+    writeIfChanged(this.#marker, `${this.#options.table}\n`);
     this.#warnAboutFirewall();
     const resolver = loopbackResolver(this.#options.resolverPath);
     await this.#table.write(nodeTableRules({ ...this.#options, loopbackResolver: resolver }));

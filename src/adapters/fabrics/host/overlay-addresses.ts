@@ -2,9 +2,10 @@
  * This node's addresses and routes in the overlay network. They are stored on disk, so that a restarted agent
  * keeps them in effect until it has rejoined the overlay.
  */
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { dirname } from "node:path";
 import * as v from "valibot";
+import { writeIfChanged } from "../../../linux/files.ts";
 
 const schema = v.object({
   /** The IPv4 block of the node's replicas, such as `10.208.4.0/23`. */
@@ -44,7 +45,6 @@ export class OverlayAddressesFile {
     this.#place = place;
     if (place === undefined) return rmSync(this.#path, { force: true });
     mkdirSync(dirname(this.#path), { recursive: true, mode: 0o700 });
-    writeFileSync(`${this.#path}.new`, JSON.stringify(place));
-    renameSync(`${this.#path}.new`, this.#path);
+    writeIfChanged(this.#path, JSON.stringify(place));
   }
 }

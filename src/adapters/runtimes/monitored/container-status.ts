@@ -29,7 +29,7 @@ export function containerStatus(
     if (exitCode === undefined) return undefined;
     const oomKilled =
       exitCode === killedBySignal9 && (oomKills(tree, group) > 0 || existsSync(join(paths.directory, "oom")));
-    const message = readIfExists(paths.ended);
+    const message = readIfExists(paths.ended) || undefined;
     return {
       ...named,
       phase: "exited" as const,

@@ -413,9 +413,13 @@ export class MonitoredContainers implements ContainerRuntime {
     if (this.#status(id)?.phase !== "running") return;
     this.#ports.log.warn("killing a container that exceeded its disk limit", { container: id, ...excess });
     const { paths } = this.#container(id);
-    writeFileSync(paths.ended, formatExcess(excess));
-    if (excess.isScratch) writeFileSync(paths.scratchFull, "");
-    await this.signal(id, SIGKILL);
+    try {
+      writeFileSync(paths.ended, formatExcess(excess));
+      if (excess.isScratch) writeFileSync(paths.scratchFull, "");
+    } finally {
+      // The container may have left no space for the reason.
+      await this.signal(id, SIGKILL);
+    }
   }
 
   /** Removes a container and its resources. Idempotent. */

@@ -15,7 +15,7 @@ import type { BundlePorts } from "./make-bundle.ts";
 import { removeStaged, stagingDirectory } from "./mounts/staging.ts";
 import { Sandboxes } from "./sandbox.ts";
 import { AppArmor } from "./security/apparmor.ts";
-import { readHangingMounts, writeHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
+import { readHangingMounts, releaseHangingMounts } from "../monitored/bundle/hanging-mounts.ts";
 import type { BundlePaths } from "../monitored/bundle/layout.ts";
 import { runBundleProcess } from "./bundle-process.ts";
 
@@ -89,7 +89,7 @@ export class Bundles implements BundlePorts {
     const hanging = readHangingMounts(paths);
     if (hanging === undefined) return;
     await this.#unstageInChild(paths);
-    if (!hanging.isReleased) writeHangingMounts(paths, { ...hanging, isReleased: true });
+    if (!hanging.isReleased) releaseHangingMounts(paths);
   }
 
   /** The last unmount of a file system waits for its writes. */

@@ -145,7 +145,7 @@ export async function fillBundle(
   const plain = { ...spec, mounts: spec.mounts?.filter(({ target }) => !targets.includes(target)) ?? [] };
   await withVolumeLocks(plain.mounts, fills, () => fillVolumes(plain, paths, mounts));
   if (targets.length === 0) return assembleBundle(assembly, mounts);
-  writeHangingMounts(paths, { targets, isReleased: false });
+  writeHangingMounts(paths, targets);
   await withVolumeLocks(hangingMountsOf(spec), fills, async () => {
     await runBundleProcess(bundleCommand, container, "fill", assembly);
   });

@@ -3,8 +3,9 @@
  * published ports. Its record is written before any kernel state is created, and removed after all of that
  * state is gone.
  */
-import { mkdirSync, readFileSync, readdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
+import { writeIfChanged } from "../../../../linux/files.ts";
 import { networkModes, type PortSpec } from "../../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Endpoint } from "../../../../ports/fabric.ts";
@@ -77,9 +78,7 @@ export class EndpointRecords {
   }
 
   put(record: EndpointRecord): void {
-    const path = this.#path(record.id);
-    writeFileSync(`${path}.new`, JSON.stringify(record));
-    renameSync(`${path}.new`, path);
+    writeIfChanged(this.#path(record.id), JSON.stringify(record));
     this.#records.set(record.id, record);
   }
 

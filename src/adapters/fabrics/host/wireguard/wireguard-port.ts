@@ -1,5 +1,6 @@
 /** The UDP port of a node's WireGuard device: the default, or the next free one. */
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
+import { writeIfChanged } from "../../../../linux/files.ts";
 
 export const defaultWireguardPort = 51_820;
 /** Number of consecutive ports to try. This is well above the number of fleets that may share a machine. */
@@ -30,7 +31,7 @@ export class StoredPort {
         `no free UDP port for WireGuard between ${defaultWireguardPort} and ${defaultWireguardPort + triesMax - 1}`,
       );
     this.#number = free;
-    writeFileSync(this.#path, `${free}\n`, { mode: 0o600 });
+    writeIfChanged(this.#path, `${free}\n`);
   }
 }
 

@@ -1,8 +1,8 @@
 /** The bundle's record of a container's mounts with `mayHang`. Other containers have no such record. */
-import { renameSync, writeFileSync } from "node:fs";
+import { truncateSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import { readIfExists } from "../../../../linux/files.ts";
+import { readIfExists, writeIfChanged } from "../../../../linux/files.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
 import type { BundlePaths } from "./layout.ts";
 
@@ -27,11 +27,15 @@ export function readHangingMounts(paths: BundlePaths): HangingMounts | undefined
   const text = readIfExists(fileOf(paths));
   if (text === undefined) return undefined;
   const parsed = v.safeParse(recordSchema, text);
-  // Only a power cut damages the file, and no mount outlives that.
+  // A release empties the file. Otherwise only a power cut damages it, and no mount outlives that.
   return parsed.success ? parsed.output : { targets: [], isReleased: true };
 }
 
-export function writeHangingMounts(paths: BundlePaths, record: HangingMounts): void {
-  writeFileSync(`${fileOf(paths)}.new`, JSON.stringify(record));
-  renameSync(`${fileOf(paths)}.new`, fileOf(paths));
+export function writeHangingMounts(paths: BundlePaths, targets: readonly string[]): void {
+  writeIfChanged(fileOf(paths), JSON.stringify({ targets, isReleased: false }));
+}
+
+/** Needs no free space, because a replica can leave a machine with a full disk only after its unmount. */
+export function releaseHangingMounts(paths: BundlePaths): void {
+  truncateSync(fileOf(paths));
 }
