@@ -83,7 +83,6 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
       "directory",
     ],
     ["failsMounts", "core/cohort/storage/copy-choice.ts", "node === record.failedOn", "false"],
-    ["that machine again", "core/cohort/storage/apply-roles.ts", "to, failedOn: undefined", "to"],
     ["has not grown", `${node}/primary.ts`, "this.#grownBytes ?? 0", "this.#grownBytes ?? Infinity"],
   ],
   "./sim/storage/copy-planned-work.test.ts": [
@@ -111,6 +110,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
   "./src/core/cohort/storage/copies.test.ts": [
     ["has failed before", "core/cohort/storage/apply-roles.ts", "basis, failedOn: undefined", "basis"],
+    ["has failed before", "core/cohort/storage/apply-roles.ts", "to, failedOn: undefined", "to"],
     ["old refusal", "core/cohort/scheduling/data-node-scheduler.ts", " && !waits(slot)", ""],
   ],
   "./src/core/replication/start.test.ts": [
@@ -141,6 +141,15 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
   "./test/contract/store.sqlite.test.ts": [
     ["every freed block", "adapters/stores/sqlite-store.ts", '"r+"', '"w"'],
+  ],
+  "./test/integration/full-disk.test.ts": [
+    [
+      "releases its volumes",
+      "adapters/runtimes/monitored/bundle/hanging-mounts.ts",
+      "truncateSync(fileOf(paths))",
+      'writeIfChanged(fileOf(paths), "{}")',
+    ],
+    ["the overlay network", "linux/files.ts", "readIfExists(path) === text", "false"],
   ],
   "./test/integration/replicated-disks-sync.test.ts": [
     ["a slow sync", `${qemu}/primary/primary-mount.ts`, "await this.sync.settled();", ""],

@@ -5,6 +5,7 @@ import {
   superblock,
   type MemoryImage,
 } from "../../src/adapters/replicated-disks/memory-image.ts";
+import { timing } from "../../src/core/replication/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
 import { oldCopyKeptMs } from "../../src/node/containers/volume-copies.ts";
 import type { SimulatedNode } from "../world/world.ts";
@@ -222,6 +223,7 @@ test("the later copy is found also when a third machine has replaced it", async 
   await fleet.world.until(() => fleet.resyncs.length === 2, 400_000, 1_000);
   await fleet.world.startAgent(secondary);
   await fleet.until("a difference", async () => (await copiesOf(fleet)).difference?.kind === "history");
+  await fleet.world.run(2 * timing.upkeepMs);
   expect(copyKindsOn(secondary)).toEqual(["copy"]);
 });
 

@@ -23,8 +23,8 @@ async function countingFleet(
 }
 
 test("a write that is never synced becomes durable within the default interval", async () => {
-  await using fleet = await OneVolume.start();
-  await fleet.hasCurrent(2);
+  // The fake has no page cache, so with a secondary each checkpoint would sync the write too.
+  await using fleet = await OneVolume.start(replicatedSpec(), { nodes: 1 });
   const mount = defined([...fleet.primary.disks.mounts.values()][0], "the mount");
   for (const file of ["data/a", "data/b", "data/c"]) {
     await fleet.world.settle(mount.write(file, "x"), 1_000);

@@ -1,4 +1,4 @@
-import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { afterAll, beforeAll, describe, expect, spyOn, test } from "bun:test";
 import {
   cpSync,
   mkdirSync,
@@ -12,6 +12,7 @@ import {
   openSync,
   closeSync,
 } from "node:fs";
+import * as fs from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { SqliteStore, storeFileName } from "../../src/adapters/stores/sqlite-store.ts";
@@ -115,11 +116,15 @@ describe("sqlite store", () => {
     await first.close();
     const empty = await fillDisk();
     try {
-      const script = 'echo; exec >>"$0" 2>&-; while :; do echo; done';
-      await using writer = Bun.spawn(["sh", "-c", script, join(disk, "filler")]);
-      await writer.stdout.getReader().read();
-      for (let count = 0; count < 200; count++) await SqliteStore.open(directory).close();
-      expect(writer.exitCode).toBeNull();
+      // The other process runs between the opening of a file and the write.
+      const write = fs.writeFileSync;
+      using spy = spyOn(fs, "writeFileSync").mockImplementation((path, data, options) => {
+        write(path, "", options);
+        Bun.spawnSync(["cp", "/dev/zero", join(directory, "other")]);
+        write(path, data, options);
+      });
+      await SqliteStore.open(directory).close();
+      expect(spy).toHaveBeenCalled();
     } finally {
       await empty();
     }

@@ -107,9 +107,13 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     a.restartAgent();
     expect((await a.disks.status(id))?.link).toBe("broken");
     await a.disks.unlink(id);
-    // The next mount must not take the file that is deleted while open for damage.
+    // The next mount must not take the file that is deleted while open for damage. The freeze empties the
+    // journal, whose replay would otherwise erase the record of the error.
     const trigger = `/sys/fs/ext4/${basename(await deviceOf(pair.data))}/trigger_fs_error`;
-    await shell(pair.data, `exec 3>orphan; rm orphan; sync -f .; echo test >${trigger}`);
+    await shell(
+      pair.data,
+      `exec 3>orphan; echo text >&3; sync orphan; rm orphan; fsfreeze -f .; fsfreeze -u .; echo test >${trigger}`,
+    );
     a.restartAgent();
     const failure = await waitFor("the mount has failed", async () => (await a.disks.status(id))?.failure);
     expect(failure.detail).toContain("ext4");

@@ -147,7 +147,7 @@ describe("a slot", () => {
     expect(cohort.places()).toEqual([]);
   });
 
-  test("goes to the secondary in a swap, although that node has failed before", () => {
+  test("goes to the secondary in a swap or a move, although that node has failed before", () => {
     const cohort = new Cohort().report("b", "g/1", 2, "stopped").refuse("b", "g/2").promiseAll();
     const request = { kind: "unusable", basis, cause: "hung", staysCurrent: true } as const;
     cohort
@@ -164,6 +164,8 @@ describe("a slot", () => {
       step: { kind: "swap", reason: "" },
     });
     expect([copies.get(0)?.moveTo, copies.get(0)?.failedOn]).toEqual(["c", undefined]);
+    cohort.change({ kind: "move-primary", replica: 0, to: "c" });
+    expect([cohort.record?.moveTo, cohort.record?.failedOn]).toEqual(["c", undefined]);
   });
 
   test("is released for a swap only while both copies are current", () => {
