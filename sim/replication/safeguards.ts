@@ -52,6 +52,8 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["outlasts a deletion", `${node}/link.ts`, "this.#isLogNew()", "false"],
     ["wait for the choice", "core/cohort/storage/secondary-watch.ts", "hasUndecidedCopies(record)", "false"],
     ["wait for the choice", "core/cohort/storage/apply-roles.ts", "hasUndecidedCopies(record)", "false"],
+    ["finds silent damage", machine, " && !this.#holdsMove", ""],
+    ["finds silent damage", "core/cohort/storage/apply-verification.ts", "endsMove ?", "false ?"],
     ["disk fails", `${node}/secondary.ts`, "call.probes !== undefined", "call.probes === true"],
     ["deleted during its mount", `${node}/promotion.ts`, "lateFault !== undefined", "false"],
     ["is no difference", `${node}/verifier.ts`, "await this.#ports.disks.drain(this.#id);", ""],
@@ -129,6 +131,8 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
       'await runCheck(device, "-fn", hasRecordedError ? {} : { timeoutMs: scanTimeoutMs });',
       "",
     ],
+    ["without a superblock", `${qemu}/qemu-disks.ts`, " ?? superblockFault(copy)", ""],
+    ["without a superblock", `${qemu}/image/ext4.ts`, "exitCode !== 0 &&", "false &&"],
     ["a hung daemon", `${qemu}/qemu-disks.ts`, "await primary.daemon.ping();", ""],
   ],
   "./test/contract/guard.process.test.ts": [

@@ -7,6 +7,7 @@ import {
 } from "../../src/adapters/replicated-disks/memory-image.ts";
 import { timing } from "../../src/core/replication/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
+import { verifyOff } from "../../src/model/storage/verification.ts";
 import { oldCopyKeptMs } from "../../src/node/containers/volume-copies.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
@@ -19,7 +20,7 @@ import {
   startWithGate,
   whileStopped,
 } from "./copy-commands.ts";
-import { key, OneVolume, plainSpec, replicatedSpec } from "./one-volume.ts";
+import { key, OneVolume, plainSpec, replicatedSpec, withDiskHook } from "./one-volume.ts";
 
 const damages = {
   deleted: (image: MemoryImage) => (image.file = "deleted"),
@@ -61,7 +62,7 @@ test.each(Object.entries(damages))(
   },
 );
 
-test.each(["deleted", "truncated"] as const)(
+test.each(["deleted", "truncated", "without a superblock"] as const)(
   "an image that is %s in use is rebuilt on either side",
   async (kind) => {
     await using fleet = await OneVolume.start();
@@ -355,6 +356,38 @@ test("a drain and a move wait for the choice between two copies", async () => {
   await settlesOn(fleet, [primary, secondary], 0);
   await fleet.request((agent, options) => agent.deployments.keepCopy(key, { node: primary.name }, options));
   await settlesOn(fleet, [primary, third]);
+});
+
+test.each(["drain", "move"])("a %s finds silent damage before it replaces the intact copy", async (kind) => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await verify(fleet);
+  copyOn(primary).image.write("data/first", "changed");
+  await fleet.request((agent) =>
+    kind === "drain"
+      ? agent.fleet.availabilities.set(secondary.name, "draining")
+      : agent.moves.begin({ ...key, to: third.name }, {}),
+  );
+  await fleet.world.run(30_000);
+  await settlesOn(fleet, [primary, secondary], 0);
+  const { difference, moveTo } = await copiesOf(fleet);
+  expect([difference?.kind, moveTo, copyKindsOn(third)]).toEqual(["blocks", undefined, []]);
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "open"));
+  await fleet.request((agent, options) => agent.deployments.keepCopy(key, { node: secondary.name }, options));
+  await settlesOn(fleet, [secondary, primary]);
+  expect(copyOn(primary).image.read("data/first")).toBe("x");
+});
+
+test.each(["fails", "is off"])("a drain continues if the comparison %s", async (kind) => {
+  const spec = { ...replicatedSpec(), ...(kind === "is off" ? { verifyEveryMs: verifyOff } : {}) };
+  const options = withDiskHook("digests", async (_, [, , unitBytes]) => {
+    if (unitBytes !== undefined) throw new Error("I/O error");
+  });
+  await using fleet = await OneVolume.start(spec, options);
+  const [primary, secondary, third] = rolesOf(fleet);
+  await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "draining"));
+  await settlesOn(fleet, [primary, third]);
+  expect((await copiesOf(fleet)).verification?.error !== undefined).toBe(kind === "fails");
 });
 
 test("a damaged copy is not repaired while the other copy's disk fails", async () => {

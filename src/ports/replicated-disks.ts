@@ -76,7 +76,10 @@ export interface CopyFiles {
   capacity(): Promise<{ readonly freeBytes: number } | { readonly missing: string }>;
   /** With `prefix`, reads only the copies whose IDs start with it, so that a damaged copy affects no other. */
   list(prefix?: string): Promise<readonly StoredCopy[]>;
-  /** Reads the image's identity from the disk. A copy that does not exist has no fault. */
+  /**
+   * Reads the image's identity from the disk. A copy that does not exist has no fault. A served copy that has lost
+   * its superblock is `lost`. For a mounted one, which may write the superblock again, the call rejects.
+   */
   check(id: CopyId): Promise<ImageFault | undefined>;
   /** Resolves once the disk has completed a write and the mount, if any, responds. Never waits for a link. */
   probe(id: CopyId): Promise<void>;

@@ -137,6 +137,7 @@ export class QemuMachine implements DiskMachine {
     const commands = {
       deleted: ["rm"],
       truncated: ["truncate", "--size=1M"],
+      superblock: ["fallocate", "--zero-range", "--length=4096"],
       inode: ["debugfs", "-w", "-R", "clri /data/early"],
     };
     await programOutput([...commands[kind], this.image]);

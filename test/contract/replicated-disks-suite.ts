@@ -34,7 +34,7 @@ export interface DiskMachine extends AsyncDisposable {
   /** Loses the writes that were not flushed to this machine's disk, and ends its mounts and servers. */
   cyclePower(): Promise<void>;
   /** Changes the image as a fault would. `inode` and `content` concern the file `data/early`. */
-  damage(kind: "deleted" | "truncated" | "inode" | "content"): Promise<void>;
+  damage(kind: "deleted" | "truncated" | "superblock" | "inode" | "content"): Promise<void>;
   /** Returns a function that overwrites the image with its present content. */
   backUpImage(): Promise<() => Promise<unknown>>;
   /** Returns a text that is the same for equal images. */
@@ -506,6 +506,20 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       await expect(a.disks.mount(id, "first")).rejects.toThrow(DamagedFileSystemError);
       await a.disks.mount(id, "first", { repairs: true });
     });
+
+    scenario(
+      "an image without a superblock fails its check while in use, and its next mount",
+      async (pair, a, b) => {
+        await pair.start();
+        await a.settle(pair.data);
+        for (const one of [a, b]) await one.damage("superblock");
+        expect(await rejection(a.disks.check(id))).toContain("superblock");
+        expect((await b.disks.check(id))?.kind).toBe("lost");
+        await b.disks.stopServing(id);
+        expect(await b.disks.check(id)).toBeUndefined();
+        await expect(b.disks.mount(id, "second")).rejects.toThrow(DamagedFileSystemError);
+      },
+    );
 
     scenario("a probe waits for a hung daemon, and not for a silent link", async (pair, a, b) => {
       await pair.start();

@@ -1,6 +1,6 @@
 import { MemoryDiskHost } from "../../src/adapters/replicated-disks/memory-disk-host.ts";
 import { MemoryDisks } from "../../src/adapters/replicated-disks/memory-disks.ts";
-import { fileSystemErrors } from "../../src/adapters/replicated-disks/memory-image.ts";
+import { fileSystemErrors, superblock } from "../../src/adapters/replicated-disks/memory-image.ts";
 import { MemoryLinkNetwork } from "../../src/adapters/replicated-disks/memory-link.ts";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { createRng } from "../../src/core/rng.ts";
@@ -45,6 +45,7 @@ function machineOn(network: MemoryLinkNetwork, name: string): DiskMachine {
     damage: async (kind) => {
       if (kind === "deleted") image().file = kind;
       else if (kind === "truncated") image().overwrite();
+      else if (kind === "superblock") image().write(superblock, "");
       else image().write(kind === "inode" ? fileSystemErrors : "data/early", "damaged");
     },
     backUpImage: async () => {

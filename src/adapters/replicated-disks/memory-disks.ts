@@ -61,7 +61,9 @@ export class MemoryDisks implements ReplicatedDisks {
   }
 
   async check(id: CopyId): Promise<ImageFault | undefined> {
-    return this.#slowly(() => (this.#host.copies.has(id) ? this.#faultOf(id) : undefined));
+    return this.#slowly(() =>
+      this.#host.copies.has(id) ? (this.#faultOf(id) ?? this.#superblockFault(id)) : undefined,
+    );
   }
 
   async probe(id: CopyId): Promise<void> {
@@ -381,6 +383,15 @@ export class MemoryDisks implements ReplicatedDisks {
     if (image.revision < revision) return { kind: "replaced", detail: "the image was replaced" };
     if (image.file === "present") return undefined;
     return { kind: this.#isInUse(id) ? "unlinked" : "lost", detail: "the image was deleted" };
+  }
+
+  #superblockFault(id: CopyId): ImageFault | undefined {
+    const { image, metadata } = this.#copy(id);
+    if (!this.#isInUse(id) || metadata.state === "inconsistent" || image.read(superblock) !== "")
+      return undefined;
+    const detail = "the image has no superblock";
+    if (this.#host.mounts.has(id)) throw diskError(id, detail);
+    return { kind: "lost", detail };
   }
 
   #intactCopy(id: CopyId): MemoryCopy {

@@ -87,6 +87,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #other: NodeId | undefined;
   #hasDifference = false;
   #isFleetBehind = false;
+  #holdsMove = false;
   #sizeBytes: number | undefined;
   readonly #dueAt: Record<Activity, Instant>;
   /** The `#stageId` under which each activity in flight began. */
@@ -183,6 +184,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
         return this.#observed(input.status, this.#end("observe", timing.observeMs));
       case "response":
         this.#isFleetBehind = input.isFleetBehind === true;
+        this.#holdsMove = input.holdsMove === true;
         return this.#responded(input.response);
       case "checked":
         return this.#checked(input.fault);
@@ -362,7 +364,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     } else if (this.#isBetween("propose", "synced")) {
       if (!isCurrent) this.#lose("the deployment does not list the second copy as current");
       else if (stage !== "synced") this.#synced();
-      else if (isMoving) {
+      else if (isMoving && !this.#holdsMove) {
         this.#former = this.#peer;
         this.#rest();
       }

@@ -149,7 +149,7 @@ export interface CopyVersion {
 export interface ImageFault {
   /**
    * - `unlinked`: the file was deleted or moved, but works until its mount or server ends.
-   * - `lost`: the file is missing or truncated.
+   * - `lost`: the file is missing, truncated or overwritten.
    * - `replaced`: the file is an older or a foreign image.
    * - `metadata`: the metadata is missing or damaged.
    */

@@ -218,11 +218,9 @@ export class Primary {
       ? []
       : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage, wasRepaired: this.#wasRepaired });
     const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
-    this.#feed({
-      kind: "response",
-      response: await this.#ports.request(this.terms.id, sent),
-      isFleetBehind: isBehind,
-    });
+    const response = await this.#ports.request(this.terms.id, sent);
+    const holdsMove = response !== undefined && this.#verifier.holdsMove(response);
+    this.#feed({ kind: "response", response, isFleetBehind: isBehind, holdsMove });
   }
 
   async #run(task: Task): Promise<void> {

@@ -1,4 +1,4 @@
-/** Compares the two copies of a mounted volume, when a user asks and at the interval of `verifyEvery`. */
+/** Compares the two copies of a mounted volume, on request, at the interval of `verifyEvery`, and before a move. */
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { withoutControlChars } from "../../model/sanitize.ts";
@@ -39,6 +39,8 @@ export class Verifier {
   #response: CopiesResponse | undefined;
   #link: Link | undefined;
   #isRunning = false;
+  /** The round in which the leader chose a replacement for the second copy. */
+  #moveRound: number | undefined;
 
   constructor(ports: ReplicationPorts, copies: LocalCopies, terms: PromiseTerms) {
     this.#copies = copies;
@@ -61,6 +63,15 @@ export class Verifier {
     void this.#verify(link, response).finally(() => (this.#isRunning = false));
   }
 
+  /** Returns whether a move of the second copy awaits a comparison, because that copy may be the only intact one. */
+  holdsMove({ copies, verifyEveryMs }: CopiesResponse): boolean {
+    const { current = [], secondary, verification: { round = 0, isRequested = false } = {} } = copies ?? {};
+    const isMoving = current.length > 1 && secondary !== undefined && !current.includes(secondary);
+    const compares = isMoving && verifyEveryMs !== verifyOff && !isFleetBehind(this.#ports);
+    this.#moveRound = compares ? (this.#moveRound ?? round) : undefined;
+    return compares && (round === this.#moveRound || isRequested);
+  }
+
   /** Returns whether the log knows that the copy on this link's node differs from another one. */
   hasDifference({ node }: Link): boolean {
     return this.#response?.copies?.difference?.nodes.includes(node) === true;
@@ -76,13 +87,18 @@ export class Verifier {
     return this.#response?.copies?.verification?.round ?? 0;
   }
 
+  /** True while a user or a move waits for the result. */
+  get #isAwaited(): boolean {
+    return this.#response?.copies?.verification?.isRequested === true || this.#round === this.#moveRound;
+  }
+
   #isDue({ isHolder, copies, verifyEveryMs = verifyEveryMsDefault }: CopiesResponse): boolean {
-    const { isRequested, endedMs, error } = copies?.verification ?? {};
+    const { endedMs, error } = copies?.verification ?? {};
     const waitMs =
       endedMs === undefined || error !== undefined ? Math.min(verifyEveryMs, retryMs) : verifyEveryMs;
     const isScheduled =
       verifyEveryMs !== verifyOff && this.#ports.clock.wallMs() >= (endedMs ?? this.#mountedMs) + waitMs;
-    return isHolder && (isRequested === true || isScheduled) && !isFleetBehind(this.#ports);
+    return isHolder && (this.#isAwaited || isScheduled) && !isFleetBehind(this.#ports);
   }
 
   async #verify(link: Link, response: CopiesResponse): Promise<void> {
@@ -106,11 +122,7 @@ export class Verifier {
     await copies.locked(this.#id, store).catch(() => {});
   }
 
-  async #compare(
-    link: Link,
-    { copies, storageBytes }: CopiesResponse,
-    isWanted: () => boolean,
-  ): Promise<Result> {
+  async #compare(link: Link, { storageBytes }: CopiesResponse, isWanted: () => boolean): Promise<Result> {
     const { clock, disks, peers } = this.#ports;
     const named: number[] = [];
     let bytes = 0;
@@ -121,8 +133,7 @@ export class Verifier {
       bytes += inside.length * pageBytes;
       named.push(...inside.slice(0, namedPagesMax - named.length));
       offset = next;
-      if (copies?.verification?.isRequested !== true)
-        await pause(clock, pauseFactor * (clock.now() - begunAt));
+      if (!this.#isAwaited) await pause(clock, pauseFactor * (clock.now() - begunAt));
     }
     if (bytes === 0) return {};
     const paths = await disks.filesAt(this.#id, named).catch(() => []);

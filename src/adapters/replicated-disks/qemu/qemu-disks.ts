@@ -20,7 +20,7 @@ import {
 import { VolumeError } from "../../../ports/volume-store.ts";
 import { applyPatch, readDigests, readMismatches, readPatches } from "./image/comparison.ts";
 import { CopyDirectory, partialPrefix } from "./image/copy-directory.ts";
-import { CheckError } from "./image/ext4.ts";
+import { CheckError, hasSuperblock } from "./image/ext4.ts";
 import { type CacheMode, diskOptions } from "./image/image-file.ts";
 import { contentMountName } from "./image/volume-content.ts";
 import { checkListener } from "./daemon-start.ts";
@@ -91,7 +91,7 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   check(id: CopyId): Promise<ImageFault | undefined> {
-    return this.#use("check", id, ({ files }) => files.check());
+    return this.#use("check", id, async (copy) => (await copy.files.check()) ?? superblockFault(copy));
   }
 
   probe(id: CopyId): Promise<void> {
@@ -361,6 +361,17 @@ async function resumeUndoLog({ files, undo }: Copy): Promise<UndoLog | undefined
     );
   });
   return undo;
+}
+
+/** ext4 does not read its superblock again, so it would not notice that an image in use is overwritten. */
+async function superblockFault(copy: Copy): Promise<ImageFault | undefined> {
+  const { files, primary } = copy;
+  if (!isInUse(copy) || (await files.read()).metadata.state === "inconsistent") return undefined;
+  await using image = await files.open("read");
+  if (await hasSuperblock(image.file)) return undefined;
+  const detail = `${files.image} was overwritten, and has no ext4 superblock`;
+  if (primary.run.exists) throw new Error(detail);
+  return { kind: "lost", detail };
 }
 
 function isInUse({ primary, secondary }: Copy): boolean {

@@ -10,7 +10,8 @@ import { noCopiesProblem } from "../../../model/storage/copies-conflicts.ts";
 import { applyRelease } from "../log/release.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { isServing, type PromiseRecord } from "../state.ts";
-import { holderOfSlot, setCopies, withCurrent } from "./records.ts";
+import { cancelMove } from "./apply-roles.ts";
+import { hasUndecidedCopies, holderOfSlot, setCopies, withCurrent } from "./records.ts";
 
 /** A user's `volume verify`. */
 export interface VerifyCopies {
@@ -115,7 +116,12 @@ export function applyVerified(
   const isSamePair = record.difference?.nodes.every((one) => one === holder.node || one === node) ?? true;
   const difference = isSamePair && error === undefined ? found : record.difference;
   const verification = { round: round + 1, endedMs: draft.atMs, ...omitUndefined({ error }) };
-  setCopies(draft, holder.replica, { ...record, verification, difference });
+  const after = { ...record, verification, difference };
+  // A third copy would replace one of the two that the user can choose.
+  const endsMove =
+    hasUndecidedCopies(omitUndefined(after)) && record.current.includes(node) && record.secondary !== node;
+  setCopies(draft, holder.replica, endsMove ? { ...after, secondary: node } : after);
+  if (endsMove) cancelMove(draft, holder.replica, "its two copies differ");
   if ((difference === undefined) !== (record.difference === undefined)) {
     const cause = difference === undefined ? "its two copies are equal again" : "its two copies differ";
     note(draft, { kind: "copies", cause }, holder);

@@ -1,10 +1,11 @@
 /** Creates, checks and grows the file system in an image. */
 import { existsSync, readFileSync } from "node:fs";
-import { rm } from "node:fs/promises";
+import { rm, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { syncDirectory, writeDurably } from "../../../../linux/durable-file.ts";
 import { programOutput, runProgram, type ProgramOptions } from "../../../../linux/run-program.ts";
 import { runTool, toolCommand } from "../tools.ts";
+import { alignedBuffer } from "./image-file.ts";
 
 const blockBytes = 4_096;
 const groupBytes = 128 * 2 ** 20;
@@ -12,6 +13,8 @@ const groupBytes = 128 * 2 ** 20;
 const shortGroupBytesMax = 16 * 2 ** 20;
 /** Exists in the copy's directory while an unmounted file system grows. */
 const growthMarker = "growing";
+const EXT4_SUPER_MAGIC = 0xef_53;
+const magicOffset = 1_080;
 const CAP_SYS_RESOURCE = 24n;
 /** Bounds the delay of a start, and of a lookup of files, on a volume with very many files. */
 const scanTimeoutMs = 5_000;
@@ -34,6 +37,12 @@ export async function makeFileSystem(image: string, sizeBytes: number): Promise<
   await make("assume_storage_prezeroed=1").catch(() => make("lazy_itable_init=1,lazy_journal_init=1"));
 }
 
+/** Reads only the magic number, which stays the same while the file system is written. */
+export async function hasSuperblock(image: FileHandle): Promise<boolean> {
+  const { buffer } = await image.read(alignedBuffer(blockBytes), 0, blockBytes, 0);
+  return buffer.readUInt16LE(magicOffset) === EXT4_SUPER_MAGIC;
+}
+
 /** Replays the journal, as at a boot. After a recorded error, makes the repairs that are safe. */
 export async function checkFileSystem(device: string, copy: string): Promise<void> {
   if (!existsSync(join(copy, growthMarker))) return runCheck(device, "-p");
@@ -47,8 +56,10 @@ export async function checkBeforeMount(device: string, copy: string, repairs: bo
   if (existsSync(join(copy, growthMarker))) return checkFileSystem(device, copy);
   if (repairs) return runCheck(device, "-fp");
   // e2fsck would silently continue from a backup of the superblock.
-  const { exitCode, stdout } = await runProgram(toolCommand("dumpe2fs", "-h", device));
-  if (exitCode === 1) throw new CheckError("the image has no valid ext4 superblock");
+  const { exitCode, isKilled, stdout, stderr } = await runProgram(toolCommand("dumpe2fs", "-h", device));
+  // The exit code is the low byte of a library error, so only the banner shows that the program has run.
+  if (exitCode !== 0 && !isKilled && stderr.startsWith("dumpe2fs "))
+    throw new CheckError("the image has no valid ext4 superblock");
   // The link also carries the record of an error that ext4 found on the other copy. With that record, e2fsck would
   // drop the list of orphans, and then report each file that was deleted while open.
   const hasRecordedError = /^Filesystem state:.*errors|^Journal errno:/m.test(stdout);
