@@ -1,5 +1,6 @@
 /** Disks that are slow, full or hung, or that fail only in part. */
 import { expect, test } from "bun:test";
+import { timing } from "../../src/core/replication/protocol.ts";
 import { pause } from "../../src/ports/clock.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { copiesOf, rolesOf, settlesOn, whileStopped } from "./copy-commands.ts";
@@ -76,6 +77,19 @@ test.each(["isDiskHung", "failsMounts"] as const)(
     expect([fleet.primary.name, fleet.files()]).toEqual([secondary.name, ["first"]]);
   },
 );
+
+test("a primary whose daemon dies again soon hands over", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  for (const afterMs of [timing.repeatedFailureMs, 15_000]) {
+    primary.disks.killDaemons();
+    await fleet.world.run(afterMs + 1_000);
+    await settlesOn(fleet, [primary, secondary], 0);
+  }
+  primary.disks.killDaemons();
+  await settlesOn(fleet, [secondary, primary]);
+  expect(fleet.files()).toEqual(["first"]);
+});
 
 test("two machines that cannot mount keep both copies current, and take few turns", async () => {
   await using fleet = await OneVolume.start();

@@ -42,6 +42,8 @@ export const timing = {
   peerWaitMs: 10_000,
   /** A node hands an intact copy's slot over at most this often, because the other node may fail too. */
   handoverMs: 30_000,
+  /** A mount that fails twice within this time counts as a fault of its machine. */
+  repeatedFailureMs: 120_000,
   /** An unmount waits this long for the log to mark a lost secondary as outdated. */
   closeWaitMs: 5_000,
 } as const;

@@ -39,6 +39,7 @@ export async function checkPeer(
 export class Handovers {
   readonly #ports: ReplicationPorts;
   readonly #handedOverAt = new Map<CopyId, number>();
+  readonly #failedAt = new Map<CopyId, number>();
 
   constructor(ports: ReplicationPorts) {
     this.#ports = ports;
@@ -66,11 +67,22 @@ export class Handovers {
     return node !== undefined;
   }
 
-  async #mayHandOver(terms: PromiseTerms, node: NodeId): Promise<boolean> {
+  /** Notes a failure that the disk does not explain, such as a crash of the daemon. */
+  faultIfRepeated(id: CopyId, detail: string): OwnFault | undefined {
     const now = this.#ports.clock.now();
-    for (const [id, at] of this.#handedOverAt)
-      if (now >= at + timing.handoverMs) this.#handedOverAt.delete(id);
+    dropUntil(this.#failedAt, now - timing.repeatedFailureMs);
+    const isRepeated = this.#failedAt.has(id);
+    this.#failedAt.set(id, now);
+    return isRepeated ? { kind: "failed", detail } : undefined;
+  }
+
+  async #mayHandOver(terms: PromiseTerms, node: NodeId): Promise<boolean> {
+    dropUntil(this.#handedOverAt, this.#ports.clock.now() - timing.handoverMs);
     if (this.#handedOverAt.has(copyIdOf(terms))) return false;
     return (await checkPeer(this.#ports, terms, { node, probes: true })).health === "healthy";
   }
+}
+
+function dropUntil(times: Map<CopyId, number>, until: number): void {
+  for (const [id, at] of times) if (at <= until) times.delete(id);
 }

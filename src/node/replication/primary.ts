@@ -33,7 +33,8 @@ import { warningsOf } from "./warnings.ts";
 const usageIntervalMs = 10_000;
 
 export interface PrimaryPorts extends ReplicationPorts {
-  readonly diskFailed: (fault: OwnFault) => void;
+  /** `fault` is set if the cause is known to be this node's disk or image. */
+  readonly failed: (cause: string, fault: OwnFault | undefined) => void;
 }
 
 export interface MountOptions extends Omit<PrimaryOptions, "self"> {
@@ -339,14 +340,14 @@ export class Primary {
 
   #fail(cause: string, fault?: OwnFault): undefined {
     if (this.#isStopped) return;
-    const { disks, mountFailed, diskFailed } = this.#ports;
+    const { disks, mountFailed, failed } = this.#ports;
     this.#failure = `its replicated volume failed: ${cause}`;
     this.#logger.warn("a replicated volume failed; stopping the replica", { cause });
     this.stop();
     this.#keepInView([]);
     // The supervisor repeats the abort if this one fails.
     this.#interruptions = Promise.allSettled([this.#interruptions, disks.abort(this.#id)]);
-    if (fault !== undefined) diskFailed(fault);
+    failed(cause, fault);
     mountFailed(this.terms.id, this.#failure);
   }
 }

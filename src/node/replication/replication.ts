@@ -342,8 +342,11 @@ export class Replication implements VolumeMounter {
   #drive(terms: PromiseTerms, options: ConstructorParameters<typeof Primary>[3]): Primary {
     if (this.#isClosed) throw new Error("the agent is stopping");
     const id = copyIdOf(terms);
-    const diskFailed = (fault: OwnFault): void => void this.#diskFaults.set(id, { promise: terms.id, fault });
-    const primary = new Primary({ ...this.#ports, diskFailed }, this.#copies, terms, options);
+    const failed = (cause: string, known: OwnFault | undefined): void => {
+      const fault = known ?? this.#handovers.faultIfRepeated(id, cause);
+      if (fault !== undefined) this.#diskFaults.set(id, { promise: terms.id, fault });
+    };
+    const primary = new Primary({ ...this.#ports, failed }, this.#copies, terms, options);
     this.#primaries.set(id, primary);
     return primary;
   }
