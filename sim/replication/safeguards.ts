@@ -46,13 +46,14 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["known to differ", `${node}/secondary.ts`, "call.hasDifference === true", "false"],
     ["known to differ", machine, " && !this.#hasDifference", ""],
     ["a third machine has replaced", `${node}/link.ts`, "return difference !== undefined", "return false"],
+    ["during a clean start", "core/replication/start.ts", ", other.earlierPeerRevision]", "]"],
     ["restore during a move", machine, "isLinked && ", 'stage === "synced" && '],
     ["the other is intact", `${node}/promotion.ts`, "before.isModified === true", "false"],
     ["are not exported", `${node}/promotion.ts`, "record?.difference !== undefined", "false"],
     ["outlasts a deletion", `${node}/link.ts`, "this.#isLogNew()", "false"],
     ["wait for the choice", "core/cohort/storage/secondary-watch.ts", "hasUndecidedCopies(record)", "false"],
     ["wait for the choice", "core/cohort/storage/apply-roles.ts", "hasUndecidedCopies(record)", "false"],
-    ["finds silent damage", machine, " && !this.#holdsMove", ""],
+    ["finds silent damage", machine, " && !this.#awaitsVerification", ""],
     ["finds silent damage", "core/cohort/storage/apply-verification.ts", "endsMove ?", "false ?"],
     ["disk fails", `${node}/secondary.ts`, "call.probes !== undefined", "call.probes === true"],
     ["deleted during its mount", `${node}/promotion.ts`, "lateFault !== undefined", "false"],
@@ -106,6 +107,16 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
   "./sim/deployments/exclusive.test.ts": [
     ["cannot record", "core/supervisor/machine.ts", "this.#leaseFailed(input, now)", "undefined"],
+  ],
+  "./src/cli/volumes/volume-verify.test.ts": [
+    [
+      "a drain and down",
+      `${node}/verifier.ts`,
+      "this.#response !== undefined && this.#response.",
+      "this.#response?.",
+    ],
+    ["a drain and down", "client/waiting/drained.ts", "includes(own.nodeName)", 'includes("")'],
+    ["a drain and down", "node/requests/shutdown/hand-over-copies.ts", "differing !== undefined", "false"],
   ],
   "./src/core/replication/primary.test.ts": [
     ["is not repeated", machine, " && isNew", " && false"],

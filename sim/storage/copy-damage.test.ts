@@ -228,6 +228,23 @@ test("the later copy is found also when a third machine has replaced it", async 
   expect(copyKindsOn(secondary)).toEqual(["copy"]);
 });
 
+test("a secondary that is restored during a clean start does not overwrite the later copy", async () => {
+  await using fleet = await startWithGate("resync");
+  const { primary, secondary, world } = fleet;
+  await world.run(3_000);
+  const snapshot = { ...copyOn(secondary), image: copyOn(secondary).image.snapshot() };
+  await fleet.write("later");
+  await fleet.hold(() => whileStopped(fleet, () => {}));
+  for (const node of [primary, secondary]) world.powerOff(node);
+  fleet.release();
+  secondary.disks.copies.set(snapshot.id, snapshot);
+  await world.startAgent(secondary);
+  await fleet.replaced(undefined);
+  await world.startAgent(primary);
+  await world.run(20_000);
+  expect([(await copiesOf(fleet)).difference?.kind, hasFile(primary, "later")]).toEqual(["history", true]);
+});
+
 test("a restore during a move of the second copy is found", async () => {
   await using fleet = await startWithGate("digests");
   await fleet.hold(() =>

@@ -78,7 +78,7 @@ export interface CopyFiles {
   list(prefix?: string): Promise<readonly StoredCopy[]>;
   /**
    * Reads the image's identity from the disk. A copy that does not exist has no fault. A served copy that has lost
-   * its superblock is `lost`. For a mounted one, which may write the superblock again, the call rejects.
+   * its superblock is `lost`. For a mounted one, which may still work, the call rejects. Both last until that use ends.
    */
   check(id: CopyId): Promise<ImageFault | undefined>;
   /** Resolves once the disk has completed a write and the mount, if any, responds. Never waits for a link. */

@@ -512,10 +512,14 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
       async (pair, a, b) => {
         await pair.start();
         await a.settle(pair.data);
+        const restore = await b.backUpImage();
         for (const one of [a, b]) await one.damage("superblock");
         expect(await rejection(a.disks.check(id))).toContain("superblock");
         expect((await b.disks.check(id))?.kind).toBe("lost");
+        await restore();
+        expect((await b.disks.check(id))?.kind).toBe("lost");
         await b.disks.stopServing(id);
+        await b.damage("superblock");
         expect(await b.disks.check(id)).toBeUndefined();
         await expect(b.disks.mount(id, "second")).rejects.toThrow(DamagedFileSystemError);
       },

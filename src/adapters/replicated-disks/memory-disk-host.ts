@@ -19,6 +19,8 @@ export class MemoryDiskHost implements LinkEnd {
   readonly copies = new Map<CopyId, MemoryCopy>();
   readonly mounts = new Map<CopyId, MemoryMount>();
   readonly servers = new Map<CopyId, MemoryServer>();
+  /** The mounts and servers whose image a check has found without a superblock. */
+  readonly overwritten = new WeakSet<MemoryMount | MemoryServer>();
   isPowered = true;
   isPaused = false;
   isDiskHung = false;

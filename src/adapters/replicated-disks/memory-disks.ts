@@ -387,10 +387,13 @@ export class MemoryDisks implements ReplicatedDisks {
 
   #superblockFault(id: CopyId): ImageFault | undefined {
     const { image, metadata } = this.#copy(id);
-    if (!this.#isInUse(id) || metadata.state === "inconsistent" || image.read(superblock) !== "")
-      return undefined;
-    const detail = "the image has no superblock";
-    if (this.#host.mounts.has(id)) throw diskError(id, detail);
+    const { mounts, servers, overwritten } = this.#host;
+    const user = mounts.get(id) ?? servers.get(id);
+    if (user === undefined || metadata.state === "inconsistent") return undefined;
+    if (image.read(superblock) === "") overwritten.add(user);
+    if (!overwritten.has(user)) return undefined;
+    const detail = "the superblock was overwritten";
+    if (mounts.has(id)) throw diskError(id, detail);
     return { kind: "lost", detail };
   }
 

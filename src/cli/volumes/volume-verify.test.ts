@@ -78,6 +78,28 @@ test("a difference is a problem everywhere until a copy is kept, and the other i
   });
 });
 
+test("a move, a drain and down say that the copies differ, and keep both", async () => {
+  node = await createMemoryNode({ nodes: 3 });
+  await node.muster(
+    "apply -f - --wait",
+    "{name: db, image: web, mounts: [data:/data], copies: 2, storage: 64Mi, place: {prefer: [node=n1]}}",
+  );
+  await until("ps", " ok");
+  for (const { image } of node.world.node(1).disks.copies.values()) image.write("data/payroll", "damaged");
+  const { name: third } = defined(
+    node.world.nodes.find(({ disks }) => disks.copies.size === 0),
+    "a node",
+  );
+  const differs = { code: 1, errors: expect.stringContaining("differ") };
+  expect(await node.muster(`volume move db --to ${third}`)).toMatchObject(differs);
+  expect(await node.muster("down")).toMatchObject(differs);
+  await output("node drain n1 --no-wait");
+  await until("inspect db", "stays until you choose");
+  const drain = await node.muster("node drain n1 --timeout 1s");
+  expect([drain.code === 0, drain.errors]).toEqual([false, differs.errors]);
+  expect(await output("events db")).not.toContain("is outdated");
+});
+
 test("--keep on the primary does not restart the replica", async () => {
   await start();
   const before = node.world.running().map(({ promise }) => promise);

@@ -77,6 +77,8 @@ function heldCopy(
   if (slot.replica >= view.desired || holder?.phase === "completed")
     return own.state === "current" ? { stays: true, reason: `does not run, and ${role}` } : undefined;
   if (own.isPrimary && view.spec.template.restart === "never") return { stays: true, reason: "runs once" };
+  if (slot.difference?.nodeNames.includes(own.nodeName) === true)
+    return { stays: false, reason: `${role}; the copies differ, so choose one of them first` };
   // The node's former copy is listed until its replacement is current, and the drain waits for that.
   if (
     own.state === "outdated" &&

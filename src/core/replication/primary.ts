@@ -87,7 +87,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
   #other: NodeId | undefined;
   #hasDifference = false;
   #isFleetBehind = false;
-  #holdsMove = false;
+  #awaitsVerification = false;
   #sizeBytes: number | undefined;
   readonly #dueAt: Record<Activity, Instant>;
   /** The `#stageId` under which each activity in flight began. */
@@ -184,7 +184,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
         return this.#observed(input.status, this.#end("observe", timing.observeMs));
       case "response":
         this.#isFleetBehind = input.isFleetBehind === true;
-        this.#holdsMove = input.holdsMove === true;
+        this.#awaitsVerification = input.awaitsVerification === true;
         return this.#responded(input.response);
       case "checked":
         return this.#checked(input.fault);
@@ -364,7 +364,7 @@ export class PrimaryMachine implements Machine<PrimaryInput, PrimaryEffect> {
     } else if (this.#isBetween("propose", "synced")) {
       if (!isCurrent) this.#lose("the deployment does not list the second copy as current");
       else if (stage !== "synced") this.#synced();
-      else if (isMoving && !this.#holdsMove) {
+      else if (isMoving && !this.#awaitsVerification) {
         this.#former = this.#peer;
         this.#rest();
       }

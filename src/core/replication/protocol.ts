@@ -90,7 +90,7 @@ export type PrimaryInput =
       /** The log cannot yet move the second copy without outdating it, because a node runs 0.3.0. */
       readonly isFleetBehind?: boolean;
       /** The second copy must not move until the two copies are compared. */
-      readonly holdsMove?: boolean;
+      readonly awaitsVerification?: boolean;
     }
   | { readonly kind: "checked"; readonly fault: OwnFault | undefined }
   | { readonly kind: "peer-checked"; readonly health: PeerHealth }

@@ -35,7 +35,7 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
 /** Another node's copy, in its last consistent state if it has one. */
 export type ReportedCopy = Pick<
   CopyMetadata,
-  "generation" | "state" | "peer" | "nextPeer" | "peerRevision" | "isModified"
+  "generation" | "state" | "peer" | "nextPeer" | "peerRevision" | "earlierPeerRevision" | "isModified"
 >;
 
 /** V11: returns whether the other copy has seen a later revision of this node's copy, which was thus restored. */
@@ -45,7 +45,11 @@ export function provesRestore(
   own: CopyVersion | undefined,
 ): boolean {
   if (other?.peer !== self || own === undefined) return false;
-  return isSameGeneration(other.generation, own.generation) && (other.peerRevision ?? 0) > own.revision;
+  const latest = { generation: other.generation, revision: other.peerRevision ?? 0 };
+  return [latest, other.earlierPeerRevision].some(
+    (seen) =>
+      seen !== undefined && isSameGeneration(seen.generation, own.generation) && seen.revision > own.revision,
+  );
 }
 
 /** Another node that may have data of a slot. */

@@ -180,6 +180,8 @@ export interface CopyMetadata {
   readonly nextPeer?: NodeId;
   /** A revision that the peer's copy is known to have reached in this generation. */
   readonly peerRevision?: number;
+  /** The last `peerRevision` of an earlier generation, in which a pending copy of the peer still is. */
+  readonly earlierPeerRevision?: Pick<CopyVersion, "generation" | "revision">;
   /** The copy's state when a replica last started on it while another copy was current. */
   readonly startedFrom?: CopyVersion;
   /** The errors that a check has found in the file system. A resync from or to this copy clears the field. */

@@ -167,6 +167,8 @@ function progressOf(
   const slot = copies?.find((one) => one.replica === replica);
   const target = slot?.copies.find(({ node }) => node === move.to);
   if (target?.isPrimary === true) return { stage: "moved" };
+  if (slot?.moveTo !== move.to && slot?.difference !== undefined && target?.state !== "current")
+    return { stage: "given-up", reason: "the two copies differ; choose one of them first" };
   if (slot?.moveTo !== move.to)
     return {
       stage: "given-up",

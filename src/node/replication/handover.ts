@@ -73,7 +73,8 @@ export class Handovers {
     dropUntil(this.#failedAt, now - timing.repeatedFailureMs);
     const isRepeated = this.#failedAt.has(id);
     this.#failedAt.set(id, now);
-    return isRepeated ? { kind: "failed", detail } : undefined;
+    // While a node runs 0.3.0, a handover would outdate this copy before the other one has mounted.
+    return isRepeated && !isFleetBehind(this.#ports) ? { kind: "failed", detail } : undefined;
   }
 
   async #mayHandOver(terms: PromiseTerms, node: NodeId): Promise<boolean> {

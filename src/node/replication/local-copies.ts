@@ -111,8 +111,10 @@ export class LocalCopies {
     const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
     if (merged.generation.lineage !== before.generation.lineage) merged.difference = undefined;
     const isSameLink = merged.peer === before.peer && isSameGeneration(merged.generation, before.generation);
+    const isSamePair = merged.peer === before.peer && merged.generation.lineage === before.generation.lineage;
+    const earlierPeerRevision = isSamePair ? lastPeerRevision(before) : undefined;
     const metadata = omitUndefined(
-      isSameLink ? merged : { ...merged, peerRevision: undefined, nextPeer: undefined },
+      isSameLink ? merged : { ...merged, peerRevision: undefined, nextPeer: undefined, earlierPeerRevision },
     );
     await disks.writeMetadata(id, metadata);
     if (change.generation !== undefined) void this.#registerAsNew(metadata);
@@ -190,4 +192,9 @@ export class LocalCopies {
     if (plain?.volumes.some((volume) => metadata.volumes.includes(volume)) !== true)
       await dataPlaces.unregister(deployment, { node: peers.self, replica, atMs: writtenMs });
   }
+}
+
+function lastPeerRevision(metadata: CopyMetadata): CopyMetadata["earlierPeerRevision"] {
+  const { generation, peerRevision, earlierPeerRevision } = metadata;
+  return peerRevision === undefined ? earlierPeerRevision : { generation, revision: peerRevision };
 }

@@ -220,8 +220,8 @@ export class Primary {
       : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage, wasRepaired: this.#wasRepaired });
     const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
     const response = await this.#ports.request(this.terms.id, sent);
-    const holdsMove = response !== undefined && this.#verifier.holdsMove(response);
-    this.#feed({ kind: "response", response, isFleetBehind: isBehind, holdsMove });
+    const awaitsVerification = response !== undefined && this.#verifier.awaitsVerification(response);
+    this.#feed({ kind: "response", response, isFleetBehind: isBehind, awaitsVerification });
   }
 
   async #run(task: Task): Promise<void> {

@@ -120,6 +120,7 @@ export class Secondary {
         peer: metadata.peer,
         nextPeer: metadata.nextPeer,
         peerRevision: metadata.peerRevision,
+        earlierPeerRevision: metadata.earlierPeerRevision,
         isModified: metadata.isModified,
         difference: metadata.difference,
       }),

@@ -50,8 +50,9 @@ export class Verifier {
     this.#mountedMs = ports.clock.wallMs();
   }
 
+  /** Only the resync of a clean start precedes the first response, and that log has kept the copy current. */
   get isLogNew(): boolean {
-    return this.#response?.copies?.verification?.endedMs === undefined;
+    return this.#response !== undefined && this.#response.copies?.verification?.endedMs === undefined;
   }
 
   /** Takes the link while both copies are current, and the leader's response if there is a new one. */
@@ -64,7 +65,7 @@ export class Verifier {
   }
 
   /** Returns whether a move of the second copy awaits a comparison, because that copy may be the only intact one. */
-  holdsMove({ copies, verifyEveryMs }: CopiesResponse): boolean {
+  awaitsVerification({ copies, verifyEveryMs }: CopiesResponse): boolean {
     const { current = [], secondary, verification: { round = 0, isRequested = false } = {} } = copies ?? {};
     const isMoving = current.length > 1 && secondary !== undefined && !current.includes(secondary);
     const compares = isMoving && verifyEveryMs !== verifyOff && !isFleetBehind(this.#ports);
@@ -102,8 +103,10 @@ export class Verifier {
   }
 
   async #verify(link: Link, response: CopiesResponse): Promise<void> {
-    const round = this.#round;
-    const isWanted = (): boolean => this.#link === link && this.#round === round;
+    const [round, moveRound] = [this.#round, this.#moveRound];
+    // A move needs a comparison from the start of the image.
+    const isWanted = (): boolean =>
+      this.#link === link && this.#round === round && this.#moveRound === moveRound;
     const result = await this.#compare(link, response, isWanted).catch((error: unknown) => ({
       error: errorMessage(error).slice(0, errorLengthMax),
     }));

@@ -67,6 +67,9 @@ export const replicationMethods = {
           peer: v.exactOptional(idSchema),
           nextPeer: v.exactOptional(idSchema),
           peerRevision: v.exactOptional(countSchema),
+          earlierPeerRevision: v.exactOptional(
+            v.object({ generation: generationSchema, revision: countSchema }),
+          ),
           difference: v.exactOptional(differenceSchema),
           isModified: v.exactOptional(v.literal(true)),
           writtenMs: v.exactOptional(millisSchema),

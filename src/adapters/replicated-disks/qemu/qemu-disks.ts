@@ -356,21 +356,27 @@ async function resumeUndoLog({ files, undo }: Copy): Promise<UndoLog | undefined
   if ((await files.read()).beforeResync === undefined) return undefined;
   await undo.rollBackLink().catch((cause: unknown) => {
     throw new Error(
-      `the last resync cannot be undone (${errorMessage(cause)}); if this lasts, remove that outdated copy`,
+      `the last resync cannot be undone (${errorMessage(cause)}); if the error persists, remove that outdated copy`,
       { cause },
     );
   });
   return undo;
 }
 
-/** ext4 does not read its superblock again, so it would not notice that an image in use is overwritten. */
-async function superblockFault(copy: Copy): Promise<ImageFault | undefined> {
-  const { files, primary } = copy;
-  if (!isInUse(copy) || (await files.read()).metadata.state === "inconsistent") return undefined;
+/**
+ * ext4 does not read its superblock again, so it would not notice that an image in use is overwritten. It may write
+ * that block again, so a marker keeps the finding until the mount or the server is removed.
+ */
+async function superblockFault({ files, primary, secondary }: Copy): Promise<ImageFault | undefined> {
+  const run = [primary.run, secondary].find(({ exists }) => exists);
+  if (run === undefined || (await files.read()).metadata.state === "inconsistent") return undefined;
+  // A mount that is still starting may repair the superblock.
+  if (run === primary.run && !primary.isMounted) return undefined;
   await using image = await files.open("read");
-  if (await hasSuperblock(image.file)) return undefined;
-  const detail = `${files.image} was overwritten, and has no ext4 superblock`;
-  if (primary.run.exists) throw new Error(detail);
+  if (!(await hasSuperblock(image.file)) && run.exists) run.write("overwritten");
+  if (!run.has("overwritten")) return undefined;
+  const detail = `the ext4 superblock of ${files.image} was overwritten`;
+  if (run === primary.run) throw new Error(`${detail}, so the file system needs the check of a restart`);
   return { kind: "lost", detail };
 }
 

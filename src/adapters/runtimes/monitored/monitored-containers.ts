@@ -417,7 +417,7 @@ export class MonitoredContainers implements ContainerRuntime {
       writeFileSync(paths.ended, formatExcess(excess));
       if (excess.isScratch) writeFileSync(paths.scratchFull, "");
     } finally {
-      // The container may have left no space for the reason.
+      // Kill the container even if the disk is too full to record why.
       await this.signal(id, SIGKILL);
     }
   }

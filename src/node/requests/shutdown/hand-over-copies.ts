@@ -36,6 +36,8 @@ export async function handOverCopies(
     const roles = await Promise.all(copies.map((copy) => roleOf(ports, copy)));
     if (roles.every((role) => role === "dispensable" || (role === "running" && goal === "copied")))
       return undefined;
+    const differing = copies[roles.indexOf("differs")];
+    if (differing !== undefined) return differenceProblem(nodeName, differing);
     if (clock.now() >= end) {
       const needed = copies[roles.findIndex((role) => role === "only" || role === "unknown")];
       if (needed === undefined) return undefined;
@@ -50,17 +52,28 @@ export async function handOverCopies(
   }
 }
 
+function differenceProblem(nodeName: string, copy: CopyMetadata): Problem {
+  const deployment = deploymentName(copy);
+  return {
+    code: "conflict",
+    message: `${nodeName} has not left: the two copies of replica ${copy.replica} of ${deployment} differ, and its copy may be the intact one`,
+    ...advise`choose a copy first; ${{ kind: "inspect", deployment }} shows how; use --force to leave anyway`,
+  };
+}
+
 async function roleOf(
   { deployments, peers }: CopyHandoverPorts,
   { namespace, name, replica }: CopyMetadata,
-): Promise<"dispensable" | "running" | "only" | "unknown"> {
+): Promise<"dispensable" | "running" | "only" | "differs" | "unknown"> {
   const found = await deployments.inspect({ namespace, name });
   if (!found.ok) return found.error.code === "not-found" ? "dispensable" : "unknown";
   const { copies = [], replicas, freshness, status } = found.value;
   if (status !== "active") return "dispensable";
   if (freshness.source !== "steward") return "unknown";
-  const current =
-    copies.find((slot) => slot.replica === replica)?.copies.filter(({ state }) => state === "current") ?? [];
+  const slot = copies.find((one) => one.replica === replica);
+  const own = slot?.copies.find(({ node }) => node === peers.self);
+  if (own !== undefined && slot?.difference?.nodeNames.includes(own.nodeName) === true) return "differs";
+  const current = slot?.copies.filter(({ state }) => state === "current") ?? [];
   if (!current.some(({ node }) => node === peers.self)) return "dispensable";
   if (!current.some(({ node, isNodeUp }) => node !== peers.self && isNodeUp)) return "only";
   return replicas.some((one) => one.replica === replica && one.node === peers.self)

@@ -37,6 +37,7 @@ const metadataSchema = v.looseObject({
   peer: v.exactOptional(idSchema),
   nextPeer: v.exactOptional(idSchema),
   peerRevision: v.exactOptional(countSchema),
+  earlierPeerRevision: v.exactOptional(v.object({ generation: generationSchema, revision: countSchema })),
   startedFrom: v.exactOptional(
     v.object({ generation: generationSchema, revision: countSchema, writtenMs: millisSchema }),
   ),
@@ -68,6 +69,7 @@ export async function readRecord(directory: string): Promise<CopyRecord> {
   // 0.3.0 keeps these fields without updating them.
   const {
     peerRevision: _revision,
+    earlierPeerRevision: _earlier,
     startedFrom: _start,
     damage: _damage,
     isModified: _isModified,

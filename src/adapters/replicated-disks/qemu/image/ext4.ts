@@ -57,7 +57,7 @@ export async function checkBeforeMount(device: string, copy: string, repairs: bo
   if (repairs) return runCheck(device, "-fp");
   // e2fsck would silently continue from a backup of the superblock.
   const { exitCode, isKilled, stdout, stderr } = await runProgram(toolCommand("dumpe2fs", "-h", device));
-  // The exit code is the low byte of a library error, so only the banner shows that the program has run.
+  // The exit code is the low byte of a library error, so only the version line shows that dumpe2fs has run.
   if (exitCode !== 0 && !isKilled && stderr.startsWith("dumpe2fs "))
     throw new CheckError("the image has no valid ext4 superblock");
   // The link also carries the record of an error that ext4 found on the other copy. With that record, e2fsck would

@@ -70,6 +70,10 @@ export class PrimaryMount {
     };
   }
 
+  get isMounted(): boolean {
+    return this.#errorsAtMount !== undefined;
+  }
+
   checkUsable(): void {
     if (!this.run.exists) throw new Error("the copy is not mounted");
     const failure = this.#ioFailure() ?? this.#mountFailure();

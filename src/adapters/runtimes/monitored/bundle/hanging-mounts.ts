@@ -27,7 +27,7 @@ export function readHangingMounts(paths: BundlePaths): HangingMounts | undefined
   const text = readIfExists(fileOf(paths));
   if (text === undefined) return undefined;
   const parsed = v.safeParse(recordSchema, text);
-  // A release empties the file. Otherwise only a power cut damages it, and no mount outlives that.
+  // `releaseHangingMounts` empties the file. A power cut can also damage it, and no mount outlives that.
   return parsed.success ? parsed.output : { targets: [], isReleased: true };
 }
 
