@@ -22,6 +22,7 @@ export class User {
   #storageBytes = gibibyte;
   #requests = 0;
   #hasChosenCopy = false;
+  #deletedAt = -Infinity;
 
   readonly actions = {
     update: () => {
@@ -58,6 +59,7 @@ export class User {
       // Without a record, Muster waits for a user to choose between two lineages.
       if (this.#hasChosenCopy && this.#fleet.damage.unrepaired.size > 0) return false;
       await this.request((agent, requestId) => agent.deployments.delete(key, { requestId }));
+      this.#deletedAt = this.#fleet.world.clock.now();
       return this.#declareLater();
     },
     "add or remove copies": () => {
@@ -106,7 +108,7 @@ export class User {
 
   /**
    * Makes the decisions about damage that Muster leaves to a user. Only `verify` finds damage inside a
-   * secondary's file system, and a slot without a record cannot know what a lost copy had.
+   * secondary's file system, and a slot that has lost its record cannot know what a lost copy had.
    */
   async repair(): Promise<void> {
     const fleet = this.#fleet;
@@ -120,7 +122,7 @@ export class User {
         fleet.world.trace(`user: keep ${intact.name}`);
         await this.request((agent, requestId) => agent.deployments.keepCopy(key, choice, { requestId }));
       } else if (damage === undefined) continue;
-      else if (record !== undefined) {
+      else if (record !== undefined && (record.failure === undefined || this.#deletedAt < damage.at)) {
         if (fileSystemDamage.includes(damage.kind)) await this.actions.verify();
       } else if (fleet.world.clock.now() - fleet.checker.acknowledgedAt(replica) > patienceMs) {
         const { name } = damage.node;
