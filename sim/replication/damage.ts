@@ -78,7 +78,9 @@ export class ImageDamage {
     else {
       if (kind === "bad superblock") image.corrupt(superblock, "");
       else image.corrupt(fileSystemErrors, "bad inode");
-      if (kind === "lost blocks")
+      // A running comparison could repair the inode and miss the blocks. Only `verify` finds such damage.
+      const isCompared = metadata.state === "inconsistent" && metadata.checkpoint === undefined;
+      if (kind === "lost blocks" && !isCompared)
         for (const block of image.blocks.keys()) if (block.startsWith("data")) image.corrupt(block, "");
       mount?.fail("other", "ext4 has found an error");
     }

@@ -228,6 +228,21 @@ test("the later copy is found also when a third machine has replaced it", async 
   expect(copyKindsOn(secondary)).toEqual(["copy"]);
 });
 
+test("the later copy is found also after the restored machine has failed over", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary, third] = rolesOf(fleet);
+  await restorePrimary(fleet);
+  for (const node of [primary, third]) await fleet.world.startAgent(node);
+  await fleet.world.until(() => fleet.resyncs.length === 2, 400_000, 1_000);
+  await settlesOn(fleet, [primary, third]);
+  fleet.world.powerOff(primary);
+  await fleet.world.startAgent(secondary);
+  await fleet.replaced(undefined);
+  await fleet.world.startAgent(primary);
+  await fleet.world.run(2 * timing.upkeepMs);
+  expect([(await copiesOf(fleet)).difference?.kind, copyKindsOn(secondary)]).toEqual(["history", ["copy"]]);
+});
+
 test("a secondary that is restored during a clean start does not overwrite the later copy", async () => {
   await using fleet = await startWithGate("resync");
   const { primary, secondary, world } = fleet;

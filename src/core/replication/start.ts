@@ -38,13 +38,9 @@ export type ReportedCopy = Pick<
   "generation" | "state" | "peer" | "nextPeer" | "peerRevision" | "earlierPeerRevision" | "isModified"
 >;
 
-/** V11: returns whether the other copy has seen a later revision of this node's copy, which was thus restored. */
-export function provesRestore(
-  other: ReportedCopy | undefined,
-  self: NodeId,
-  own: CopyVersion | undefined,
-): boolean {
-  if (other?.peer !== self || own === undefined) return false;
+/** V11: returns whether the other copy has seen a later revision of a node's copy, which was thus restored. */
+export function provesRestore(other: ReportedCopy | undefined, own: CopyVersion | undefined): boolean {
+  if (own === undefined || other?.peer !== own.node) return false;
   const latest = { generation: other.generation, revision: other.peerRevision ?? 0 };
   return [latest, other.earlierPeerRevision].some(
     (seen) =>

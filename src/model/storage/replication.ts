@@ -140,10 +140,13 @@ export interface CopiesResponse {
 
 /** A point in the history of one copy. The revision counts the writes of its metadata. */
 export interface CopyVersion {
+  readonly node: NodeId;
   readonly generation: Generation;
   readonly revision: number;
   readonly writtenMs: number;
 }
+
+export const unconfirmedStartsMax = 4;
 
 /** An image file that cannot be the one that the copy's metadata describes. */
 export interface ImageFault {
@@ -182,8 +185,8 @@ export interface CopyMetadata {
   readonly peerRevision?: number;
   /** The last `peerRevision` of an earlier generation, in which a pending copy of the peer still is. */
   readonly earlierPeerRevision?: Pick<CopyVersion, "generation" | "revision">;
-  /** The copy's state when a replica last started on it while another copy was current. */
-  readonly startedFrom?: CopyVersion;
+  /** The latest starts in this lineage, on any node, for which the other current copy did not respond. */
+  readonly unconfirmedStarts?: readonly CopyVersion[];
   /** The errors that a check has found in the file system. A resync from or to this copy clears the field. */
   readonly damage?: string;
   /** The image's modification time changed while the copy was closed. Cleared like `damage`. */

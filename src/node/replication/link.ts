@@ -5,6 +5,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { CopyMetadata, Generation } from "../../model/storage/replication.ts";
 import type { CopiesDifference } from "../../model/storage/verification.ts";
@@ -43,12 +44,12 @@ async function discardCopies(
 /** Discards the other copies of an exported one, unless they have writes that it lost in a restore (V11). */
 export function discardAfterExport(ports: ReplicationPorts, exported: CopyMetadata): Promise<void> {
   const { peers } = ports;
-  const { deployment, namespace, replica, startedFrom } = exported;
+  const { deployment, namespace, replica, unconfirmedStarts } = exported;
   return discardCopies(ports, exported, async (node) => {
-    if (startedFrom === undefined) return false;
+    if (unconfirmedStarts === undefined) return false;
     const call = { deployment, namespace, replica, volumes: [] };
     const report = await peers.call(node, methods.inspectCopy, call, queryTimeoutMs);
-    return !report.ok || provesRestore(report.value.copy, peers.self, startedFrom);
+    return !report.ok || unconfirmedStarts.some((start) => provesRestore(report.value.copy, start));
   });
 }
 
@@ -132,15 +133,15 @@ export class Link {
     const { peers } = this.#ports;
     const call = { ...this.#call, namespace: this.#terms.namespace, volumes: [] };
     const report = await this.#result(peers.call(node, methods.inspectCopy, call, queryTimeoutMs));
-    const { startedFrom, difference: own } = (await this.#copies.get(this.#id)).metadata;
+    const { unconfirmedStarts, difference: own } = (await this.#copies.get(this.#id)).metadata;
     const stored =
       report.copy?.generation.lineage === this.generation.lineage
         ? (own ?? report.copy.difference)
         : undefined;
     if (stored?.nodes.includes(node) === true && this.#isLogNew()) return { report, difference: stored };
-    if (startedFrom?.generation.lineage !== this.generation.lineage) return { report };
-    if (!provesRestore(report.copy, peers.self, startedFrom)) return { report };
-    const times = { restoredMs: startedFrom.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };
+    const restored = unconfirmedStarts?.find((start) => provesRestore(report.copy, start));
+    if (restored === undefined) return { report };
+    const times = { restoredMs: restored.writtenMs, laterMs: report.copy?.writtenMs ?? 0 };
     return { report, difference: { kind: "history", nodes: [peers.self, node], ...times } as const };
   }
 
@@ -221,8 +222,13 @@ export class Link {
 
   async finish(): Promise<void> {
     const { peers, logger, clock, nameOf } = this.#ports;
+    const { unconfirmedStarts } = (await this.#copies.get(this.#id)).metadata;
     // The secondary is about to drop its earlier state. The write rejects if the image was lost meanwhile.
-    const call = { ...this.#inSession(), ...(await this.#nextRevision(trusted)) };
+    const call = {
+      ...this.#inSession(),
+      ...omitUndefined({ unconfirmedStarts }),
+      ...(await this.#nextRevision(trusted)),
+    };
     this.#peerRevision = (
       await this.#result(peers.call(this.node, methods.finishResync, call, diskTimeoutMs))
     ).revision;

@@ -21,7 +21,7 @@ type Optional =
   | "peer"
   | "nextPeer"
   | "peerRevision"
-  | "startedFrom"
+  | "unconfirmedStarts"
   | "damage"
   | "isModified"
   | "difference"
@@ -109,7 +109,8 @@ export class LocalCopies {
     const { disks, clock } = this.#ports;
     const before = (await this.get(id)).metadata;
     const merged = { ...before, writtenMs: Math.round(clock.wallMs()), ...change };
-    if (merged.generation.lineage !== before.generation.lineage) merged.difference = undefined;
+    if (merged.generation.lineage !== before.generation.lineage)
+      merged.difference = merged.unconfirmedStarts = undefined;
     const isSameLink = merged.peer === before.peer && isSameGeneration(merged.generation, before.generation);
     const isSamePair = merged.peer === before.peer && merged.generation.lineage === before.generation.lineage;
     const earlierPeerRevision = isSamePair ? lastPeerRevision(before) : undefined;

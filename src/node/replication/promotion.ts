@@ -10,6 +10,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { commandOf } from "../../model/problems/advice-text.ts";
 import {
   isSameGeneration,
+  unconfirmedStartsMax,
   type CopiesRequest,
   type CopiesResponse,
   type CopyMetadata,
@@ -175,8 +176,8 @@ export class Promotion {
     const isCurrent = record?.current.includes(node ?? "") ?? isSameGeneration(theirs, generation);
     if (isCurrent) this.#other = report;
     else if (record === undefined) this.#unrecorded = generation;
-    const version = versionOf(found);
-    const isRestored = provesRestore(report?.copy, peers.self, version);
+    const version = versionOf(peers.self, found);
+    const isRestored = provesRestore(report?.copy, version);
     const isLogBehind =
       theirs?.lineage === generation.lineage && theirs.number > (record?.generation ?? generation).number;
     if (isLogBehind || (isRestored && !isCurrent))
@@ -190,8 +191,10 @@ export class Promotion {
     if (imageFault !== undefined) return this.#unusable(imageFault);
     await this.#onOwnDisk(async () => {
       await checkMachine(this.#ports);
-      // The other node is silent, so the first resync must look for a restore.
-      if (this.#other?.health === "unknown") await this.#copies.update(this.#id, { startedFrom: version });
+      if (this.#other?.health !== "unknown" || version === undefined) return;
+      // The other node is silent, so its next resync must look for a restore.
+      const starts = new Set(found.metadata.unconfirmedStarts).add(version);
+      await this.#copies.update(this.#id, { unconfirmedStarts: [...starts].slice(-unconfirmedStartsMax) });
     });
     return found;
   }
@@ -326,8 +329,9 @@ export class Promotion {
 }
 
 /** Returns the copy's state before the first attempt to start in this generation, as each one raises the revision. */
-function versionOf({ metadata, revision }: StoredCopy): CopyVersion | undefined {
-  const { generation, startedFrom, writtenMs } = metadata;
-  if (isSameGeneration(startedFrom?.generation, generation)) return startedFrom;
-  return revision === undefined ? undefined : { generation, revision, writtenMs };
+function versionOf(node: NodeId, { metadata, revision }: StoredCopy): CopyVersion | undefined {
+  const { generation, unconfirmedStarts, writtenMs } = metadata;
+  const last = unconfirmedStarts?.at(-1);
+  if (last?.node === node && isSameGeneration(last.generation, generation)) return last;
+  return revision === undefined ? undefined : { node, generation, revision, writtenMs };
 }

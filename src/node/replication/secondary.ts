@@ -210,9 +210,14 @@ export class Secondary {
     return disks.serve(id, { address, key: entropy.bytes(32).toHex() });
   }
 
-  async #finish(id: CopyId, { revision }: Request<"finishResync">): Promise<object> {
+  async #finish(id: CopyId, { revision, unconfirmedStarts }: Request<"finishResync">): Promise<object> {
     if (!(await this.#ports.disks.isServing(id))) throw new Error("the link has ended");
-    await this.#copies.update(id, { ...trusted, state: "consistent", peerRevision: revision });
+    await this.#copies.update(id, {
+      ...trusted,
+      state: "consistent",
+      peerRevision: revision,
+      unconfirmedStarts,
+    });
     this.#copies.revokeToken(id);
     this.#sessions.delete(id);
     return this.#copies.revision(id);

@@ -1,5 +1,6 @@
 /** Schemas of the Raft log's records of a slot's storage, and of the RPC that reads and changes them. */
 import * as v from "valibot";
+import { unconfirmedStartsMax } from "../../model/storage/replication.ts";
 import { differingFilesMax } from "../../model/storage/verification.ts";
 import {
   countSchema,
@@ -14,6 +15,19 @@ export const generationSchema = v.object({
   lineage: v.pipe(v.string(), v.maxLength(128)),
   number: countSchema,
 });
+
+export const unconfirmedStartsSchema = v.pipe(
+  v.array(
+    v.object({
+      node: idSchema,
+      generation: generationSchema,
+      revision: countSchema,
+      writtenMs: millisSchema,
+    }),
+  ),
+  v.maxLength(unconfirmedStartsMax),
+  v.readonly(),
+);
 
 const warningsSchema = v.pipe(
   v.array(v.object({ kind: textSchema, message: textSchema })),

@@ -1,7 +1,7 @@
 /** The RPCs from a replicated volume's primary to its secondary. See docs/internals/protocols/replication.md. */
 import * as v from "valibot";
 import { storageBytesMax } from "../../model/storage/replication.ts";
-import { differenceSchema, generationSchema } from "../cohort/slot-storage.ts";
+import { differenceSchema, generationSchema, unconfirmedStartsSchema } from "../cohort/slot-storage.ts";
 import {
   bytesSchema,
   countSchema,
@@ -109,7 +109,11 @@ export const replicationMethods = {
       key: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits")),
     },
   ),
-  finishResync: method("copy.finish", { ...ofSession, ...revision }, revision),
+  finishResync: method(
+    "copy.finish",
+    { ...ofSession, ...revision, unconfirmedStarts: v.exactOptional(unconfirmedStartsSchema) },
+    revision,
+  ),
   copyHeartbeat: method("copy.heartbeat", ofGeneration, {}),
   checkpointCopy: method(
     "copy.checkpoint",

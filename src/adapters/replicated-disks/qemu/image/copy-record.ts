@@ -6,7 +6,11 @@ import * as v from "valibot";
 import { syncDirectory } from "../../../../linux/durable-file.ts";
 import { isErrno } from "../../../../linux/files.ts";
 import type { CopyMetadata } from "../../../../model/storage/replication.ts";
-import { differenceSchema, generationSchema } from "../../../../wire/cohort/slot-storage.ts";
+import {
+  differenceSchema,
+  generationSchema,
+  unconfirmedStartsSchema,
+} from "../../../../wire/cohort/slot-storage.ts";
 import { countSchema, idSchema, millisSchema, textSchema } from "../../../../wire/schemas/scalars.ts";
 import type { Stamp } from "./stamp.ts";
 
@@ -38,9 +42,7 @@ const metadataSchema = v.looseObject({
   nextPeer: v.exactOptional(idSchema),
   peerRevision: v.exactOptional(countSchema),
   earlierPeerRevision: v.exactOptional(v.object({ generation: generationSchema, revision: countSchema })),
-  startedFrom: v.exactOptional(
-    v.object({ generation: generationSchema, revision: countSchema, writtenMs: millisSchema }),
-  ),
+  unconfirmedStarts: v.exactOptional(unconfirmedStartsSchema),
   difference: v.exactOptional(differenceSchema),
   isModified: v.exactOptional(v.literal(true)),
   damage: v.exactOptional(textSchema),
@@ -70,7 +72,7 @@ export async function readRecord(directory: string): Promise<CopyRecord> {
   const {
     peerRevision: _revision,
     earlierPeerRevision: _earlier,
-    startedFrom: _start,
+    unconfirmedStarts: _starts,
     damage: _damage,
     isModified: _isModified,
     ...metadata
