@@ -33,6 +33,8 @@ export interface Damage {
   readonly kind: DamageKind;
   readonly node: SimulatedNode;
   readonly at: number;
+  /** The time for which a request that the node has sent before the damage may still be committed. */
+  readonly pendingMs: number;
 }
 
 /** Longer than the interval at which the copies exchange their revisions. */
@@ -41,10 +43,14 @@ const snapshotEveryMs = 3_000;
 const undetectableSnapshots = 2;
 /** The time between a node's last check of its image and the log entry that relies on the check. */
 export const checkToCommitMs = 1_000;
+/** The same time for a `begin` that follows a probe, and then waits for an election. */
+const probeToCommitMs = 5_000;
 
 export class ImageDamage {
   /** By slot, the damage since the slot last had two intact, current copies. */
   readonly unrepaired = new Map<number, Damage>();
+  /** When each node last probed its disk. */
+  readonly probedAt = new Map<SimulatedNode, number>();
   readonly #fleet: Fleet;
   readonly #snapshots = new WeakMap<MemoryImage, readonly MemoryCopy[]>();
   #snapshotAt = 0;
@@ -86,16 +92,21 @@ export class ImageDamage {
     }
     world.trace(`damage: ${kind} of db/${metadata.replica} on ${node.name}`);
     checker.damaged.set(image, { mount, isRestored: kind === "restored machine" });
-    this.unrepaired.set(metadata.replica, { kind, node, at: world.clock.now() });
+    const at = world.clock.now();
+    const pendingMs = Math.max(
+      checkToCommitMs,
+      (this.probedAt.get(node) ?? -Infinity) + probeToCommitMs - at,
+    );
+    this.unrepaired.set(metadata.replica, { kind, node, at, pendingMs });
   }
 
   /** Takes snapshots, and notices repairs. */
   observe(): void {
     const fleet = this.#fleet;
     const now = fleet.world.clock.now();
-    for (const [replica, { node, at }] of this.unrepaired) {
+    for (const [replica, { node, at, pendingMs }] of this.unrepaired) {
       const record = fleet.state?.copies.get(replica);
-      if (now - at < checkToCommitMs && record?.current.every((id) => id === node.id) === true)
+      if (now - at < pendingMs && record?.current.every((id) => id === node.id) === true)
         fleet.checker.abandon("the damaged copy was already becoming the only current one");
       const [first, second] = fleet.intactHolders(replica).map((one) => fleet.copyOn(one, replica)?.image);
       if (first === undefined || second === undefined || record?.difference !== undefined) continue;

@@ -179,6 +179,7 @@ export class Fleet implements AsyncDisposable {
             this.checker.checkConsistentCopies(node);
             if (this.availability.expectsTwoCopies) this.availability.check();
           }
+          if (method === "probe") this.damage.probedAt.set(node, this.world.clock.now());
           this.onDiskCall(method, node);
           return Reflect.apply(target[method], target, args);
         },
