@@ -79,7 +79,9 @@ export async function whileStopped(fleet: OneVolume, act: () => unknown): Promis
 /** Starts a fleet in which `hold(act)` waits for a call of this disk method, and holds such calls until `release`. */
 export async function startWithGate(method: "resync" | "digests") {
   const gate = { isClosed: false, isReached: false };
-  const options = withDiskHook(method, async ({ disks }) => {
+  const options = withDiskHook(method, async ({ disks }, [, , unitBytes]) => {
+    // The verification before a move is no step of its resync.
+    if (unitBytes !== undefined) return;
     gate.isReached = gate.isClosed;
     while (gate.isClosed) await pause(disks.network.clock, 100);
   });

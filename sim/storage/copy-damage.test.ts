@@ -381,7 +381,8 @@ test("a drain and a move wait for the choice between two copies", async () => {
   const [primary, secondary, third] = rolesOf(fleet);
   copyOn(primary).image.write("data/first", "changed");
   await verify(fleet);
-  await ask(fleet, (agent) => agent.moves.begin({ ...key, to: third.name }, {}).catch(String));
+  const move = await ask(fleet, (agent) => agent.moves.begin({ ...key, to: third.name }, {}).catch(String));
+  expect(JSON.stringify(move)).toContain("a move would outdate one");
   await fleet.request((agent) => agent.fleet.availabilities.set(secondary.name, "draining"));
   await fleet.shows("stays until you choose");
   await fleet.world.run(10_000);
