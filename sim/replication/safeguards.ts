@@ -84,6 +84,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ],
     ["failsMounts", "core/cohort/storage/copy-choice.ts", "node === record.failedOn", "false"],
     ["dies again soon", `${node}/handover.ts`, "this.#failedAt.has(id)", "false"],
+    ["during its probe", `${node}/primary.ts`, 'request.kind === "begin"', "false"],
     ["has not grown", `${node}/primary.ts`, "this.#grownBytes ?? 0", "this.#grownBytes ?? Infinity"],
   ],
   "./sim/storage/copy-planned-work.test.ts": [

@@ -213,6 +213,12 @@ export class Primary {
   }
 
   async #request(request: CopiesRequest): Promise<void> {
+    // A probe also ends when a hung daemon dies, which is no proof that the copy works (V9).
+    if (request.kind === "begin") {
+      const status = await this.#ports.disks.status(this.#id).catch(() => undefined);
+      if (status?.failure !== undefined) this.#feed({ kind: "observed", status });
+      if (this.#isStopped) return;
+    }
     const isBehind = isFleetBehind(this.#ports);
     const { ownFault, slowNode } = this.#machine;
     const warnings = isBehind
