@@ -44,6 +44,7 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
     ["known to differ", machine, " && !this.#hasDifference", ""],
     ["a third machine has replaced", `${node}/link.ts`, "return difference !== undefined", "return false"],
     ["during a clean start", "core/replication/start.ts", ", other.earlierPeerRevision]", "]"],
+    ["on a failing disk", `${node}/promotion.ts`, "isCurrent || record === undefined", "isCurrent"],
     ["restore during a move", machine, "isLinked && ", 'stage === "synced" && '],
     ["the other is intact", `${node}/promotion.ts`, "before.isModified === true", "false"],
     ["are not exported", `${node}/promotion.ts`, "record?.difference !== undefined", "false"],

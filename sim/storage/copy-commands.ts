@@ -77,11 +77,11 @@ export async function whileStopped(fleet: OneVolume, act: () => unknown): Promis
 }
 
 /** Starts a fleet in which `hold(act)` waits for a call of this disk method, and holds such calls until `release`. */
-export async function startWithGate(method: "resync" | "digests") {
+export async function startWithGate(method: "resync" | "digests", { ofVerification = false } = {}) {
   const gate = { isClosed: false, isReached: false };
   const options = withDiskHook(method, async ({ disks }, [, , unitBytes]) => {
-    // The verification before a move is no step of its resync.
-    if (unitBytes !== undefined) return;
+    // A move reads digests twice, and only its verification sets their unit.
+    if ((unitBytes !== undefined) !== ofVerification) return;
     gate.isReached = gate.isClosed;
     while (gate.isClosed) await pause(disks.network.clock, 100);
   });

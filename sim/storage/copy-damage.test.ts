@@ -243,6 +243,20 @@ test("the later copy is found also after the restored machine has failed over", 
   expect([(await copiesOf(fleet)).difference?.kind, copyKindsOn(secondary)]).toEqual(["history", ["copy"]]);
 });
 
+test("a new deployment on a restored copy keeps the later copy on a failing disk", async () => {
+  await using fleet = await OneVolume.start();
+  const [primary, secondary] = rolesOf(fleet);
+  const snapshot = { ...copyOn(primary), image: copyOn(primary).image.snapshot() };
+  await fleet.write("later");
+  await fleet.delete();
+  primary.disks.copies.set(snapshot.id, snapshot);
+  secondary.disks.failDisk();
+  await fleet.apply(replicatedSpec());
+  secondary.disks.isDiskFailing = false;
+  await fleet.world.run(2 * timing.upkeepMs);
+  expect([(await copiesOf(fleet)).difference?.kind, hasFile(secondary, "later")]).toEqual(["history", true]);
+});
+
 test("a secondary that is restored during a clean start does not overwrite the later copy", async () => {
   await using fleet = await startWithGate("resync");
   const { primary, secondary, world } = fleet;
@@ -321,7 +335,7 @@ test("a copy that is known to differ survives a crash of the primary, and a move
 });
 
 test("a write that a slow link has not delivered yet is no difference", async () => {
-  await using fleet = await startWithGate("digests");
+  await using fleet = await startWithGate("digests", { ofVerification: true });
   const { primary, world } = fleet;
   await fleet.hold(() => fleet.request((agent, options) => agent.deployments.verifyCopies(key, 0, options)));
   world.diskLinks.blocked.add(primary.host);

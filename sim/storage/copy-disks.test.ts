@@ -121,7 +121,8 @@ test.each([0, 8_000, 30_000])(
     await using fleet = await OneVolume.start();
     const { primary, secondary, world } = fleet;
     const [mount] = primary.disks.mounts.values();
-    const secondaryMs = primaryMs === 8_000 ? 0 : 30_000;
+    // The primary would hand over to a secondary that recovers first.
+    const secondaryMs = primaryMs === 8_000 ? 0 : 31_000;
     for (const [{ disks }, forMs] of [
       [primary, primaryMs],
       [secondary, secondaryMs],

@@ -191,7 +191,8 @@ export class Promotion {
     if (imageFault !== undefined) return this.#unusable(imageFault);
     await this.#onOwnDisk(async () => {
       await checkMachine(this.#ports);
-      if (this.#other?.health !== "unknown" || version === undefined) return;
+      const mayBeCurrent = isCurrent || record === undefined;
+      if (!mayBeCurrent || report?.health !== "unknown" || version === undefined) return;
       // The other node is silent, so its next resync must look for a restore.
       const starts = new Set(found.metadata.unconfirmedStarts).add(version);
       await this.#copies.update(this.#id, { unconfirmedStarts: [...starts].slice(-unconfirmedStartsMax) });
