@@ -88,6 +88,8 @@ describe.skipIf(isSkipped)("an upgrade", () => {
       await start("n2", "store", "-v", "data:/data", ...shell(`echo started >>/data/story; ${wait}`));
       await start("n3", "again", "-r", "2");
       await start("n3", "tide", "-r", "2");
+      // The write load scales `tide`, and may remove any of its replicas. `single` always has replica 0.
+      await start("n1", "single");
       declared = (await fleet.inspect("n1", "again")).spec;
       await by(release, fleet, "n2", "restart", "again", "--wait");
       for (const command of stateCommands) await by(release, fleet, "n3", ...command.split(" "));
@@ -299,7 +301,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         "cohort show web": first,
         events: /tide|turned/,
         "logs again --tail 1": "here is again-",
-        "restart tide/0": "tide/0",
+        "restart single/0": "single/0",
         "runs report": /^1 .*ok/m,
         "logs report --run 1": "kept",
         "config get word": "kept",
@@ -307,6 +309,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
         "access ls": /ann .*viewer/,
         "namespace quota office": "7",
       };
+      await fleet.untilExactly(machine, "single", 1);
       for (const [command, output] of Object.entries(outputs))
         // A command omits data that a busy machine or leader does not report in time.
         await waitFor(`${command} prints ${output}`, async () => {
