@@ -1,6 +1,6 @@
 /**
  * Project rules that neither the compiler nor the linter checks. Each test collects all violations before it fails, so
- * one run shows them all. CONTRIBUTING.md explains where code goes.
+ * one run shows them all. ARCHITECTURE.md explains where code goes.
  */
 import { expect, test } from "bun:test";
 import { readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** The record kinds that the directory stores. CONTRIBUTING.md explains how to add one. */
+/** The record kinds that the directory stores. docs/internals/recipes.md explains how to add one. */
 import type * as v from "valibot";
 import { access } from "./access.ts";
 import { addressBlock } from "./address-block.ts";
