@@ -1,15 +1,8 @@
 /** Changes to the source that each break one invariant of docs/internals/protocols/replication.md. */
-import { assert } from "../../src/model/assert.ts";
+import type { Patch } from "../regressions/patch.ts";
 import type { FaultName } from "./faults.ts";
 
-export interface SourceChange {
-  /** A path below `src/`, and a text that must occur in that file. */
-  readonly file: string;
-  readonly original: string;
-  readonly replacement: string;
-}
-
-export interface Mutant extends SourceChange {
+export interface Mutant extends Patch {
   /** The faults that expose the mutant in most storms. */
   readonly faults: readonly FaultName[];
   readonly lateCalls?: number;
@@ -54,17 +47,3 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     faults: ["power cut"],
   },
 };
-
-/** Changes the module when this process loads it. */
-export function mutate({ file, original, replacement }: SourceChange): void {
-  Bun.plugin({
-    name: "mutant",
-    setup(build) {
-      build.onLoad({ filter: new RegExp(`/src/${file}$`) }, async ({ path }) => {
-        const source = await Bun.file(path).text();
-        assert(source.includes(original), `${file} no longer contains ${original}`);
-        return { contents: source.replace(original, replacement), loader: "ts" };
-      });
-    },
-  });
-}

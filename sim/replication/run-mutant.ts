@@ -3,12 +3,13 @@
  * Prints the seed and the violation. A mutant needs its own process, because a module loads only once.
  */
 import { defined } from "../../src/model/assert.ts";
-import { mutants, mutate } from "./mutants.ts";
+import { applyPatches } from "../regressions/patch.ts";
+import { mutants } from "./mutants.ts";
 
 const seedsMax = 100;
 const name = process.argv[2] ?? "";
-const { faults, lateCalls = 0, ...change } = defined(mutants[name], `the mutant ${name}`);
-mutate(change);
+const { faults, lateCalls = 0, ...patch } = defined(mutants[name], `the mutant ${name}`);
+await applyPatches([patch]);
 
 const { replicationStorm } = await import("./storm.ts");
 const profile = { name, faults, lateCalls, actions: [] };

@@ -1,8 +1,5 @@
-/**
- * Changes that each remove one safeguard of the good copy, and the scripted test that must then fail. As a
- * preload of `bun test`, this file applies the change whose index is in `SAFEGUARD`.
- */
-import { mutate } from "./mutants.ts";
+/** Patches that each remove one safeguard of a replicated volume's good copy. The test's name gives the case. */
+import type { Regression } from "./regression.ts";
 
 type Row = readonly [testName: string, file: string, original: string, replacement: string];
 
@@ -184,15 +181,13 @@ const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
   ],
 };
 
-export const safeguards = Object.entries(rowsByTestFile).flatMap(([testFile, rows]) =>
-  rows.map(([testName, file, original, replacement]) => ({
-    testFile,
-    testName,
-    file,
-    original,
-    replacement,
-  })),
+export const replicatedVolumes: readonly Regression[] = Object.entries(rowsByTestFile).flatMap(
+  ([testFile, rows]) =>
+    rows.map(([testName, file, original, replacement]) => ({
+      bug: `${file} has "${replacement}" instead of "${original}" (${testName})`,
+      patches: [{ file, original, replacement }],
+      testFile,
+      testName,
+      isNameGenerated: true,
+    })),
 );
-
-const removed = safeguards[Number(process.env["SAFEGUARD"])];
-if (removed !== undefined) mutate(removed);
