@@ -95,7 +95,12 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
   }
   const missing = replicas - served.size;
   if (missing === 0) return undefined;
-  const place = findNodeFor(world, state);
+  // A replica with data waits for the node that has the data.
+  const dataNodes = Array.from({ length: replicas }, (_, slot) => slot)
+    .filter((slot) => !served.has(slot))
+    .map((slot) => state.homes.get(slot));
+  const live = world.live.filter(({ id }) => missing < 0 || dataNodes.some((node) => (node ?? id) === id));
+  const place = findNodeFor({ live }, state);
   return place === undefined
     ? undefined
     : `${name} runs ${served.size} of ${replicas} replicas, although ${place} has capacity`;
@@ -164,11 +169,13 @@ function availableCapacity(promiseTable: PromiseTableSummary, place: Place | und
 }
 
 /** Returns a node that could run one more replica. */
-function findNodeFor(world: World, state: CohortState): string | undefined {
+function findNodeFor(world: Pick<World, "live">, state: CohortState): string | undefined {
   const { resources, ports } = needsOf(state.spec.template);
   for (const node of world.live) {
     const promiseTable = node.agent?.promiseTableSummary();
     if (promiseTable === undefined || isExcluded(promiseTable, state)) continue;
+    if (state.spec.place?.on?.some((one) => one.startsWith("node=") && one !== `node=${node.name}`) === true)
+      continue;
     const capacity = availableCapacity(promiseTable, state.spec.place);
     const isTaken = ports.some(
       ({ published, protocol }) =>

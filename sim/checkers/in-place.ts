@@ -8,14 +8,14 @@
 import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import type { World } from "../world/world.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
 
 const template = singleContainer({ image: "web" });
 const mounts = [{ kind: "volume", volume: "data", target: "/data", readOnly: false }] as const;
 const specs: readonly Omit<DeploymentSpec, "namespace">[] = [
   { name: "db", replicas: 2, template: singleContainer({ image: "web", mounts }) },
   { name: "each", replicas: 1, template, place: { everywhere: true } },
-  { name: "pinned", replicas: 1, template, place: { on: ["node=n2"] } },
+  { name: "pinned", replicas: 1, template, place: { on: ["node=n1"] } },
 ];
 const responseTimeoutMs = 10_000;
 const startMs = 2_000;
@@ -23,10 +23,13 @@ const startMs = 2_000;
 export class InPlaceChecker {
   static readonly names: readonly string[] = specs.map(({ name }) => name);
   readonly #world: World;
-  #running: ReadonlySet<string> = new Set();
+  readonly #disturbed: ReadonlySet<SimulatedNode>;
+  #running = new Map<string, SimulatedNode>();
   readonly violations: string[] = [];
 
-  constructor(world: World) {
+  /** Replicas may stop on the `disturbed` nodes. */
+  constructor(world: World, disturbed: ReadonlySet<SimulatedNode>) {
+    this.#disturbed = disturbed;
     this.#world = world;
   }
 
@@ -62,19 +65,23 @@ export class InPlaceChecker {
 
   check(): void {
     const now = this.#scan();
-    for (const one of this.#running.difference(now))
-      this.violations.push(`${this.#world.clock.now().toFixed(1)} ms: P1: ${one} was stopped`);
-    this.#running = this.#running.intersection(now);
+    for (const [one, node] of this.#running) {
+      if (now.has(one)) continue;
+      this.#running.delete(one);
+      if (!this.#disturbed.has(node))
+        this.violations.push(`${this.#world.clock.now().toFixed(1)} ms: P1: ${one} was stopped`);
+    }
   }
 
-  #scan(): ReadonlySet<string> {
+  #scan(): Map<string, SimulatedNode> {
     const own = this.#world
       .running()
       .filter(({ deployment }) => InPlaceChecker.names.some((name) => deployment === `default/${name}`));
-    return new Set(
-      own.map(
-        ({ deployment, replica, promise, node }) => `${deployment}/${replica} (${promise}) on ${node.name}`,
-      ),
+    return new Map(
+      own.map(({ deployment, replica, promise, node }) => [
+        `${deployment}/${replica} (${promise}) on ${node.name}`,
+        node,
+      ]),
     );
   }
 }

@@ -5,7 +5,8 @@
  */
 import type { WatchQuery } from "../../src/api/watch.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
-import { createRng, type Rng } from "../../src/core/rng.ts";
+import type { Rng } from "../../src/core/rng.ts";
+import { randomStream } from "../world/random-stream.ts";
 import { lineageIn, parseVersion } from "../../src/core/watch/position.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
@@ -149,7 +150,7 @@ export class WatchChecker {
 
   constructor(world: World) {
     this.#world = world;
-    this.#rng = createRng(~world.options.seed ^ 0x77a7c4);
+    this.#rng = randomStream(world.options.seed, "watch clients");
     const kinds = ["deployment", "event", ...(world.options.viewSize ? (["node"] as const) : [])] as const;
     this.#followers = [0, 0, 1_500].map((slowMs) => {
       const follower = new WatchClient(world, { kinds });

@@ -6,7 +6,7 @@ import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { Group } from "../../src/node/cohorts/group.ts";
 import { CohortCreations } from "./cohort-creations.ts";
-import type { World } from "../world/world.ts";
+import type { SimulatedNode, World } from "../world/world.ts";
 
 /** A request as its user saw it. */
 interface Write {
@@ -37,6 +37,8 @@ interface Seen {
   readonly requests: Map<string, number>;
   /** The spec version after each request, if the state was observed at exactly that index. */
   readonly versions: Map<string, number>;
+  /** The latest spec version that each node was seen with. */
+  readonly stored: Map<SimulatedNode, number>;
 }
 
 /**
@@ -51,7 +53,8 @@ interface Seen {
  * - X5: a read from the leader includes every write acknowledged before the read. This is checked only
  *   without partitions and pauses, during which a leader may not know that it was replaced.
  * - X6: a cohort that succeeds other lineages, by recovery after quorum loss or by a merge, knows all their
- *   declarations. A deleted cohort is exempt, because it accepts no more declarations.
+ *   declarations. A deleted cohort is exempt, because it accepts no more declarations. So is a declaration
+ *   if every node that stored it is gone.
  */
 export class WriteLedger {
   readonly #world: World;
@@ -125,6 +128,7 @@ export class WriteLedger {
         state,
         requests: new Map(),
         versions: new Map(),
+        stored: new Map(),
       };
       this.#seen.set(charter.group, seen);
       if (seen.state.index >= state.index && seen.requests.size > 0) continue;
@@ -141,6 +145,9 @@ export class WriteLedger {
         if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
       }
     }
+    for (const node of this.#world.live)
+      for (const { id, state } of node.agent?.cohorts() ?? [])
+        if (state !== undefined) this.#seen.get(id)?.stored.set(node, state.specVersion);
   }
 
   /** Returns whether a write that was acknowledged after `since` is in no observed log. */
@@ -229,9 +236,8 @@ export class WriteLedger {
     const known = this.#knownOf(last, group);
     if (known !== undefined) {
       const version = this.#seen.get(group)?.versions.get(requestId) ?? 0;
-      // A spec version may legitimately be lost if a node is permanently gone, because that node may have
-      // been the only one to store it.
-      const isLost = this.#world.nodes.some(({ isGone }) => isGone);
+      const stored = [...(this.#seen.get(group)?.stored ?? [])];
+      const isLost = stored.every(([{ isGone }, latest]) => isGone || latest < version);
       if (version > known && !isLost && !this.#isVoidedByDeletion(group, last))
         this.violations.push(
           `X6: ${matching} lost to ${last.group}, which knows ${known} of ${version} versions`,
@@ -253,7 +259,8 @@ export class WriteLedger {
   #isVoidedByDeletion(group: GroupId, last: CohortState): boolean {
     if (last.status === "active") return false;
     const isDeletedToo = this.#seen.get(group)?.state.status !== "active";
-    return isDeletedToo || this.#world.deletedElsewhere.has(deploymentName(last.spec));
+    const warnings = this.#world.logged("discarded-by-deletion");
+    return isDeletedToo || warnings.some(({ deployment }) => deployment === deploymentName(last.spec));
   }
 
   /**

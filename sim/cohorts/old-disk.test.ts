@@ -5,7 +5,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { rounds, seeds } from "../../test/rounds.ts";
+import { seeds } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { storm } from "../workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
@@ -142,33 +142,13 @@ test.each([2, 3, 5])(
   },
 );
 
-const weights = {
-  request: 25,
-  setBack: 8,
-  crashContainer: 2,
-  bringBack: 10,
-  powerOff: 0,
-  killAgent: 0,
-  cut: 0,
-  heal: 0,
-  weather: 0,
-  stopAgent: 0,
-  fillDisk: 0,
-  slowDisk: 0,
-  skewClock: 0,
-  join: 0,
-  leave: 0,
-  destroy: 0,
-  drain: 0,
-  majority: 0,
-};
-
-test.each([1, 2, 3, 5, 6, 7, 9, 10].slice(0, rounds(3, 8)))(
+test.each(seeds(3, 8))(
   "seed %d: no write is lost when disks are rolled back while users write",
   async (seed) => {
-    const { problems, faults } = await storm({ seed, profile: { weights, nodes: 4, killOnAckRate: 0 } });
+    const features = new Set(["disk rollback", "container crash"] as const);
+    const { problems, occurred } = await storm({ seed, profile: { features, nodes: 4 } });
     expect(problems).toEqual([]);
-    expect(faults).toBeGreaterThan(0);
+    expect(occurred).toContain("disk rollback");
   },
 );
 

@@ -6,6 +6,6 @@ import { storm } from "../workloads/storm.ts";
 const seeds = Array.from({ length: rounds(2, 8) }, (_, i) => 700 + i);
 
 test.each(seeds)("seed %d: multi-container replicas survive a storm", async (seed) => {
-  const profile = { name: "containers", deployments: ["duo", "web"], replicasMax: 4 };
+  const profile = { deployments: ["duo", "web"], replicasMax: 4 };
   expect((await storm({ seed, profile })).problems).toEqual([]);
 });

@@ -6,6 +6,7 @@ import { logDefaults } from "../../src/node/log-options.ts";
 import { readersMax } from "../../src/node/watch/watching.ts";
 import { seeds } from "../../test/rounds.ts";
 import { WatchClient, leaderStates } from "../checkers/watch.ts";
+import { featuresOf } from "../workloads/features.ts";
 import { storm } from "../workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
@@ -47,7 +48,10 @@ async function eventually(condition: () => boolean, limitMs = 5_000): Promise<vo
 // The first of these seeds includes recovery after quorum loss.
 test.each(seeds(1, 48))(
   "seed %d: clients that switch nodes during a storm converge on the fleet's state",
-  async (seed) => expect((await storm({ seed, isWatched: true })).problems).toEqual([]),
+  async (seed) => {
+    const features = new Set(featuresOf(seed)).add("watch clients");
+    expect((await storm({ seed, profile: { features } })).problems).toEqual([]);
+  },
 );
 
 test("a client whose node dies resumes with only the changes, and gets each event once", async () => {

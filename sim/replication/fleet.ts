@@ -13,7 +13,6 @@ import { AvailabilityChecker } from "./availability-checker.ts";
 import { ImageDamage } from "./damage.ts";
 import { DataChecker } from "./data-checker.ts";
 import { runWriter } from "./writer.ts";
-import { ignoresOutages } from "../workloads/placement-fields.ts";
 
 export interface FleetOptions {
   readonly seed: number;
@@ -52,7 +51,6 @@ export class Fleet implements AsyncDisposable {
   constructor({ seed, nodes, viewSize, trace }: FleetOptions) {
     this.rng = createRng(seed * 7_919);
     this.world = new World({
-      ignoresOutages: ignoresOutages(seed),
       seed,
       nodes,
       viewSize,

@@ -4,6 +4,7 @@ import { defined } from "../../src/model/assert.ts";
 import { isSameGeneration } from "../../src/model/storage/replication.ts";
 import { isolate } from "../workloads/exclusive.ts";
 import type { StormSummary } from "../workloads/storm.ts";
+import { pick, randomStream } from "../world/random-stream.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { checkEqualCopies, converge, unconverged } from "./convergence.ts";
 import { damageKinds } from "./damage.ts";
@@ -32,11 +33,10 @@ const temporary: readonly FaultName[] = [
   "power cut",
   "agent kill",
 ];
-const anyFault: readonly FaultName[] = [...temporary, ...damageKinds];
+export const anyFault: readonly FaultName[] = [...temporary, ...damageKinds];
 const planned: readonly ActionName[] = ["move", "drain", "restart", "update", "stop and start"];
 const anyAction: readonly ActionName[] = [...planned, "move", "add or remove copies", "delete and create"];
 
-/** The number of profiles is odd, so that each meets every fleet size. */
 const profiles: readonly Profile[] = [
   { name: "faults", faults: anyFault, actions: [] },
   { name: "updates", faults: anyFault, actions: ["update", "restart", "stop and start", "scale", "grow"] },
@@ -94,14 +94,13 @@ export interface ReplicationStormOptions extends Omit<FleetOptions, "nodes"> {
 export async function replicationStorm(options: ReplicationStormOptions): Promise<StormSummary> {
   const {
     seed,
-    nodes = 2 + (seed % 4),
-    profile = defined(profiles[seed % profiles.length], "a profile"),
+    nodes = 2 + randomStream(seed, "nodes").int(4),
+    profile = defined(pick(randomStream(seed, "profile"), profiles), "a profile"),
   } = options;
   await using fleet = new Fleet({ ...options, nodes });
   const { world, rng, checker } = fleet;
   const user = new User(fleet, profile.actions.includes("scale") && rng.int(2) === 0);
   const injector = new FaultInjector(fleet, profile.faults);
-  for (const { name, id } of world.nodes) world.trace(`${name} is ${id}`);
   await world.boot();
   user.hasCopies = !profile.actions.includes("add or remove copies") || rng.int(2) === 0;
   if (rng.int(3) === 0) injector.injectInNextPhase();
@@ -140,7 +139,7 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
   return {
     seed,
     nodes,
-    profile: profile.name,
+    occurred: [profile.name, ...world.occurred],
     problems: [...checker.violations, ...new HistoryChecker(world).finish(), ...world.failures],
     acknowledged: checker.acknowledged,
     faults: injector.count,

@@ -78,7 +78,7 @@ export class OneVolume {
   }
 
   get resyncs(): readonly string[] {
-    return this.lines.flatMap((line) => /resynced the second copy.*"kind":"(\w+)"/.exec(line)?.[1] ?? []);
+    return this.world.logged("copy-resynced").map(({ kind }) => String(kind));
   }
 
   async request(

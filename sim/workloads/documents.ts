@@ -9,7 +9,6 @@ import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
 import { awaitVoters } from "../checkers/voters.ts";
 import { HistoryChecker } from "../checkers/history.ts";
-import { ignoresOutages } from "./placement-fields.ts";
 
 const namespace = "default";
 /** Too large for a directory record. */
@@ -75,7 +74,6 @@ async function readEverywhere(world: World, name: string): Promise<readonly stri
 export async function documentStorm(seed: number, log: string[] = []): Promise<readonly string[]> {
   const rng = createRng(seed * 7_907);
   const world = new World({
-    ignoresOutages: ignoresOutages(seed),
     seed,
     nodes: [3, 5, 2, 4, 7][seed % 5] ?? 3,
     link: lanLink,
@@ -95,10 +93,11 @@ export async function documentStorm(seed: number, log: string[] = []): Promise<r
     await repairAll(world);
     await world.run(90_000);
     const problems = [...(await awaitVoters(world))];
+    const discarded = [...world.logged("discarded-by-conflict"), ...world.logged("discarded-by-deletion")];
     for (const { name, acknowledged, unconfirmed } of writers) {
       const [text = "", ...others] = await readEverywhere(world, name);
       const cohort = documentCohortName(name);
-      const isReported = log.some((line) => line.includes("discarded") && line.includes(cohort));
+      const isReported = discarded.some(({ deployment }) => deployment === `${namespace}/${cohort}`);
       if (others.length > 0) problems.push(`the nodes disagree on ${name}: ${text}, ${others.join(", ")}`);
       else if (text !== absent && !text.startsWith(name)) problems.push(`${name} is unreadable: ${text}`);
       else if (text !== acknowledged && !unconfirmed.has(text) && !isReported)

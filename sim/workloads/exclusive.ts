@@ -10,7 +10,6 @@ import { lanLink, World, type SimulatedNode, type WorldOptions } from "../world/
 import { pickVictim } from "./faults.ts";
 import { templateOf } from "./profile.ts";
 import { HistoryChecker } from "../checkers/history.ts";
-import { ignoresOutages } from "./placement-fields.ts";
 
 const replicas = 4;
 /**
@@ -48,7 +47,6 @@ export async function exclusiveStorm(
     log: logDefaults,
     clockRates,
     recoverAfterMs,
-    ignoresOutages: ignoresOutages(seed),
     ...shape,
   };
   const world = new World(options);

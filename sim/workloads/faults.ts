@@ -1,9 +1,13 @@
 /** Fault injection for nodes, networks and disks. */
-import type { Rng } from "../../src/core/rng.ts";
+import { shuffled, type Rng } from "../../src/core/rng.ts";
 import { availabilities } from "../../src/model/fleet/member.ts";
+import { ProblemError } from "../../src/model/problems/problem.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
+import { pick, randomStream } from "../world/random-stream.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
-import type { Profile, Weights } from "./profile.ts";
+import type { Feature } from "./features.ts";
+import { Partitions, split } from "./partitions.ts";
+import type { Profile } from "./profile.ts";
 
 const lossyLink = {
   latencyMs: 1,
@@ -19,11 +23,22 @@ const lossyLink = {
  */
 const restoreMs = 6_000;
 /** Faults that cannot delay a directory node's response. */
-const harmless: ReadonlySet<keyof Weights> = new Set(["crashContainer", "skewClock", "join"]);
-const repairActions: ReadonlySet<keyof Weights> = new Set(["bringBack", "heal"]);
+const harmless: ReadonlySet<Feature> = new Set([
+  "container crash",
+  "clock skew",
+  "join",
+  "label change",
+  "drain",
+]);
 /** Minimum time that a node stays off when its disk is rolled back. */
 const offMs = 2_000;
 const hourMs = 3_600_000;
+/** Probability in each step that one stopped agent starts again. */
+const restartRate = 0.2;
+const killOnAckRate = 0.3;
+
+/** A fault's probability in each step, and a function that returns whether it has injected the fault. */
+type Injector = readonly [fault: Feature, rate: number, inject: (rng: Rng) => boolean | Promise<boolean>];
 
 /** Picks the victim of a fault. Most nodes of a large fleet are idle, so two of three faults hit a cohort. */
 export function pickVictim(
@@ -33,63 +48,93 @@ export function pickVictim(
 ): SimulatedNode | undefined {
   const hitsCohort = world.options.viewSize !== undefined && rng.int(3) > 0;
   const members = hitsCohort ? nodes.filter(({ agent }) => (agent?.cohorts().length ?? 0) > 0) : [];
-  const candidates = members.length > 0 ? members : nodes;
-  return candidates[rng.int(Math.max(1, candidates.length))];
+  return pick(rng, members.length > 0 ? members : nodes);
 }
 
 export class Faults {
   readonly #world: World;
-  readonly #rng: Rng;
   readonly #profile: Profile;
   readonly #ledger: WriteLedger;
-  #hasCuts = false;
+  readonly #partitions: Partitions;
+  readonly #streams = new Map<string, Rng>();
   #isOver = false;
+  #hasSplit = false;
   #lastLossAt = 0;
-  #setBackAt = -offMs;
-  /** The disk images from the time of the last injected quorum loss. */
+  #rolledBackAt = -Infinity;
+  /** Earlier states of the disks, for a quorum loss with an old disk. */
   #images = new Map<SimulatedNode, ReturnType<SimulatedNode["disk"]["image"]>>();
   /** Whether a node got an old disk during a quorum loss, in which case acknowledged writes may be gone. */
   hasForgotten = false;
   count = 0;
+  /** The nodes on which a fault or an operator may have stopped any replica. */
+  readonly disturbed = new Set<SimulatedNode>();
 
-  constructor(
-    parts: { readonly world: World; readonly rng: Rng; readonly ledger: WriteLedger },
-    profile: Profile,
-  ) {
-    this.#world = parts.world;
-    this.#rng = parts.rng;
-    this.#ledger = parts.ledger;
+  readonly #injectors: readonly Injector[] = [
+    [
+      "power loss",
+      0.04,
+      (rng) =>
+        this.#hit(
+          rng,
+          (node) => this.#powerOff(node),
+          this.#world.nodes.filter(({ isPowered }) => isPowered),
+        ),
+    ],
+    ["agent kill", 0.04, (rng) => this.#hit(rng, (node) => this.#world.killAgent(node))],
+    ["agent pause", 0.05, (rng) => this.#pause(rng)],
+    ["quorum loss", 0.05, (rng) => this.#loseQuorum(rng).length > 0],
+    ["quorum loss with an old disk", 0.06, (rng) => this.#loseQuorumAndState(rng)],
+    ["disk rollback", 0.1, (rng) => this.#scheduleRollback(rng)],
+    ["full disk", 0.03, (rng) => this.#hit(rng, (node) => this.#fillDisk(node, 1_000 + rng.int(4_000)))],
+    ["slow disk", 0.03, (rng) => this.#hit(rng, (node) => this.#slowDisk(node, durationMs(rng) * 3))],
+    ["one-way link failure", 0.03, (rng) => this.#cutLink(rng, "cutOneWay")],
+    ["link failure", 0.03, (rng) => this.#cutLink(rng, "cut")],
+    ["isolated node", 0.02, (rng) => this.#isolate(rng)],
+    ["partition", 0.02, (rng) => this.#partitions.cut(...split(this.#staying, rng), durationMs(rng))],
+    ["nested partitions", 0.04, (rng) => this.#splitTwice(rng)],
+    ["packet loss", 0.03, () => this.#toggleLossyLink()],
+    ["clock skew", 0.02, (rng) => this.#hit(rng, (node) => this.#skewClock(node, rng), this.#staying)],
+    ["container crash", 0.04, (rng) => this.#crashContainer(rng)],
+    ["label change", 0.06, (rng) => this.#hit(rng, (node) => this.#changeLabels(node, rng))],
+    ["drain", 0.06, (rng) => this.#setAvailability(rng)],
+    ["join", 0.03, () => this.#join()],
+    ["leave", 0.05, (rng) => this.#losePermanently(rng, "leave")],
+    ["destroyed node", 0.05, (rng) => this.#losePermanently(rng, "destroy")],
+  ];
+
+  constructor(world: World, ledger: WriteLedger, profile: Profile) {
+    this.#world = world;
+    this.#ledger = ledger;
     this.#profile = profile;
+    this.#partitions = new Partitions(world);
   }
 
-  async act(kind: Exclude<keyof Weights, "request">): Promise<void> {
-    // After a disk rollback, inject no serious fault for a while. The rolled-back node cannot count toward a
-    // quorum until it has caught up, so another fault could cause a quorum loss.
-    const isCatchingUp = this.#world.clock.now() < this.#setBackAt + restoreMs;
-    if (isCatchingUp && !harmless.has(kind) && !repairActions.has(kind)) return;
-    if (!(await this.#carryOut(kind))) return;
-    this.count += 1;
-    if (!harmless.has(kind)) this.#ledger.canTie = true;
+  /** Runs one step, in which each of the storm's faults may occur. */
+  async act(): Promise<void> {
+    await this.#restartAgent(this.#stream("restart"));
+    for (const [fault, rate, inject] of this.#injectors) {
+      if (!this.#profile.features.has(fault) || this.#stream(`time of ${fault}`).next() >= rate) continue;
+      if (this.#isAllowed(fault) && (await inject(this.#stream(fault)))) this.#record(fault);
+    }
   }
 
   /**
-   * With the profile's `killOnAckRate`, kills agents right after a write is acknowledged: either the leader's
-   * agent or those of all cohort members. The write must survive.
+   * Sometimes kills agents right after a write is acknowledged: either the leader's agent or those of all
+   * cohort members. The write must survive.
    */
   afterAcknowledgement(name: string): void {
     const world = this.#world;
-    const { killOnAckRate } = this.#profile;
-    if (this.#isOver || killOnAckRate === 0 || this.#rng.next() >= killOnAckRate) return;
-    const killsAllMembers = this.#rng.int(2) === 0;
+    const fault = "kill at acknowledgement";
+    const rng = this.#stream(fault);
+    if (!this.#profile.features.has(fault) || !this.#isAllowed(fault) || rng.next() >= killOnAckRate) return;
+    const killsAllMembers = rng.int(2) === 0;
     const members = world.live.filter(({ agent }) =>
       agent
         ?.cohorts()
         .some(({ state, isSteward }) => state?.spec.name === name && (killsAllMembers || isSteward)),
     );
-    if (members.length > 0) world.trace(`kill at acknowledgement of ${name}`);
     for (const node of members) world.killAgent(node);
-    this.count += members.length;
-    this.#ledger.canTie = true;
+    if (members.length > 0) this.#record(fault);
   }
 
   /** Ends all faults. Every node that is not permanently gone is powered on, connected and healthy again. */
@@ -98,15 +143,15 @@ export class Faults {
     world.trace("calm");
     this.#isOver = true;
     // Keep a rolled-back node off long enough for its absence to be detected.
-    if (world.clock.now() < this.#setBackAt + offMs) await world.run(offMs);
-    this.#healAll();
+    if (world.clock.now() < this.#rolledBackAt + offMs) await world.run(offMs);
+    this.#partitions.healAll();
     world.net.link = world.options.link;
     for (const node of world.nodes) {
       node.disk.isFull = false;
       node.syncMs = [0.3, 1.3];
       if (node.agent === undefined && !node.isGone) await world.startAgent(node);
     }
-    if (this.#profile.weights.drain > 0) await this.#openAll();
+    if (this.#profile.features.has("drain")) await this.#openAll();
   }
 
   async #openAll(): Promise<void> {
@@ -123,102 +168,135 @@ export class Faults {
     }
   }
 
-  /** Performs an action. Returns true if the action is a fault and the fault was injected. */
-  async #carryOut(kind: Exclude<keyof Weights, "request">): Promise<boolean> {
-    const world = this.#world;
-    const live = this.#pickNode(world.live);
-    switch (kind) {
-      case "powerOff": {
-        const node = this.#pickNode(world.nodes.filter(({ isPowered }) => isPowered));
-        if (node !== undefined) world.powerOff(node);
-        return node !== undefined;
-      }
-      case "killAgent":
-        if (live !== undefined) world.killAgent(live);
-        return live !== undefined;
-      case "bringBack":
-        await this.#bringBack();
-        return false;
-      case "cut":
-        return this.#cut();
-      case "heal":
-        world.trace("heal");
-        this.#healAll();
-        return false;
-      case "crashContainer":
-        return this.#crashContainer();
-      case "weather":
-        this.#toggleLossyLink();
-        return true;
-      case "stopAgent":
-        if (live !== undefined && !live.life.isStopped) world.stopAgent(live, 1_000 + this.#rng.int(7_000));
-        return live !== undefined;
-      case "fillDisk":
-        return this.#fillDisk();
-      case "slowDisk":
-        return this.#slowDisk();
-      case "skewClock":
-        return this.#skewClock();
-      case "join":
-        if (world.nodes.filter(({ isGone }) => !isGone).length >= this.#profile.nodesMax) return false;
-        world.trace("join");
-        await world.startAgent(world.addNode());
-        return false;
-      case "setBack":
-        return this.#rollBackDisk();
-      case "drain":
-        if (live !== undefined) this.#setAvailability(live);
-        return false;
-      case "majority":
-        return this.#loseMajority();
-      case "leave":
-      case "destroy":
-        return this.#losePermanently(kind);
-    }
+  get #staying(): readonly SimulatedNode[] {
+    return this.#world.nodes.filter(({ isGone }) => !isGone);
   }
 
-  /**
-   * Drains, cordons or reopens `node`, by a request to a random node. The request is refused while some nodes
-   * run a release without cordon and drain, or if `node` does not respond.
-   */
-  #setAvailability(node: SimulatedNode, availability = this.#pick(availabilities) ?? "open"): void {
-    const agent = this.#pick(this.#world.live)?.agent;
-    if (agent === undefined) return;
-    this.#world.trace(`${node.name} is to be ${availability}`);
-    agent.fleet.availabilities.set(node.name, availability).catch((error: unknown) => {
-      this.#world.failures.push(`availability of ${node.name}: ${String(error)}`);
+  #stream(name: string): Rng {
+    const stream = this.#streams.get(name) ?? randomStream(this.#world.options.seed, name);
+    this.#streams.set(name, stream);
+    return stream;
+  }
+
+  /** A rolled-back node does not count toward a quorum until it has caught up, so serious faults wait. */
+  #isAllowed(fault: Feature): boolean {
+    return (
+      !this.#isOver && (harmless.has(fault) || this.#world.clock.now() >= this.#rolledBackAt + restoreMs)
+    );
+  }
+
+  #record(fault: Feature): void {
+    this.#world.trace(`fault: ${fault}`);
+    this.#world.occurred.add(fault);
+    this.count += 1;
+    if (!harmless.has(fault)) this.#ledger.canTie = true;
+  }
+
+  #after(delayMs: number, act: () => void): void {
+    const { clock } = this.#world;
+    clock.at(clock.now() + delayMs, () => {
+      if (!this.#isOver) act();
     });
   }
 
-  async #bringBack(): Promise<void> {
-    const node = this.#pick(this.#world.nodes.filter(({ agent, isGone }) => agent === undefined && !isGone));
-    if (node !== undefined) await this.#world.startAgent(node);
+  /** Applies a fault to one of the nodes. Returns false if there is none. */
+  #hit(rng: Rng, inject: (node: SimulatedNode) => void, nodes = this.#world.live): boolean {
+    const node = pickVictim(this.#world, rng, nodes);
+    if (node !== undefined) inject(node);
+    return node !== undefined;
   }
 
-  #cut(): boolean {
-    const { nodes, net } = this.#world;
-    const one = this.#pickNode(nodes);
-    const other = this.#pickNode(nodes);
-    const kind = this.#rng.int(4);
-    if (one === undefined || other === undefined || one === other) return false;
-    this.#hasCuts = true;
-    this.#world.trace(`cut ${["one way", "both ways", "isolate", "halves"][kind]} ${one.name} ${other.name}`);
-    if (kind === 0) net.cutOneWay(one.id, other.id);
-    else if (kind === 1) net.cut(one.id, other.id);
-    else if (kind === 2) for (const node of nodes) if (node !== one) net.cut(one.id, node.id);
-    if (kind !== 3) return true;
-    const firstHalf = new Set(nodes.filter(() => this.#rng.int(2) === 0));
-    for (const a of firstHalf) for (const b of nodes) if (!firstHalf.has(b)) net.cut(a.id, b.id);
+  #powerOff(node: SimulatedNode): void {
+    this.disturbed.add(node);
+    this.#world.powerOff(node);
+  }
+
+  #pause(rng: Rng): boolean {
+    const running = this.#world.live.filter(({ life }) => !life.isStopped);
+    return this.#hit(rng, (node) => this.#world.stopAgent(node, 1_000 + rng.int(7_000)), running);
+  }
+
+  async #restartAgent(rng: Rng): Promise<void> {
+    const node = pick(
+      rng,
+      this.#staying.filter(({ agent }) => agent === undefined),
+    );
+    if (rng.next() < restartRate && node !== undefined) await this.#world.startAgent(node);
+  }
+
+  async #join(): Promise<boolean> {
+    if (this.#staying.length >= this.#profile.nodesMax) return false;
+    await this.#world.startAgent(this.#world.addNode());
     return true;
   }
 
-  #healAll(): void {
-    this.#hasCuts = false;
-    this.#world.net.healAll();
+  /** Drains, cordons or reopens a node, by a request to a random node. Returns true for a drain. */
+  #setAvailability(rng: Rng): boolean {
+    const world = this.#world;
+    const availability = pick(rng, availabilities) ?? "open";
+    const node = pickVictim(world, rng, world.live);
+    if (node === undefined) return false;
+    world.trace(`${node.name} is to be ${availability}`);
+    if (availability === "draining") this.disturbed.add(node);
+    pick(rng, world.live)
+      ?.agent?.fleet.availabilities.set(node.name, availability)
+      .catch((error: unknown) => {
+        world.failures.push(`availability of ${node.name}: ${String(error)}`);
+      });
+    return availability === "draining";
   }
 
-  #crashContainer(): boolean {
-    const running = this.#pick(this.#world.running());
+  /** Sets or clears a node's `broken` taint and its `disk` label. */
+  #changeLabels(node: SimulatedNode, rng: Rng): void {
+    const world = this.#world;
+    const change = {
+      labels: { disk: rng.int(4) === 0 ? "hdd" : null },
+      taints: { broken: rng.int(3) === 0 },
+    };
+    world.trace(`labels and taints of ${node.name}: ${JSON.stringify(change)}`);
+    if (change.taints.broken) this.disturbed.add(node);
+    pick(rng, world.live)
+      ?.agent?.fleet.labelsAndTaints.change(node.name, change)
+      .catch((error: unknown) => {
+        if (!(error instanceof ProblemError))
+          world.failures.push(`changing labels and taints failed: ${String(error)}`);
+      });
+  }
+
+  #cutLink(rng: Rng, how: "cut" | "cutOneWay"): boolean {
+    const one = pickVictim(this.#world, rng, this.#staying);
+    const others = this.#staying.filter((node) => node !== one);
+    return (
+      one !== undefined &&
+      this.#hit(rng, (other) => this.#partitions[how]([one], [other], durationMs(rng)), others)
+    );
+  }
+
+  #isolate(rng: Rng): boolean {
+    const one = pickVictim(this.#world, rng, this.#staying);
+    const others = this.#staying.filter((node) => node !== one);
+    return one !== undefined && this.#partitions.cut([one], others, durationMs(rng));
+  }
+
+  /**
+   * Splits the fleet until the storm ends, and later splits one side again. Deployments have time to be created
+   * and recovered on every side. The fault counts as injected at the second split.
+   */
+  #splitTwice(rng: Rng): false {
+    const [larger, smaller] = split(this.#staying, rng);
+    if (this.#hasSplit || larger.length < 2) return false;
+    this.#hasSplit = true;
+    this.#partitions.cut(larger, smaller, hourMs);
+    this.#ledger.canTie = true;
+    this.#after(4_000 + rng.int(5_000), () => {
+      this.#partitions.cut(...split(smaller.length > 1 && rng.int(2) === 0 ? smaller : larger, rng), hourMs);
+      this.#record("nested partitions");
+    });
+    return false;
+  }
+
+  #crashContainer(rng: Rng): boolean {
+    const running = pick(rng, this.#world.running());
     const container = running?.node.machine
       .all()
       .find(
@@ -226,78 +304,74 @@ export class Faults {
       );
     if (running === undefined || container === undefined) return false;
     this.#world.trace(`crash ${container.spec.id}`);
+    this.disturbed.add(running.node);
     running.node.machine.end(container.spec.id, 1);
     return true;
   }
 
-  #toggleLossyLink(): void {
-    const isBad = this.#rng.int(2) === 0;
-    this.#world.trace(`weather ${isBad ? "bad" : "good"}`);
-    const { link } = this.#world.options;
-    const latencyMs = Math.max(lossyLink.latencyMs, link.latencyMs);
-    this.#world.net.link = isBad ? { ...lossyLink, latencyMs } : link;
+  #toggleLossyLink(): boolean {
+    const { net, options } = this.#world;
+    const isLossy = net.link === options.link;
+    const latencyMs = Math.max(lossyLink.latencyMs, options.link.latencyMs);
+    net.link = isLossy ? { ...lossyLink, latencyMs } : options.link;
+    if (!isLossy) this.#world.trace("packet loss ends");
+    return isLossy;
   }
 
-  #fillDisk(): boolean {
-    const node = this.#pickNode(this.#world.live);
-    if (node === undefined) return false;
-    const forMs = 1_000 + this.#rng.int(4_000);
+  #fillDisk(node: SimulatedNode, forMs: number): void {
     this.#world.trace(`disk of ${node.name} full for ${forMs}`);
     node.disk.isFull = true;
-    const { clock } = this.#world;
-    clock.at(clock.now() + forMs, () => (node.disk.isFull = false));
-    return true;
+    this.#after(forMs, () => (node.disk.isFull = false));
   }
 
-  #slowDisk(): boolean {
-    const node = this.#pickNode(this.#world.live);
-    if (node === undefined) return false;
-    node.syncMs = this.#rng.int(2) === 0 ? [20, 200] : [0.3, 1.3];
-    this.#world.trace(`disk of ${node.name} takes ${node.syncMs.join(" to ")} ms`);
-    return true;
+  #slowDisk(node: SimulatedNode, forMs: number): void {
+    this.#world.trace(`disk of ${node.name} slow for ${forMs}`);
+    node.syncMs = [20, 200];
+    this.#after(forMs, () => (node.syncMs = [0.3, 1.3]));
   }
 
-  #skewClock(): boolean {
-    const node = this.#pickNode(this.#world.nodes);
-    if (node === undefined) return false;
-    node.skewMs = this.#rng.int(2 * hourMs) - hourMs;
+  #skewClock(node: SimulatedNode, rng: Rng): void {
+    node.skewMs = rng.int(2 * hourMs) - hourMs;
     this.#world.trace(`clock of ${node.name} is off by ${node.skewMs}`);
-    return true;
   }
 
-  #loseMajority(): boolean {
+  /** Cuts the power of most voters of a cohort, and returns them. */
+  #loseQuorum(rng: Rng): readonly SimulatedNode[] {
     const world = this.#world;
     const leading = world.live.flatMap(
       ({ agent }) => agent?.cohorts().filter(({ isSteward }) => isSteward) ?? [],
     );
-    const voters = this.#pick(leading)?.status().voters ?? [];
-    const lost = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
-    const count = Math.floor(voters.length / 2) + 1;
-    if (lost.length > 0) world.trace(`quorum loss among ${voters.length} voters`);
-    for (const node of lost.slice(0, count)) {
-      world.powerOff(node);
-      const image = this.#images.get(node);
-      // Roll back at most one disk. If most voters lose a change of the Raft membership, the old and the new
-      // voters may each continue as a separate cohort.
-      const isSpared = this.hasForgotten || this.#rng.int(2) === 0;
-      if (this.#profile.hasOldDisks !== true || image === undefined || isSpared) continue;
-      world.trace(`${node.name} will come back with an old disk`);
-      node.disk.restore(image);
-      this.hasForgotten = true;
-    }
-    if (this.#profile.hasOldDisks === true)
-      this.#images = new Map(world.nodes.map((node) => [node, node.disk.image()]));
-    return lost.length > 0;
+    const voters = pick(rng, leading)?.status().voters ?? [];
+    const powered = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
+    const lost = shuffled(powered, rng).slice(0, Math.floor(voters.length / 2) + 1);
+    for (const node of lost) this.#powerOff(node);
+    return lost;
+  }
+
+  /**
+   * Rolls back one disk per storm during a quorum loss. If several voters lost a change of the Raft membership,
+   * the old and the new voters could each continue as a separate cohort.
+   */
+  #loseQuorumAndState(rng: Rng): boolean {
+    if (this.hasForgotten) return false;
+    const images = this.#images;
+    this.#images = new Map(this.#staying.map((node) => [node, node.disk.image()]));
+    const [node] = images.size === 0 ? [] : this.#loseQuorum(rng);
+    if (node === undefined) return false;
+    this.#world.trace(`${node.name} will come back with an old disk`);
+    node.disk.restore(images.get(node) ?? node.disk.image());
+    this.hasForgotten = true;
+    return true;
   }
 
   /**
    * Removes a node permanently. Nodes are removed one at a time, and only while every cohort can replace the
    * chosen node.
    */
-  #losePermanently(kind: "leave" | "destroy"): boolean {
+  #losePermanently(rng: Rng, kind: "leave" | "destroy"): boolean {
     const world = this.#world;
-    const staying = world.nodes.filter(({ isGone }) => !isGone);
-    const node = this.#pickNode(staying);
+    const staying = this.#staying;
+    const node = pickVictim(world, rng, staying);
     const now = world.clock.now();
     if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
       return false;
@@ -308,6 +382,7 @@ export class Faults {
       index <= nodes && behindNat?.includes(index) === false;
     if (isRelay(node) && staying.filter(isRelay).length === 1) return false;
     this.#lastLossAt = now;
+    this.disturbed.add(node);
     if (kind === "leave") world.leave(node);
     else world.destroy(node);
     return true;
@@ -317,29 +392,31 @@ export class Faults {
    * Rolls a node's disk back by some seconds. The node cannot count toward a quorum until it has caught up,
    * so only one node is rolled back at a time, and only while every cohort can spare that node.
    */
-  #rollBackDisk(): boolean {
+  #scheduleRollback(rng: Rng): false {
     const world = this.#world;
-    const node = this.#pickNode(world.live);
-    const now = world.clock.now();
-    if (node === undefined || now - this.#lastLossAt < restoreMs) return false;
-    if (!this.#isCalm() || !this.#canSpare(node)) return false;
-    this.#lastLossAt = now;
+    const node = pickVictim(world, rng, world.live);
+    if (node === undefined) return false;
     const image = node.disk.image();
-    world.trace(`${node.name} will be set back to now`);
-    world.clock.at(now + 1_000 + this.#rng.int(4_000), () => {
-      if (this.#isOver || node.isGone || !this.#isCalm() || !this.#canSpare(node)) return;
-      world.powerOff(node);
-      this.#setBackAt = world.clock.now();
-      world.trace(`${node.name} is set back`);
+    const ageMs = 1_000 + rng.int(4_000);
+    this.#after(ageMs, () => {
+      const now = world.clock.now();
+      if (node.isGone || now - this.#lastLossAt < restoreMs || !this.#isCalm() || !this.#canSpare(node))
+        return;
+      this.#powerOff(node);
+      this.#rolledBackAt = this.#lastLossAt = now;
+      world.trace(`disk of ${node.name} is rolled back by ${ageMs}`);
       node.disk.restore(image);
+      this.#record("disk rollback");
     });
-    return true;
+    return false;
   }
 
   /** Returns whether all remaining nodes are up and connected. */
   #isCalm(): boolean {
-    const staying = this.#world.nodes.filter(({ isGone }) => !isGone);
-    return !this.#hasCuts && staying.every(({ agent, life }) => agent !== undefined && !life.isStopped);
+    return (
+      this.#partitions.isConnected &&
+      this.#staying.every(({ agent, life }) => agent !== undefined && !life.isStopped)
+    );
   }
 
   #canSpare(node: SimulatedNode): boolean {
@@ -361,12 +438,9 @@ export class Faults {
     // Without a leader, it is unknown which nodes a cohort needs.
     return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));
   }
+}
 
-  #pickNode(nodes: readonly SimulatedNode[]): SimulatedNode | undefined {
-    return pickVictim(this.#world, this.#rng, nodes);
-  }
-
-  #pick<T>(items: readonly T[]): T | undefined {
-    return items[this.#rng.int(Math.max(1, items.length))];
-  }
+/** Returns an exponentially distributed duration with a mean of about 3 s. */
+function durationMs(rng: Rng): number {
+  return 250 + Math.round(-2_750 * Math.log(1 - rng.next()));
 }

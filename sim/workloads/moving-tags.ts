@@ -1,10 +1,8 @@
-/**
- * A workload that pushes new builds to the image tags in use, and prunes and pulls images on nodes. The
- * workload has a separate RNG, so that the storm's other random choices do not change.
- */
-import { createRng, type Rng } from "../../src/core/rng.ts";
+/** A workload that pushes new builds to the image tags in use, and prunes and pulls images on nodes. */
+import type { Rng } from "../../src/core/rng.ts";
 import type { Pin } from "../../src/model/images/pin.ts";
 import { ProblemError } from "../../src/model/problems/problem.ts";
+import { randomStream } from "../world/random-stream.ts";
 import type { World } from "../world/world.ts";
 
 const tags = ["web", "job"] as const;
@@ -18,24 +16,21 @@ export function pushBuild(world: Pick<World, "registry">, tag: string, build: nu
 export class MovingTags {
   readonly #world: World;
   readonly #rng: Rng;
-  readonly #isMoving: boolean;
   #builds = 0;
 
-  /** The seed decides whether this workload is active. Half of the seeds activate it. */
-  constructor(world: World, seed: number) {
+  constructor(world: World) {
     this.#world = world;
-    this.#rng = createRng(seed ^ 0x7a65);
-    this.#isMoving = this.#rng.int(2) === 0;
+    this.#rng = randomStream(world.options.seed, "moved image tag");
   }
 
   act(): void {
-    if (!this.#isMoving) return;
     const world = this.#world;
     const tag = this.#rng.int(4) === 0 ? tags[1] : tags[0];
     const images = world.live[this.#rng.int(Math.max(1, world.live.length))]?.agent?.images;
     const roll = this.#rng.int(10);
     if (roll < 2) {
       pushBuild(world, tag, ++this.#builds);
+      world.occurred.add("moved image tag");
       world.trace(`build ${this.#builds} of ${tag}`);
     } else if (roll === 2 && images !== undefined) {
       world.trace("prune images");
@@ -48,7 +43,7 @@ export class MovingTags {
 
   /** Returns the pins for a user's request: sometimes the tags' current digests, otherwise none. */
   pins(): { readonly pins?: readonly Pin[] } {
-    if (!this.#isMoving || this.#rng.int(3) > 0) return {};
+    if (this.#rng.int(3) > 0) return {};
     const { registry } = this.#world;
     return {
       pins: tags.map((image) => ({ image, digest: registry.digestOf(image) ?? "", origin: "registry" })),

@@ -1,54 +1,58 @@
-/**
- * A schedule of network partitions that last longer than a storm's other faults. First one node's link drops
- * briefly, then the fleet splits in two, and then one side splits again. Each partition lasts long enough for
- * deployments to be created and recovered on every side.
- */
-import { createRng, type Rng } from "../../src/core/rng.ts";
+/** The link failures and network partitions of a storm. */
+import { shuffled, type Rng } from "../../src/core/rng.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
 type Side = readonly SimulatedNode[];
 
-export class PartitionSchedule {
+export class Partitions {
   readonly #world: World;
-  /** A separate RNG, so that the storm's other random choices are the same with and without partitions. */
-  readonly #rng: Rng;
-  /** The remaining steps, timed from the start of the storm. */
-  readonly #plan: { readonly atMs: number; readonly act: () => void }[];
+  readonly #cuts = new Set<readonly [from: Side, to: Side]>();
 
-  constructor(world: World, seed: number) {
-    const rng = (this.#rng = createRng(seed ^ 0x51ed270b));
+  constructor(world: World) {
     this.#world = world;
-    const [one = [], other = []] = this.#split(world.nodes);
-    const again = other.length < 2 || (one.length > 1 && rng.int(2) === 0) ? one : other;
-    const [blinking, rest] = this.#split(world.nodes, 1);
-    const healMs = 1_500 + rng.int(3_000);
-    const partMs = healMs + rng.int(3_000);
-    this.#plan = [
-      { atMs: 0, act: () => this.#cut(blinking, rest) },
-      { atMs: healMs, act: () => this.#heal() },
-      { atMs: partMs, act: () => this.#cut(one, other) },
-      { atMs: partMs + 4_000 + rng.int(5_000), act: () => this.#cut(...this.#split(again)) },
-    ];
   }
 
-  advance(atMs: number): void {
-    while ((this.#plan[0]?.atMs ?? Infinity) <= atMs) this.#plan.shift()?.act();
+  get isConnected(): boolean {
+    return this.#cuts.size === 0;
   }
 
-  #split(nodes: Side, size = 1 + this.#rng.int(Math.max(1, nodes.length - 1))): readonly [Side, Side] {
-    const lots = new Map(nodes.map((node) => [node, this.#rng.next()]));
-    const drawn = nodes.toSorted((a, b) => (lots.get(a) ?? 0) - (lots.get(b) ?? 0));
-    return [drawn.slice(0, size), drawn.slice(size)];
+  /** Drops the messages in one direction. Cuts may overlap, and each ends at its own time. */
+  cutOneWay(from: Side, to: Side, forMs: number): void {
+    const world = this.#world;
+    const cut = [from, to] as const;
+    const text = cut.map((side) => side.map(({ name }) => name).join()).join(" to ");
+    world.trace(`cut ${text} for ${forMs}`);
+    this.#cuts.add(cut);
+    for (const a of from) for (const b of to) world.net.cutOneWay(a.id, b.id);
+    world.clock.at(world.clock.now() + forMs, () => {
+      if (!this.#cuts.delete(cut)) return;
+      world.trace(`heal ${text}`);
+      for (const a of from)
+        for (const b of to) if (!this.#isCut(a, b) && !this.#isCut(b, a)) world.net.heal(a.id, b.id);
+    });
   }
 
-  #cut(one: Side, other: Side): void {
-    const names = (side: Side): string => side.map(({ name }) => name).join();
-    this.#world.trace(`part ${names(one)} from ${names(other)}`);
-    for (const a of one) for (const b of other) this.#world.net.cut(a.id, b.id);
+  /** Returns false if a side is empty. */
+  cut(one: Side, other: Side, forMs: number): boolean {
+    if (one.length === 0 || other.length === 0) return false;
+    this.cutOneWay(one, other, forMs);
+    this.cutOneWay(other, one, forMs);
+    return true;
   }
 
-  #heal(): void {
-    this.#world.trace("heal");
+  healAll(): void {
+    this.#cuts.clear();
     this.#world.net.healAll();
   }
+
+  #isCut(a: SimulatedNode, b: SimulatedNode): boolean {
+    return this.#cuts.values().some(([from, to]) => from.includes(a) && to.includes(b));
+  }
+}
+
+/** Divides the nodes into two random sides, the larger one first. */
+export function split(nodes: Side, rng: Rng): readonly [Side, Side] {
+  const size = 1 + rng.int(Math.max(1, Math.floor(nodes.length / 2)));
+  const drawn = shuffled(nodes, rng);
+  return [drawn.slice(size), drawn.slice(0, size)];
 }

@@ -13,7 +13,6 @@ import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
 import { HistoryChecker } from "../checkers/history.ts";
-import { ignoresOutages } from "./placement-fields.ts";
 
 const store = { namespace: "default", name: "tally" };
 
@@ -34,7 +33,6 @@ export async function storeStorm(seed: number, slowest = 0.9, shape: FleetShape 
   const clockRates = Array.from({ length: nodes }, () => [slowest, 1, 1.1][rng.int(3)] ?? 1);
   const log = logDefaults;
   const world = new World({
-    ignoresOutages: ignoresOutages(seed),
     seed,
     nodes,
     link: lanLink,

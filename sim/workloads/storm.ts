@@ -2,9 +2,7 @@
  * A storm: a seeded run of random user requests and faults on a small fleet, followed by a fault-free period
  * and the final checks.
  */
-import type { LinkConditions } from "../../src/adapters/transports/memory-network.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
-import { createRng, type Rng } from "../../src/core/rng.ts";
 import { activity, changes, difference, isUneven } from "../checkers/convergence.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { imageDifference } from "../checkers/images.ts";
@@ -17,31 +15,30 @@ import { SleepChecker } from "../checkers/sleep.ts";
 import { missingMember, staleMember } from "../checkers/views.ts";
 import { WatchChecker } from "../checkers/watch.ts";
 import { WriteLedger } from "../checkers/writes.ts";
-import { farLink, lanLink, World, type Doubles } from "../world/world.ts";
+import { randomStream } from "../world/random-stream.ts";
+import { farLink, lanLink, World } from "../world/world.ts";
 import { Faults } from "./faults.ts";
 import { MovingTags } from "./moving-tags.ts";
-import { PartitionSchedule } from "./partitions.ts";
-import { partitionedProfile, profileOf, withSleep, type Profile, type Weights } from "./profile.ts";
+import type { Feature } from "./features.ts";
+import { profileOf, type Profile } from "./profile.ts";
 import { Users } from "./users.ts";
 import { staleFiles } from "./extra-fields.ts";
 import { HistoryChecker } from "../checkers/history.ts";
-import { placementOptionsOf } from "./placement-fields.ts";
+import { smallDisk } from "./placement-fields.ts";
 
 export interface StormOptions {
   readonly seed: number;
   readonly trace?: (line: string) => void;
-  readonly doubles?: Doubles;
   /** Overrides for the profile that the seed selects. */
   readonly profile?: Partial<Profile>;
-  /** Runs watch clients that switch nodes until the fleet has converged. */
-  readonly isWatched?: boolean;
   /** Runs the seed's storm on a larger fleet with partial views. */
   readonly large?: { readonly nodes: number; readonly viewSize: number } | undefined;
 }
 
 export interface StormResult {
   readonly seed: number;
-  readonly profile: string;
+  /** The faults and features that took effect. */
+  readonly occurred: readonly string[];
   readonly nodes: number;
   readonly problems: readonly string[];
   readonly traceHash: string;
@@ -59,8 +56,17 @@ const stormMs = 25_000;
  * lost state reuses promise IDs.
  */
 const voidedByDataLoss = /\b(?:W[1237]|X[1-6]):/;
-const drainWeight = 6;
-const majorityWeight = 6;
+/** These features take effect from a storm's start. */
+const constantFeatures: readonly Feature[] = [
+  "long round trips",
+  "frequent snapshots",
+  "automatic recovery",
+  "full nodes",
+  "disk reservations",
+  "immovable replicas",
+  "extra fields",
+  "watch clients",
+];
 const recoverAfterMs = 3_000;
 /**
  * Time limit for convergence: twice the longest retry backoff, plus the restart delay of a crash-looping
@@ -89,87 +95,44 @@ const moveMs = 5_000;
 const rebalanceRoundsMax = 6;
 const stepMs = 250;
 
-export async function storm(options: StormOptions): Promise<StormResult> {
-  const rng = createRng(options.seed);
-  const drawn: Profile = { ...profileOf(rng), ...options.profile };
-  // Every fifth fleet drains nodes, unless the caller gives a profile.
-  const isDrained = options.seed % 5 === 3 && options.profile === undefined;
-  const drain = isDrained ? drainWeight : drawn.weights.drain;
-  // In every fourth fleet, deployments lose their quorum and are recovered.
-  const testsQuorumLoss = options.seed % 4 === 1 && options.profile === undefined;
-  const majority = testsQuorumLoss ? majorityWeight : drawn.weights.majority;
-  // Half of the fleets that test quorum loss have one exclusive deployment. In the other half, a node may
-  // return with an old disk.
-  const isExclusive = testsQuorumLoss && options.seed % 8 === 5;
-  // Every eighth fleet has repeated partitions.
-  const isPartitioned = [10, 15].includes(options.seed % 16) && options.profile === undefined;
-  const stormy = {
-    ...drawn,
-    ...(testsQuorumLoss ? { recoverAfterMs } : {}),
-    ...(isExclusive ? { exclusive: drawn.deployments.slice(0, 1) } : { hasOldDisks: testsQuorumLoss }),
-    ...(testsQuorumLoss || options.profile !== undefined ? {} : extraFaultsOf(options.seed, drawn)),
-    weights: { ...drawn.weights, drain, majority },
-  };
-  const chosen = isPartitioned ? { ...partitionedProfile(drawn), recoverAfterMs } : stormy;
-  // About every fourth fleet has sleeping replicas.
-  const sleeps =
-    [3, 4, 11, 14, 17].includes(options.seed % 19) && (options.profile ?? options.doubles) === undefined;
-  // Lower seeds have no extra fields, so that the regression seeds among them keep their storms.
-  const hasExtraFields = options.seed > 20_000 && options.seed % 3 === 0 && options.profile === undefined;
-  const { large } = options;
-  const size = large && { nodes: large.nodes, nodesMax: large.nodes + chosen.nodesMax - chosen.nodes };
-  const profile = { ...(sleeps ? withSleep(chosen) : chosen), hasExtraFields, ...size };
-  const sleep = sleeps ? new SleepChecker(options.seed) : undefined;
-  const doubles = options.doubles ?? sleep?.doubles;
-  const world = new World({
-    seed: options.seed,
-    nodes: profile.nodes,
-    viewSize: large?.viewSize,
-    link: options.profile === undefined ? linkOf(options.seed) : lanLink,
-    runtimeFailures: profile.runtimeFailures,
-    log: profile.log,
-    ...placementOptionsOf(options.seed),
-    behindNat: options.profile === undefined ? natOf(options.seed, profile) : undefined,
-    ...(profile.recoverAfterMs === undefined ? {} : { recoverAfterMs: profile.recoverAfterMs }),
-    ...(doubles === undefined ? {} : { doubles }),
-    ...(options.trace === undefined ? {} : { trace: options.trace }),
+export async function storm({ seed, trace, large, profile: given }: StormOptions): Promise<StormResult> {
+  const profile = profileOf(seed, {
+    ...given,
+    ...(large && { nodes: large.nodes, nodesMax: large.nodes + 4 }),
   });
-  world.trace(`profile ${profile.name}`);
-  if (world.options.link !== lanLink) world.trace("with long round trips");
-  if (profile.log.entriesPerSnapshot < 10) world.trace("with frequent snapshots");
-  if (profile.exclusive !== undefined) world.trace("with an exclusive deployment");
+  const { features, nodes } = profile;
+  const sleep = features.has("sleeping replicas") ? new SleepChecker(seed) : undefined;
+  const roundTripMs = 10 + randomStream(seed, "long round trips").int(391);
+  const world = new World({
+    seed,
+    nodes,
+    viewSize: large?.viewSize,
+    link: features.has("long round trips") ? farLink(roundTripMs) : lanLink,
+    runtimeFailures: features.has("runtime failure") ? 0.05 : 0,
+    log: features.has("frequent snapshots")
+      ? { entriesPerSnapshot: 8, tailEntries: 2 }
+      : { entriesPerSnapshot: 200, tailEntries: 50 },
+    capacity: features.has("disk reservations") ? smallDisk : undefined,
+    behindNat: features.has("NAT") ? natOf(seed, nodes) : [],
+    ...(features.has("automatic recovery") && { recoverAfterMs }),
+    ...(sleep && { doubles: sleep.doubles }),
+    ...(trace && { trace }),
+  });
+  world.trace(`features: ${[...features].join(", ")}`);
+  for (const feature of constantFeatures) if (features.has(feature)) world.occurred.add(feature);
   try {
-    return await new Storm(world, rng, profile, sleep).play(options);
+    return await new Storm(world, profile, sleep).play();
   } finally {
     await world.close();
   }
 }
 
-/**
- * Returns the machines behind NAT, in two of eleven fleets. Lower seeds have none, so that the regression seeds
- * among them keep their storms.
- */
-function natOf(seed: number, { nodes }: Profile): readonly number[] | undefined {
-  if (seed < 22_000 || ![2, 3].includes(seed % 11)) return undefined;
-  const rng = createRng(seed ^ 0x4e4154);
+/** Returns the indexes of the machines behind NAT: the last one, and some others except the first. */
+function natOf(seed: number, nodes: number): readonly number[] {
+  const rng = randomStream(seed, "NAT");
   return Array.from({ length: nodes - 1 }, (_, at) => at + 2).filter(
     (index) => index === nodes || rng.int(5) < 2,
   );
-}
-
-/** Returns the network conditions. Every seventh fleet has an RTT of 10 to 400 ms. */
-function linkOf(seed: number): LinkConditions {
-  return seed % 7 === 3 ? farLink(10 + createRng(~seed).int(391)) : lanLink;
-}
-
-/**
- * Returns the extra faults for a seed: label changes in one fifth of the fleets, and failing versions in
- * another fifth.
- */
-function extraFaultsOf(seed: number, { deployments }: Profile): Partial<Profile> {
-  if (seed % 5 === 1) return { badVersions: 0.4 };
-  if (seed % 5 !== 2) return {};
-  return { place: Object.fromEntries(deployments.map((name) => [name, { on: ["disk!=hdd"] }])) };
 }
 
 /** Returns a violation if a partial view is still wrong in an idle fleet. */
@@ -182,7 +145,6 @@ function viewProblems({ live, options: { viewSize } }: World): readonly string[]
 
 class Storm {
   readonly #world: World;
-  readonly #rng: Rng;
   readonly #profile: Profile;
   readonly #safety: SafetyChecker;
   readonly #history: HistoryChecker;
@@ -190,54 +152,60 @@ class Storm {
   readonly #network: NetworkChecker;
   readonly #ledger: WriteLedger;
   readonly #exclusive: ExclusiveChecker | undefined;
-  #inPlace: InPlaceChecker | undefined;
+  readonly #inPlace: InPlaceChecker | undefined;
   readonly #sleep: SleepChecker | undefined;
   readonly #users: Users;
-  readonly #tags: MovingTags;
+  readonly #tags: MovingTags | undefined;
   readonly #faults: Faults;
 
-  constructor(world: World, rng: Rng, profile: Profile, sleep: SleepChecker | undefined) {
+  constructor(world: World, profile: Profile, sleep: SleepChecker | undefined) {
     this.#sleep = sleep;
     this.#world = world;
-    this.#rng = rng;
     this.#profile = profile;
     this.#safety = new SafetyChecker(world);
     this.#history = new HistoryChecker(world);
     this.#lostState = new LostStateChecker(world);
     this.#network = new NetworkChecker(world);
     this.#ledger = new WriteLedger(world);
-    this.#exclusive = profile.exclusive === undefined ? undefined : new ExclusiveChecker(world);
-    this.#faults = new Faults({ world, rng, ledger: this.#ledger }, profile);
+    const { features } = profile;
+    this.#exclusive = features.has("exclusive deployment") ? new ExclusiveChecker(world) : undefined;
+    this.#faults = new Faults(world, this.#ledger, profile);
+    this.#inPlace = features.has("immovable replicas")
+      ? new InPlaceChecker(world, this.#faults.disturbed)
+      : undefined;
     const onAcknowledged = (name: string): void => this.#faults.afterAcknowledgement(name);
-    this.#tags = new MovingTags(world, world.options.seed);
-    this.#users = new Users({ tags: this.#tags, world, rng, ledger: this.#ledger, onAcknowledged }, profile);
+    this.#tags = features.has("moved image tag") ? new MovingTags(world) : undefined;
+    this.#users = new Users({ tags: this.#tags, world, ledger: this.#ledger, onAcknowledged }, profile);
   }
 
-  async play({ seed, isWatched = false }: StormOptions): Promise<StormResult> {
+  async play(): Promise<StormResult> {
     const world = this.#world;
+    const { features } = this.#profile;
     const problems: string[] = [];
     await world.boot();
-    world.sickness = this.#profile.runtimeFailures;
-    for (const node of world.nodes) node.syncMs = this.#profile.syncMs;
-    const partitions = this.#profile.isPartitioned === true ? await this.#preparePartitions(seed) : undefined;
-    const watch = isWatched ? new WatchChecker(world) : undefined;
+    await this.#inPlace?.declare();
+    world.sickness = world.runtimeFailures;
+    // Unsynced writes are lost with the agent, so slow syncs put more at risk.
+    if (features.has("kill at acknowledgement")) for (const node of world.nodes) node.syncMs = [5, 100];
+    const watch = features.has("watch clients") ? new WatchChecker(world) : undefined;
     for (let at = 0; at < stormMs; at += stepMs) {
-      partitions?.advance(at);
-      this.#tags.act();
+      this.#tags?.act();
       watch?.act();
       this.#sleep?.act(world);
-      await this.#act();
+      this.#users.act();
+      await this.#faults.act();
+      this.#recordFeatures();
       await world.run(stepMs);
       this.#runChecks();
     }
     world.sickness = 0;
     await this.#faults.end();
-    if (this.#profile.badVersions !== undefined) await this.#repairFailingVersions();
+    if (features.has("failing version")) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
     // the first can absorb the second and yield to the third within milliseconds.
     const { afterEvent } = world;
-    if (partitions !== undefined) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
+    if (features.has("nested partitions")) world.afterEvent = () => (afterEvent(), this.#ledger.observe());
     const hasConverged = await world.until(() => this.#hasConverged(), convergeMs, stepMs);
     world.afterEvent = afterEvent;
     const convergedMs = world.clock.now() - from;
@@ -265,8 +233,8 @@ class Storm {
       ...world.failures,
     );
     return {
-      seed,
-      profile: this.#profile.name,
+      seed: world.options.seed,
+      occurred: [...world.occurred],
       nodes: world.nodes.length,
       problems,
       traceHash: world.traceHash,
@@ -278,11 +246,14 @@ class Storm {
     };
   }
 
-  async #preparePartitions(seed: number): Promise<PartitionSchedule> {
-    this.#ledger.canTie = true;
-    this.#inPlace = new InPlaceChecker(this.#world);
-    await this.#inPlace.declare();
-    return new PartitionSchedule(this.#world, seed);
+  /** Records the features that depend on what the users happen to request, or on the fleet's size. */
+  #recordFeatures(): void {
+    const { occurred, live, options } = this.#world;
+    if (this.#users.failing.size > 0) occurred.add("failing version");
+    if ((this.#exclusive?.count ?? 0) > 0) occurred.add("exclusive deployment");
+    if (options.behindNat?.length !== 0) occurred.add("NAT");
+    if (live.some(({ agent }) => agent?.reports().some(({ sleep }) => sleep === "asleep")))
+      occurred.add("sleeping replicas");
   }
 
   /** All deployments that the fleet should run. */
@@ -369,42 +340,7 @@ class Storm {
     problems.push(...quiet.violations(), ...viewProblems(world));
     this.#sleep?.checkIdle(world);
   }
-
-  async #act(): Promise<void> {
-    let roll = this.#rng.int(100);
-    for (const kind of kinds) {
-      roll -= this.#profile.weights[kind];
-      if (roll >= 0) continue;
-      if (kind === "request") this.#users.act();
-      else await this.#faults.act(kind);
-      return;
-    }
-  }
 }
 
-const kinds = [
-  "request",
-  "powerOff",
-  "killAgent",
-  "bringBack",
-  "cut",
-  "heal",
-  "crashContainer",
-  "weather",
-  "stopAgent",
-  "fillDisk",
-  "slowDisk",
-  "skewClock",
-  "join",
-  "leave",
-  "destroy",
-  "setBack",
-  "drain",
-  "majority",
-] as const satisfies readonly (keyof Weights)[];
-
 /** The results that every kind of storm has. */
-export type StormSummary = Pick<
-  StormResult,
-  "seed" | "nodes" | "problems" | "acknowledged" | "faults" | "convergedMs" | "traceHash"
-> & { readonly profile: string };
+export type StormSummary = Omit<StormResult, "virtualMs" | "refused">;

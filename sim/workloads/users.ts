@@ -5,6 +5,8 @@ import type { Outcome } from "../../src/model/outcome.ts";
 import { ProblemError, type Problem } from "../../src/model/problems/problem.ts";
 import type { Agent } from "../../src/node/agent.ts";
 import type { WriteLedger } from "../checkers/writes.ts";
+import { pick, randomStream } from "../world/random-stream.ts";
+import type { Feature } from "./features.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { MovingTags } from "./moving-tags.ts";
 import { failingTemplate, isFailing, templateOf, type Profile } from "./profile.ts";
@@ -23,11 +25,23 @@ const pollForMs = 1_500;
 const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
 const requestsPerNamespaceToggle = 7;
-const requestsPerTaintChange = 3;
+const failingVersionRate = 0.4;
+/** After these faults, a leader may serve a read without knowing that it was replaced. */
+const staleReadFaults: readonly Feature[] = [
+  "one-way link failure",
+  "link failure",
+  "isolated node",
+  "partition",
+  "nested partitions",
+  "packet loss",
+  "agent pause",
+];
 
 export class Users {
   readonly #world: World;
   readonly #rng: Rng;
+  readonly #failingVersions: Rng;
+  readonly #readers: Rng;
   readonly #profile: Profile;
   readonly #ledger: WriteLedger;
   readonly #onAcknowledged: (name: string) => void;
@@ -41,16 +55,17 @@ export class Users {
   constructor(
     parts: {
       readonly world: World;
-      readonly rng: Rng;
       readonly ledger: WriteLedger;
-      readonly tags?: MovingTags;
+      readonly tags: MovingTags | undefined;
       /** Called at the moment when a write to this deployment is acknowledged. */
       readonly onAcknowledged: (name: string) => void;
     },
     profile: Profile,
   ) {
     this.#world = parts.world;
-    this.#rng = parts.rng;
+    this.#rng = randomStream(parts.world.options.seed, "requests");
+    this.#failingVersions = randomStream(parts.world.options.seed, "failing version");
+    this.#readers = randomStream(parts.world.options.seed, "reads");
     this.#ledger = parts.ledger;
     this.#onAcknowledged = parts.onAcknowledged;
     this.#tags = parts.tags;
@@ -58,12 +73,13 @@ export class Users {
   }
 
   act(): void {
-    const node = this.#pick(this.#world.live);
-    const name = this.#pick(this.#profile.deployments);
+    if (this.#rng.next() >= this.#profile.requestRate) return;
+    const node = pick(this.#rng, this.#world.live);
+    const name = pick(this.#rng, this.#profile.deployments);
     if (node === undefined || name === undefined) return;
     this.#request(node, name, this.#rng.int(10));
     // Sometimes a second user sends a concurrent request for the same deployment.
-    const other = this.#pick(this.#world.live);
+    const other = pick(this.#rng, this.#world.live);
     if (this.#rng.int(6) === 0 && other !== undefined) this.#request(other, name, this.#rng.int(10));
   }
 
@@ -72,7 +88,7 @@ export class Users {
     if (agent === undefined) return;
     const requestId = `r${++this.#requests}`;
     const replicas = this.#rng.int(12) === 0 ? 0 : 1 + this.#rng.int(this.#profile.replicasMax);
-    const version = kind < 5 ? this.#rng.int(3) : 0;
+    const version = this.#rng.int(3);
     const what =
       kind === 0
         ? "delete"
@@ -81,15 +97,13 @@ export class Users {
           : kind === 4
             ? "restart"
             : `declare ${replicas} v${version}`;
-    const { badVersions = 0 } = this.#profile;
-    const isBad = badVersions > 0 && name !== "job" && this.#rng.next() < badVersions;
+    const mayFail = this.#profile.features.has("failing version") && name !== "job";
+    const isBad = mayFail && this.#failingVersions.next() < failingVersionRate;
     this.#ledger.sent(requestId, name, what);
     this.#world.trace(`request ${requestId} ${node.name} ${name} ${what}`);
     if (isBad && what.startsWith("declare")) this.#world.trace(`failing version in ${requestId}`);
     if (this.#requests % requestsPerNamespaceToggle === 0)
       this.#toggleNamespace(agent, this.#requests % (2 * requestsPerNamespaceToggle) === 0);
-    if (this.#profile.place !== undefined && this.#requests % requestsPerTaintChange === 0)
-      this.#changeLabels(agent);
     const response = this.#send(agent, {
       name,
       what,
@@ -116,7 +130,7 @@ export class Users {
    * back to.
    */
   repair(): void {
-    const node = this.#pick(this.#world.live);
+    const node = pick(this.#rng, this.#world.live);
     if (node?.agent === undefined) return;
     for (const [name, replicas] of this.failing) {
       const requestId = `r${++this.#requests}`;
@@ -145,21 +159,6 @@ export class Users {
     });
   }
 
-  /** Sets or clears a node's `broken` taint and its `disk` label. */
-  #changeLabels(agent: Agent): void {
-    const name = `n${1 + (this.#requests % this.#world.nodes.length)}`;
-    const disk = this.#requests % (4 * requestsPerTaintChange) === 0 ? "hdd" : null;
-    const change = {
-      labels: { disk },
-      taints: { broken: this.#requests % (2 * requestsPerTaintChange) === 0 },
-    };
-    this.#world.trace(`labels and taints of ${name}: ${JSON.stringify(change)}`);
-    agent.fleet.labelsAndTaints.change(name, change).catch((error: unknown) => {
-      if (!(error instanceof ProblemError))
-        this.#world.failures.push(`changing labels and taints failed: ${String(error)}`);
-    });
-  }
-
   async #send(
     agent: Agent,
     request: {
@@ -182,8 +181,10 @@ export class Users {
       version === 2 ? { allow: ["crm/*", "blog/web"], aliases: [`the_${name}`], private: true as const } : {};
     const after = this.#profile.after?.[name];
     const place = this.#profile.place?.[name];
+    const { features, deployments } = this.#profile;
+    const isExclusive = features.has("exclusive deployment") && name === deployments[0];
     // The mode alternates between requests, so that the policy also changes without a new version.
-    const maySleep = !isBad && this.#profile.sleeping?.includes(name) === true;
+    const maySleep = features.has("sleeping replicas") && !isBad && !isExclusive && name !== "job";
     const mode = maySleep ? [...sleepModes, ...sleepModes, undefined][this.#requests % 5] : undefined;
     const spec: DeploymentSpec = {
       ...key,
@@ -195,9 +196,9 @@ export class Users {
         : { replicas: Math.min(1, replicas), sleep: { mode, idleMs: 1_000, waitMs: 5_000 } }),
       ...(after === undefined ? {} : { after }),
       ...(place === undefined ? {} : { place }),
-      ...(this.#profile.exclusive?.includes(name) === true ? { guarantee: "exclusive" } : {}),
+      ...(isExclusive ? { guarantee: "exclusive" } : {}),
     };
-    const declared = this.#profile.hasExtraFields === true ? withExtraFields(spec, this.#requests) : spec;
+    const declared = features.has("extra fields") ? withExtraFields(spec, this.#requests) : spec;
     return agent.deployments.declare(withPlacementFields(declared, this.#world.options), {
       requestId,
       createOnly,
@@ -232,7 +233,8 @@ export class Users {
         return this.#world.trace(`late answer ${requestId} ${outcome.ok ? "ok" : outcome.error.code}`);
       this.#note(requestId, outcome);
       if (outcome.ok) this.#onAcknowledged(name);
-      if (outcome.ok && this.#profile.killOnAckRate > 0) this.#pollReads(name);
+      if (outcome.ok && !staleReadFaults.some((fault) => this.#profile.features.has(fault)))
+        this.#pollReads(name);
     } catch (error) {
       // A node with a failing disk reports an error, and the outcome of the write is unknown.
       if (error instanceof ProblemError) this.refused += 1;
@@ -247,11 +249,15 @@ export class Users {
   #pollReads(name: string): void {
     const { clock } = this.#world;
     for (let afterMs = 0; afterMs < pollForMs; afterMs += pollIntervalMs)
-      clock.at(clock.now() + afterMs, () => void this.#readOnce(name));
+      clock.at(clock.now() + afterMs, () => {
+        this.#readOnce(name).catch((error: unknown) => {
+          if (!(error instanceof ProblemError)) this.#world.failures.push(`a read threw: ${String(error)}`);
+        });
+      });
   }
 
   async #readOnce(name: string): Promise<void> {
-    const agent = this.#pick(this.#world.live)?.agent;
+    const agent = pick(this.#readers, this.#world.live)?.agent;
     const requestedAt = this.#world.clock.now();
     const view = await agent?.deployments.cohort({ namespace: "default", name });
     if (view?.ok !== true || view.value.freshness.source !== "steward") return;
@@ -269,9 +275,5 @@ export class Users {
     } else {
       this.refused += 1;
     }
-  }
-
-  #pick<T>(items: readonly T[]): T | undefined {
-    return items[this.#rng.int(Math.max(1, items.length))];
   }
 }

@@ -12,7 +12,6 @@ import { lanLink, World } from "../world/world.ts";
 import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
 import { HistoryChecker } from "../checkers/history.ts";
-import { ignoresOutages } from "./placement-fields.ts";
 
 export const stormStore = { namespace: "default", name: "tally" };
 
@@ -36,7 +35,6 @@ export async function valueStorm(seed: number, faults = fiveFaults) {
   const rng = createRng(seed * 7_919);
   const nodes = [3, 3, 2, 4][seed % 4] ?? 3;
   const world = new World({
-    ignoresOutages: ignoresOutages(seed),
     seed,
     nodes,
     link: lanLink,

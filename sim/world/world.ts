@@ -40,7 +40,7 @@ import type { Fabric } from "../../src/ports/fabric.ts";
 import type { Overlay } from "../../src/ports/overlay.ts";
 import type { Prober } from "../../src/ports/prober.ts";
 import type { ReplicatedDisks } from "../../src/ports/replicated-disks.ts";
-import type { LogFields, Logger } from "../../src/ports/logger.ts";
+import type { LogCode, LogFields, Logger } from "../../src/ports/logger.ts";
 import { InviteStore } from "../../src/node/identity/invite-store.ts";
 import { Agent } from "../../src/node/agent.ts";
 import { tokenVariable } from "../../src/node/promises/spec/fencing.ts";
@@ -105,7 +105,6 @@ export interface WorldOptions {
   readonly doubles?: Doubles;
   /** The size of each machine. Default: 4 cores and 1 GiB. */
   readonly capacity?: Resources | undefined;
-  readonly ignoresOutages?: boolean;
   /** Delay before recovery after quorum loss. Undefined disables recovery. */
   readonly recoverAfterMs?: number;
   readonly failureTimeoutFactor?: number;
@@ -114,7 +113,10 @@ export interface WorldOptions {
   readonly clockRates?: readonly number[];
   /** Zones, in node order. Nodes without an entry have no zone. */
   readonly zones?: readonly string[];
-  /** The indexes of the nodes that are behind NAT. The first node cannot be one of them. */
+  /**
+   * The indexes of the nodes that are behind NAT. The first node cannot be one of them.
+   * With a list, even an empty one, each joining node asks for a dial-back.
+   */
   readonly behindNat?: readonly number[] | undefined;
   /** Gives the fleet partial views of this size. */
   readonly viewSize?: number | undefined;
@@ -219,11 +221,9 @@ export class World {
   #events = 0;
   #invitesMade = 0;
   readonly failures: string[] = [];
-  /**
-   * Deployments for which an agent has warned that a change was lost, because the deployment had been deleted
-   * on the other side of a partition.
-   */
-  readonly deletedElsewhere = new Set<string>();
+  /** The faults and features that have taken effect, for the check of coverage. */
+  readonly occurred = new Set<string>();
+  readonly #coded: LogFields[] = [];
   /** Probability that a container probe fails. */
   sickness = 0;
   /** Probability that a runtime operation fails. */
@@ -312,8 +312,10 @@ export class World {
       delayMs: () => 5 + this.rng.next() * 30,
       fails: () => {
         const fails = this.rng.next() < this.runtimeFailures;
-        if (fails) this.trace(`runtime failure on ${node.name}`);
-        return fails;
+        if (!fails) return false;
+        this.trace(`runtime failure on ${node.name}`);
+        this.occurred.add("runtime failure");
+        return true;
       },
     });
     const keyring = new Keyring(
@@ -431,14 +433,12 @@ export class World {
         viewSize: this.options.viewSize,
         joinAt: [],
         outboundOnly: node.outboundOnly,
-        // Only fleets with NAT simulate the dial-back of a join, which would change every recorded seed.
         admittedBy:
           this.options.behindNat !== undefined && node.index > 1 && node.traffic.calls === 0
             ? { address: this.node(1).address }
             : undefined,
         log: this.options.log,
         pid: node.index,
-        ignoresOutages: this.options.ignoresOutages,
         failureTimeoutFactor: this.options.failureTimeoutFactor,
         protocolVersions: node.protocolVersions,
         ...omitUndefined({ replicaRange: node.replicaRange, policy: node.policy }),
@@ -446,7 +446,7 @@ export class World {
       },
     );
     node.agent = agent;
-    this.trace(`start ${node.name}`);
+    this.trace(`start ${node.name} ${node.id}`);
     const isUp = await this.settle(
       agent.start().then(() => true),
       10_000,
@@ -457,11 +457,6 @@ export class World {
   /** Cuts the machine's power. The agent and containers die without notice, and the disk is kept. */
   powerOff(node: SimulatedNode): void {
     this.trace(`power-off ${node.name}`);
-    if (
-      this.options.behindNat !== undefined &&
-      this.live.some(({ agent }) => agent?.fleet.status().relays?.includes(node.name))
-    )
-      this.trace(`${node.name} was a relay`);
     this.net.powerOff(node.host);
     this.#endAgentRun(node);
     node.machine.losePower();
@@ -580,6 +575,11 @@ export class World {
     this.options.trace?.(stamped);
   }
 
+  /** Returns the fields of the lines that any agent has logged with this code. */
+  logged(code: LogCode): readonly LogFields[] {
+    return this.#coded.filter(({ logCode }) => logCode === code);
+  }
+
   /** A hash of the whole trace. Equal seeds give equal hashes. */
   get traceHash(): string {
     return this.#hash.copy().digest("hex").slice(0, 16);
@@ -681,10 +681,9 @@ export class World {
     const write = (level: string, message: string, fields: LogFields = {}): void => {
       if (life.isOver) return;
       this.trace(`${node.name} ${level} ${message} ${JSON.stringify(fields)}`);
-      if (/^(group quarantined|the watch API failed)/.test(message))
+      if (fields.logCode !== undefined) this.#coded.push(fields);
+      if (fields.logCode === "internal-error")
         this.failures.push(`${node.name}: ${message}: ${JSON.stringify(fields)}`);
-      if (message.startsWith("a deployment was deleted while this cohort was unreachable"))
-        this.deletedElsewhere.add(String(fields["deployment"]));
     };
     const logger: Logger = {
       error: (message, fields) => write("error", message, fields),

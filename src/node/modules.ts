@@ -265,7 +265,7 @@ export class Modules {
         },
         hasEditor: (namespace) => this.access.hasEditor(namespace),
         runtimes: this.runtimes,
-        isOutageExcused: () => availability.current === "draining" || this.#options.ignoresOutages === true,
+        isOutageExcused: () => availability.current === "draining",
         isClosed: () => availability.current !== "open",
         labelsAndTaints: () => labelsAndTaints.current,
         report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),

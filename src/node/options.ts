@@ -97,8 +97,6 @@ export interface AgentOptions {
   /** `host:port` of the metrics server. The node gossips it to the fleet. */
   readonly metricsListen?: Address;
   readonly capacity: Resources;
-  /** Makes the node record no outages. The simulator sets this to replay seeds that predate the record. */
-  readonly ignoresOutages?: boolean | undefined;
   /** The fleet's IPv6 /32 prefix, as eight hexadecimal digits (model/network/address.ts). */
   readonly fleetPrefix: string;
   /** The range from which the node takes its replica subnet. Undefined means the default range. */

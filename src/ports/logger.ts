@@ -1,7 +1,12 @@
 /**
  * Structured logging. Messages are constant strings, and variable data goes into fields. Never log secrets.
  */
-export type LogFields = Readonly<Record<string, string | number | boolean | undefined>>;
+export type LogFields = Readonly<Record<string, string | number | boolean | undefined>> & {
+  readonly logCode?: LogCode;
+};
+
+/** Identifies a line that programs look for, so that its message can be reworded. */
+export type LogCode = "internal-error" | "discarded-by-conflict" | "discarded-by-deletion" | "copy-resynced";
 
 /**
  * The levels are:

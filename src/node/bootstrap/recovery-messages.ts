@@ -162,6 +162,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
       return logger.warn(
         "a deployment was deleted while this cohort was unreachable; later changes made here are discarded",
         {
+          logCode: "discarded-by-deletion",
           deployment: deploymentName(event.spec),
           ...documentNameField(event.spec),
           replicas: event.spec.replicas,

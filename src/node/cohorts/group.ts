@@ -486,6 +486,7 @@ export class Group {
     this.#ports.logger.error(
       "group quarantined: a deployment's Raft group is disabled on this node after an error, until the agent restarts; its containers keep running, and other members take over",
       {
+        logCode: "internal-error",
         group: this.id,
         error: error instanceof Error ? (error.stack ?? error.message) : String(error),
       },

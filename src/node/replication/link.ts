@@ -233,6 +233,7 @@ export class Link {
       await this.#result(peers.call(this.node, methods.finishResync, call, diskTimeoutMs))
     ).revision;
     logger.info("resynced the second copy", {
+      logCode: "copy-resynced",
       deployment: deploymentName(this.#terms),
       replica: this.#terms.replica,
       secondary: nameOf(this.node),

@@ -269,6 +269,7 @@ export class WatchDriver {
     } catch (error) {
       const stack = error instanceof Error ? error.stack : undefined;
       this.#ports.logger.error("the watch API failed; closing its streams so that clients reconnect", {
+        logCode: "internal-error",
         error: stack ?? String(error),
       });
       queueMicrotask(() => this.close());

@@ -16,6 +16,7 @@ export function logConflict(
 ): void {
   if (kind === "conflict")
     logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
+      logCode: "discarded-by-conflict",
       deployment,
       cause: isDocument(charter)
         ? `${formatCohortName(charter)} was changed on both sides of a partition`
