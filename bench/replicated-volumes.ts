@@ -169,7 +169,7 @@ async function measureFailover(writers: DatabaseWriters): Promise<void> {
     // Both deployments have the same leader, and lose the same machine at the same instant.
     const name = `stateless${round}`;
     await fleet.text(
-      await fleet.steward("n1", "db"),
+      await fleet.leader("n1", "db"),
       "run",
       "--name",
       name,

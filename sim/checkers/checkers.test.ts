@@ -182,7 +182,7 @@ test("X4: a new cohort could have known of an existing one only if the fleet was
     { isConnected: true, status: "dead", couldHear: false },
   ] as const;
   for (const { isConnected, status, couldHear } of fleets) {
-    const led: { charter: Charter; isCurrentSteward: boolean }[] = [];
+    const led: { charter: Charter; isCurrentLeader: boolean }[] = [];
     const life = { isStopped: false };
     let now = 0;
     const agentOf = (self: string) => ({
@@ -199,7 +199,7 @@ test("X4: a new cohort could have known of an existing one only if the fleet was
     const beginnings = new CohortCreations(fleet);
     for (const group of ["d.1.00000001", "d.1.00000002"]) {
       now += 1_000;
-      led.push({ charter: charterOf(group), isCurrentSteward: true });
+      led.push({ charter: charterOf(group), isCurrentLeader: true });
       beginnings.observe();
     }
     expect(beginnings.couldHaveKnown("d.1.00000002", "d.1.00000001")).toBe(couldHear);

@@ -24,7 +24,7 @@ const faultCheckMs = 100;
 
 interface Member {
   readonly charter: Charter;
-  readonly isCurrentSteward: boolean;
+  readonly isCurrentLeader: boolean;
 }
 
 /** The parts of the simulated fleet that this checker reads. */
@@ -69,10 +69,10 @@ export class CohortCreations {
 
   observe(): void {
     const now = this.#fleet.clock.now();
-    for (const { charter, isCurrentSteward } of this.#fleet.live.flatMap(
+    for (const { charter, isCurrentLeader } of this.#fleet.live.flatMap(
       ({ agent }) => agent?.cohorts() ?? [],
     ))
-      if (isCurrentSteward) this.#leaders.set(charter.group, { deployment: charter.deployment, at: now });
+      if (isCurrentLeader) this.#leaders.set(charter.group, { deployment: charter.deployment, at: now });
     const hasNewCohort = this.#leaders.size > this.#knownAtCreation.size;
     if (!hasNewCohort && now < this.#checkedAt + faultCheckMs) return;
     this.#checkedAt = now;

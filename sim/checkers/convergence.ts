@@ -123,7 +123,7 @@ function hasFailed({ stage, phase, containers }: PromiseRecord): boolean {
 /** Checks that every live member of the cohort has the whole committed log. */
 function membersDifference(world: World, { group, spec }: CohortState): string | undefined {
   for (const node of world.live) {
-    const leader = node.agent?.cohorts().find(({ id, isSteward }) => id === group && isSteward);
+    const leader = node.agent?.cohorts().find(({ id, isLeader }) => id === group && isLeader);
     if (leader === undefined) continue;
     const { voters, learners, match, commitIndex } = leader.status();
     for (const { id, name } of world.live)

@@ -87,7 +87,7 @@ function holderTrafficOf({ live, options }: World, { id, agent }: SimulatedNode)
   const ring = live.map((node) => node.id).toSorted();
   for (const holder of live)
     for (const held of new Set(holder.agent?.promiseTableSummary().lines.map((line) => line.deployment))) {
-      if (agent?.cohorts().some(({ charter, isSteward }) => isSteward && charter.deployment === held)) {
+      if (agent?.cohorts().some(({ charter, isLeader }) => isLeader && charter.deployment === held)) {
         traffic.calls += 1;
         traffic.posts += 1;
       }
@@ -112,7 +112,7 @@ function expectedPostRateOf(node: SimulatedNode): number {
     if (group.state === undefined) continue;
     const { voters, learners, leader } = group.status();
     const others = [...voters, ...learners].filter((member) => member !== node.id);
-    const mayLead = group.isSteward || group.state.status !== "active";
+    const mayLead = group.isLeader || group.state.status !== "active";
     heartbeats += (mayLead ? others.length : 1) * heartbeatsPerSecond;
     for (const member of others) (mayLead || member === leader ? partners : peers).add(member);
   }

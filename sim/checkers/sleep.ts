@@ -96,9 +96,7 @@ export class SleepChecker {
   checkIdle(world: World): void {
     for (const [{ endpointId, node }, exists] of this.#clients)
       if (exists() && !node.isGone) this.violations.push(`Z2: a client of ${endpointId} is still held`);
-    const led = world.live.flatMap(
-      ({ agent }) => agent?.cohorts().filter(({ isSteward }) => isSteward) ?? [],
-    );
+    const led = world.live.flatMap(({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? []);
     for (const { spec, promises } of led.flatMap(({ state }) => state ?? []))
       for (const { id, node, stage, ready, sleep, containers } of promises.values()) {
         if (stage !== "promised" || !ready) continue;

@@ -7,7 +7,7 @@ import type { World } from "../world/world.ts";
 export function missingVoters(world: World): string | undefined {
   const wanted = votersTarget(world.live.length, 1);
   for (const member of world.live.flatMap(({ agent }) => agent?.cohorts() ?? [])) {
-    if (!member.isSteward || member.state?.status !== "active") continue;
+    if (!member.isLeader || member.state?.status !== "active") continue;
     const { voters } = member.status();
     const live = world.live.filter(({ id }) => voters.includes(id)).length;
     if (live < wanted) return `${formatCohortName(member.charter)} has ${live} of ${wanted} voters`;

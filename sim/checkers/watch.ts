@@ -112,7 +112,7 @@ export function labelOf({
 /** Returns the leader's state of each existing deployment. */
 export function leaderStates(world: World): ReadonlyMap<string, CohortState> {
   const leading = world.live.flatMap(
-    ({ agent }) => agent?.cohorts().filter((one) => one.isCurrentSteward) ?? [],
+    ({ agent }) => agent?.cohorts().filter((one) => one.isCurrentLeader) ?? [],
   );
   const living = leading.flatMap(({ state }) =>
     state === undefined || state.status === "deleted" ? [] : state,

@@ -163,8 +163,8 @@ export class WriteLedger {
   activeCohort(name: string): CohortState | undefined {
     const leading: { readonly charter: Charter; readonly state: CohortState }[] = [];
     for (const node of this.#world.live)
-      for (const { charter, state, isSteward } of node.agent?.cohorts() ?? [])
-        if (isSteward && state?.spec.name === name && state.status === "active")
+      for (const { charter, state, isLeader } of node.agent?.cohorts() ?? [])
+        if (isLeader && state?.spec.name === name && state.status === "active")
           leading.push({ charter, state });
     leading.sort((a, b) => compareCharters(b.charter, a.charter));
     return leading[0]?.state;
@@ -174,8 +174,8 @@ export class WriteLedger {
   lineages(name: string): ReadonlySet<GroupId> {
     const groups = new Set<GroupId>();
     for (const node of this.#world.live)
-      for (const { id, state, steward } of node.agent?.cohorts() ?? [])
-        if (steward !== undefined && state?.spec.name === name && state.status === "active") groups.add(id);
+      for (const { id, state, leader } of node.agent?.cohorts() ?? [])
+        if (leader !== undefined && state?.spec.name === name && state.status === "active") groups.add(id);
     return groups;
   }
 

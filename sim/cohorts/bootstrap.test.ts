@@ -167,7 +167,7 @@ test("a leader that is waiting for the directory is not mistaken for one whose d
     for (const node of others) await world.startAgent(node);
     await world.run(700);
     const isLeading = ({ agent }: SimulatedNode): boolean =>
-      agent?.cohorts().some(({ isSteward, state }) => isSteward && state?.requests.has("r2")) ?? false;
+      agent?.cohorts().some(({ isLeader, state }) => isLeader && state?.requests.has("r2")) ?? false;
     // An unresponsive directory node delays the directory's response.
     const silent = world.live.find((node) => !voters.includes(node) && !isLeading(node));
     if (silent !== undefined) world.powerOff(silent);

@@ -32,19 +32,19 @@ async function written(seed: number, more: number, write = scale) {
     const spec = specOf(3, { content: "sesame" });
     await world.settle(at(world.node(1)).declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     await world.run(5_000);
-    const steward = defined(
-      world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward)),
+    const leader = defined(
+      world.live.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader)),
       "a leader",
     );
-    const [asked, ...others] = world.live.filter((node) => node !== steward);
-    for (const node of [steward, ...others.slice(0, more)]) world.killAgent(node);
+    const [asked, ...others] = world.live.filter((node) => node !== leader);
+    for (const node of [leader, ...others.slice(0, more)]) world.killAgent(node);
     const requestedAt = world.clock.now();
     const response = write(at(defined(asked, "another node"))).then((outcome) => ({
       outcome,
       tookMs: world.clock.now() - requestedAt,
     }));
     await world.run(1_500);
-    if (more === 0) await world.startAgent(steward);
+    if (more === 0) await world.startAgent(leader);
     return defined(await world.settle(response, 10_000), "an answer");
   } finally {
     await world.close();

@@ -20,22 +20,22 @@ test.each(seeds(1, 3))(
       };
       for (const name of ["web", "shop", "log"])
         await declare(name, "web", 1, { place: { on: ["node=n3"] } });
-      const stewards = (): readonly string[] =>
+      const leaders = (): readonly string[] =>
         world.live
           .flatMap(
-            ({ name, agent }) => agent?.cohorts().flatMap((group) => (group.isSteward ? [name] : [])) ?? [],
+            ({ name, agent }) => agent?.cohorts().flatMap((group) => (group.isLeader ? [name] : [])) ?? [],
           )
           .toSorted();
-      expect(await world.until(() => stewards().length === 3, 10_000)).toBe(true);
-      const led = defined(stewards()[0], "a leader");
-      expect(stewards()).toEqual([led, led, led]);
+      expect(await world.until(() => leaders().length === 3, 10_000)).toBe(true);
+      const led = defined(leaders()[0], "a leader");
+      expect(leaders()).toEqual([led, led, led]);
       // Fill the node with two replicas of 400 MiB and several small ones.
       await declare("big", "big", 2, { place: { on: [`node=${led}`] } });
       await declare("many", "web", 9, { place: { on: [`node=${led}`] } });
-      expect(await world.until(() => !stewards().includes(led), 400_000, 250)).toBe(true);
-      const after = stewards();
+      expect(await world.until(() => !leaders().includes(led), 400_000, 250)).toBe(true);
+      const after = leaders();
       await world.run(600_000);
-      expect(stewards()).toEqual(after);
+      expect(leaders()).toEqual(after);
       const histories = world.live.flatMap(
         ({ agent }) => agent?.cohorts().map(({ state }) => state?.history) ?? [],
       );

@@ -11,8 +11,8 @@ import { storm } from "../workloads/storm.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
-const isSteward = ({ agent }: SimulatedNode): boolean =>
-  agent?.cohorts().some((group) => group.isSteward) ?? false;
+const isLeader = ({ agent }: SimulatedNode): boolean =>
+  agent?.cohorts().some((group) => group.isLeader) ?? false;
 
 test.each(seeds(1, 6))(
   "seed %d: a voter that lost entries catches up, and the cohort then survives the loss of another node",
@@ -35,12 +35,12 @@ test.each(seeds(1, 6))(
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       await world.run(3_000);
-      const steward = defined(world.live.find(isSteward), "a leader");
-      const [forgetful, other] = world.live.filter((node) => node !== steward);
+      const leader = defined(world.live.find(isLeader), "a leader");
+      const [forgetful, other] = world.live.filter((node) => node !== leader);
       const victim = defined(forgetful, "a voter");
       const image = victim.disk.image();
       const scale = async (replicas: number, id: string) => {
-        const asked = defined(steward.agent, "its agent").deployments.scale(key, replicas, { requestId: id });
+        const asked = defined(leader.agent, "its agent").deployments.scale(key, replicas, { requestId: id });
         return world.settle(asked, 10_000);
       };
       for (const round of [1, 2, 3]) {
@@ -52,7 +52,7 @@ test.each(seeds(1, 6))(
       await world.startAgent(victim);
       await world.run(15_000);
       const cohort = async () =>
-        world.settle(defined(steward.agent, "its agent").deployments.cohort(key), 5_000);
+        world.settle(defined(leader.agent, "its agent").deployments.cohort(key), 5_000);
       expect(await cohort()).toMatchObject({ ok: true, value: { tolerates: 1 } });
       expect(output.filter((line) => line.includes(`${victim.name} warn`)).join("\n")).toContain(
         "has lost log entries that it had acknowledged",
@@ -81,18 +81,18 @@ test.each(seeds(1, 4))(
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       await world.run(5_000);
-      const steward = defined(world.live.find(isSteward), "a leader");
+      const leader = defined(world.live.find(isLeader), "a leader");
       const scale = async (replicas: number, requestId: string) => {
-        const asked = defined(steward.agent, "its agent").deployments.scale(key, replicas, { requestId });
+        const asked = defined(leader.agent, "its agent").deployments.scale(key, replicas, { requestId });
         expect(await world.settle(asked, 5_000)).toMatchObject({ ok: true });
         await world.run(2_000);
       };
-      const image = steward.disk.image();
+      const image = leader.disk.image();
       for (const replicas of [3, 4, 5]) await scale(replicas, `before ${replicas}`);
-      world.powerOff(steward);
-      steward.disk.restore(image);
+      world.powerOff(leader);
+      leader.disk.restore(image);
       await world.run(3_000);
-      await world.startAgent(steward);
+      await world.startAgent(leader);
       await world.run(5_000);
       for (const replicas of [1, 2, 3, 6]) await scale(replicas, `after ${replicas}`);
       const states = world.live.map(({ agent }) => agent?.cohorts()[0]?.state);
@@ -120,7 +120,7 @@ test.each([2, 3, 5])(
       const founding = agent.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       await world.run(10_000);
-      const voters = world.live.find(isSteward)?.agent?.cohorts()[0]?.status().voters ?? [];
+      const voters = world.live.find(isLeader)?.agent?.cohorts()[0]?.status().voters ?? [];
       const set = world.nodes.filter(({ id }) => voters.includes(id)).slice(0, Math.ceil(voters.length / 2));
       for (const node of set) {
         world.powerOff(node);

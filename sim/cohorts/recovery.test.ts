@@ -245,9 +245,9 @@ test("a declaration that most voters lost in a disk rollback is restored", async
       await fleet.write("declare");
       await fleet.whole(3, 10_000);
       await world.run(15_000);
-      const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
-      const others = world.nodes.filter((node) => node !== steward);
-      const victims = nodes === 2 ? [defined(steward, "a leader")] : others;
+      const leader = world.live.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader));
+      const others = world.nodes.filter((node) => node !== leader);
+      const victims = nodes === 2 ? [defined(leader, "a leader")] : others;
       const images = victims.map(({ disk }) => disk.image());
       await fleet.write(5);
       await fleet.whole(5, 10_000);
@@ -478,7 +478,7 @@ const voterChanges: Record<
 
 function leaderOf(world: World) {
   const leader = defined(
-    world.live.find(({ agent }) => agent?.cohorts()[0]?.isSteward),
+    world.live.find(({ agent }) => agent?.cohorts()[0]?.isLeader),
     "a leader",
   );
   return { leader, member: defined(leader.agent?.cohorts()[0], "the leader's member") };

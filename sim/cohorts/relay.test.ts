@@ -23,16 +23,16 @@ test("a write succeeds through a relay when its node cannot reach the leader dir
     expect(declared?.ok).toBe(true);
     expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
     const view = await world.settle(first.deployments.inspect(key), 5_000);
-    const stewardId = view?.ok === true ? view.value.steward : undefined;
-    const steward = defined(
-      world.nodes.find(({ id }) => id === stewardId),
+    const leaderId = view?.ok === true ? view.value.steward : undefined;
+    const leader = defined(
+      world.nodes.find(({ id }) => id === leaderId),
       "the leader's node",
     );
     const asker = defined(
-      world.nodes.find((node) => node !== steward),
+      world.nodes.find((node) => node !== leader),
       "another node",
     );
-    world.net.cut(steward.id, asker.id);
+    world.net.cut(leader.id, asker.id);
     const before = world.clock.now();
     const agent = defined(asker.agent, "an agent");
     const scaled = await world.settle(agent.deployments.scale(key, 4, { requestId: "r2" }), 5_000);
@@ -52,10 +52,10 @@ test("a leader manages replicas through a relay when it cannot reach their nodes
     await world.settle(first.deployments.declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
     const view = await world.settle(first.deployments.inspect(key), 5_000);
-    const stewardId = view?.ok === true ? view.value.steward : undefined;
-    for (const node of world.nodes) if (node.id !== stewardId) world.net.cut(stewardId ?? "", node.id);
-    const [friend, ...others] = world.nodes.filter(({ id }) => id !== stewardId);
-    world.net.heal(stewardId ?? "", defined(friend, "a third node").id);
+    const leaderId = view?.ok === true ? view.value.steward : undefined;
+    for (const node of world.nodes) if (node.id !== leaderId) world.net.cut(leaderId ?? "", node.id);
+    const [friend, ...others] = world.nodes.filter(({ id }) => id !== leaderId);
+    world.net.heal(leaderId ?? "", defined(friend, "a third node").id);
     expect(others).toHaveLength(2);
     const agent = defined(others[0]?.agent, "an agent");
     const scaled = await world.settle(agent.deployments.scale(key, 1, { requestId: "r2" }), 5_000);

@@ -19,7 +19,7 @@ async function written(fault: Fault) {
     await world.settle(at(world.node(1)).declare(spec, { requestId: "r1", createOnly: true }), 5_000);
     await world.run(5_000);
     const { voter: [voter] = [], other: [other] = [] } = Object.groupBy(world.live, ({ agent }) =>
-      agent?.cohorts().some(({ isSteward }) => isSteward) === true ? "voter" : "other",
+      agent?.cohorts().some(({ isLeader }) => isLeader) === true ? "voter" : "other",
     );
     fault(world, defined(voter, "a leader"));
     const requestedAt = world.clock.now();

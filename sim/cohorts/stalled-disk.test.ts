@@ -9,17 +9,17 @@ import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
-const isSteward = ({ agent }: SimulatedNode): boolean =>
-  agent?.cohorts().some((group) => group.isSteward) ?? false;
+const isLeader = ({ agent }: SimulatedNode): boolean =>
+  agent?.cohorts().some((group) => group.isLeader) ?? false;
 
 test.each([
-  { seed: 1, isOfSteward: true },
-  { seed: 2, isOfSteward: true },
-  { seed: 3, isOfSteward: false },
-  { seed: 4, isOfSteward: false },
+  { seed: 1, isOfLeader: true },
+  { seed: 2, isOfLeader: true },
+  { seed: 3, isOfLeader: false },
+  { seed: 4, isOfLeader: false },
 ])(
-  "seed $seed: a stalled node loses leadership immediately and its promises after a grace period (leader: $isOfSteward)",
-  async ({ seed, isOfSteward }) => {
+  "seed $seed: a stalled node loses leadership immediately and its promises after a grace period (leader: $isOfLeader)",
+  async ({ seed, isOfLeader }) => {
     const world = new World({ seed, nodes: 4, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {
       await world.boot();
@@ -30,7 +30,7 @@ test.each([
       expect(await world.until(() => world.running().length === 4, 10_000)).toBe(true);
       await world.run(3_000);
       const victim = defined(
-        world.live.find((node) => isSteward(node) === isOfSteward && holds(world, node)),
+        world.live.find((node) => isLeader(node) === isOfLeader && holds(world, node)),
         "a node with a replica",
       );
       const witness = defined(world.live.find((node) => node !== victim)?.agent, "another agent");
@@ -47,7 +47,7 @@ test.each([
       for (const { spec, status } of victim.machine.all())
         if (status.phase === "running") victim.machine.end(spec.id, 1);
       expect(await scale(5, "r2")).toMatchObject({ ok: true });
-      const hasMoved = (): boolean => world.live.some((node) => node !== victim && isSteward(node));
+      const hasMoved = (): boolean => world.live.some((node) => node !== victim && isLeader(node));
       expect(await world.until(hasMoved, 3_000)).toBe(true);
       expect(await scale(6, "r3")).toMatchObject({ ok: true });
       await world.run(5_000);

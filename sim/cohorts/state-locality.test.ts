@@ -62,11 +62,11 @@ test.if(isLong)(
       world.powerOff(holder.node);
       expect(await world.until(() => world.running().length === 15, 10_000)).toBe(true);
       await world.run(1_000);
-      const steward = defined(
-        world.live.flatMap((node) => node.agent?.cohorts() ?? []).find(({ isSteward }) => isSteward),
+      const leader = defined(
+        world.live.flatMap((node) => node.agent?.cohorts() ?? []).find(({ isLeader }) => isLeader),
         "a leader",
       );
-      const trail = (steward.state?.history ?? []).filter(({ replica }) => replica === holder.replica);
+      const trail = (leader.state?.history ?? []).filter(({ replica }) => replica === holder.replica);
       const reported = trail.map(({ kind }) => kind).filter((kind) => kind !== "starting");
       expect(reported.slice(-4)).toEqual(["broken", "awarded", "promised", "running"]);
       const taker = trail.at(-1)?.node;

@@ -22,15 +22,15 @@ async function longestGapMs(seed: number): Promise<number> {
     const bootstrapNode = defined(world.node(1 + rng.int(3)).agent, "an agent");
     await world.settle(bootstrapNode.deployments.declare(spec, { requestId: "r0", createOnly: true }), 5_000);
     expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
-    const isSteward = (node: World["nodes"][number]): boolean =>
-      node.agent?.cohorts().some((group) => group.isSteward) ?? false;
-    const steward = defined(world.live.find(isSteward), "a leader");
+    const isLeader = (node: World["nodes"][number]): boolean =>
+      node.agent?.cohorts().some((group) => group.isLeader) ?? false;
+    const leader = defined(world.live.find(isLeader), "a leader");
     const witness = defined(
-      world.live.find((node) => node !== steward),
+      world.live.find((node) => node !== leader),
       "a witness",
     );
     const { clock } = world;
-    clock.at(clock.now() + 500 + rng.int(500), () => world.powerOff(steward));
+    clock.at(clock.now() + 500 + rng.int(500), () => world.powerOff(leader));
     const end = clock.now() + 4_000;
     let lastAt = clock.now();
     let longestMs = 0;

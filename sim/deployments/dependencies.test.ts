@@ -55,24 +55,24 @@ test.each(seeds(1, 3))(
     const { world, declare, view, remove, runs } = await fleetOf(seed);
     try {
       await declare("web", { after: { "default/db": "ready", "default/job": "ended" } });
-      const loseSteward = async (): Promise<SimulatedNode> => {
-        const { steward } = await view("web");
+      const loseLeader = async (): Promise<SimulatedNode> => {
+        const { steward: leader } = await view("web");
         const node = defined(
-          world.nodes.find(({ id }) => id === steward),
+          world.nodes.find(({ id }) => id === leader),
           "the leader's node",
         );
         world.powerOff(node);
         await world.run(5_000);
         return node;
       };
-      const first = await loseSteward();
+      const first = await loseLeader();
       await declare("db", {});
       expect(await world.until(runs("db"), 10_000)).toBe(true);
       await world.run(2_000);
       expect((await view("web")).awaits).toEqual({ "default/job": "ended" });
       await world.startAgent(first);
       await remove("db");
-      const second = await loseSteward();
+      const second = await loseLeader();
       expect((await view("web")).unplaced).toEqual([
         "waits for default/job to end well: there is no such deployment yet",
       ]);

@@ -75,8 +75,8 @@ test.each(seeds(1, 40))(
     };
     const view = (name: Name) => ask((agent) => agent.deployments.inspect({ namespace: "default", name }));
     const harm = async (name: Name): Promise<void> => {
-      const { steward } = await view(name);
-      const node = world.nodes.find(({ id }) => id === steward);
+      const { steward: leader } = await view(name);
+      const node = world.nodes.find(({ id }) => id === leader);
       if (node === undefined) return;
       victim = node;
       const how = rng.int(3);

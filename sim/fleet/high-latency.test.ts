@@ -45,8 +45,8 @@ test.each([
     await world.run(60_000);
     expect(world.running().map(({ promise }) => promise)).toEqual(before);
     expect(lines.filter((line) => / (warn|error) /.test(line))).toEqual([]);
-    const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
-    world.powerOff(defined(steward, "a leader"));
+    const leader = world.live.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader));
+    world.powerOff(defined(leader, "a leader"));
     const lostAt = world.clock.now();
     await runs(3 + nodes);
     console.log(

@@ -26,13 +26,13 @@ test.each([
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 2, 10_000)).toBe(true);
-      const isSteward = (node: World["nodes"][number]): boolean =>
-        node.agent?.cohorts().some((group) => group.isSteward) ?? false;
-      expect(await world.until(() => world.live.some(isSteward), 5_000)).toBe(true);
-      const steward = defined(world.live.find(isSteward), "a leader");
+      const isLeader = (node: World["nodes"][number]): boolean =>
+        node.agent?.cohorts().some((group) => group.isLeader) ?? false;
+      expect(await world.until(() => world.live.some(isLeader), 5_000)).toBe(true);
+      const leader = defined(world.live.find(isLeader), "a leader");
       const begunAt = world.clock.now();
-      world.leave(steward);
-      expect(await world.until(() => steward.isGone, 20_000)).toBe(true);
+      world.leave(leader);
+      expect(await world.until(() => leader.isGone, 20_000)).toBe(true);
       expect(world.clock.now() - begunAt).toBeLessThan(8_000);
       const witness = defined(world.live[0]?.agent, "a remaining agent");
       const scaled = await world.settle(witness.deployments.scale(key, 3, { requestId: "r2" }), 5_000);
@@ -84,13 +84,13 @@ test.each(seeds(3, 10))(
       const founding = founder.deployments.declare(spec, { requestId: "r1", createOnly: true });
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
-      const isSteward = (node: World["nodes"][number]): boolean =>
-        node.agent?.cohorts().some((group) => group.isSteward) ?? false;
+      const isLeader = (node: World["nodes"][number]): boolean =>
+        node.agent?.cohorts().some((group) => group.isLeader) ?? false;
       // The other members become voters a moment later.
       await world.run(3_000);
-      const steward = defined(world.live.find(isSteward), "a leader");
-      world.leave(steward);
-      expect(await world.until(() => steward.isGone, 20_000)).toBe(true);
+      const leader = defined(world.live.find(isLeader), "a leader");
+      world.leave(leader);
+      expect(await world.until(() => leader.isGone, 20_000)).toBe(true);
       const leftAt = world.clock.now();
       const witness = defined(world.live[0]?.agent, "a remaining agent");
       for (const round of [1, 2, 3, 4, 5, 6, 7, 8]) {

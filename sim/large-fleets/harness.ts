@@ -65,7 +65,7 @@ export const membersOf = (name: string, namespace = "default"): readonly Simulat
 
 export const leaderOf = (name: string, namespace = "default"): SimulatedNode =>
   defined(
-    world.live.find((node) => groupOn(node, name, namespace)?.isSteward),
+    world.live.find((node) => groupOn(node, name, namespace)?.isLeader),
     "a leader",
   );
 
@@ -73,7 +73,7 @@ export const leaderOf = (name: string, namespace = "default"): SimulatedNode =>
 export async function apply(via: SimulatedNode, spec: DeploymentSpec, count = spec.replicas): Promise<void> {
   const outcome = await settled(agentOf(via).deployments.declare(spec, nextRequest()));
   expect(outcome.ok ? undefined : outcome.error).toBeUndefined();
-  const hasLeader = () => world.live.some((node) => groupOn(node, spec.name, spec.namespace)?.isSteward);
+  const hasLeader = () => world.live.some((node) => groupOn(node, spec.name, spec.namespace)?.isLeader);
   await world.until(() => hasLeader() && holdersOf(spec.name, spec.namespace).length === count, 15_000);
   expect(holdersOf(spec.name, spec.namespace).length).toBe(count);
 }

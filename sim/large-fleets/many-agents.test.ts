@@ -105,7 +105,7 @@ describe.skipIf(!isLong)(`${nodes} agents`, () => {
     const isLost = (name: string): boolean =>
       holdersOf(name).length !== 4 ||
       membersOf(name).some(
-        (node) => groupOn(node, name)?.isSteward === true && groupOn(node, name)?.state?.spec.replicas !== 4,
+        (node) => groupOn(node, name)?.isLeader === true && groupOn(node, name)?.state?.spec.replicas !== 4,
       );
     await phase("converging", () => world.until(() => !acknowledged.some(isLost), 60_000, 1_000));
     console.log(`${acknowledged.length} of ${written.length} writes were acknowledged during the cut`);

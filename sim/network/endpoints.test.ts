@@ -75,15 +75,15 @@ test.each([...seeds(1, 3), 21])(
       expect(await world.until(isSeen(world, web), 500)).toBe(true);
       expect(await world.until(isSeen(world, db, followers), 500)).toBe(true);
       expect(world.node(6).agent?.following.current(db)).toBeUndefined();
-      const stewardOf = (deployment: string): SimulatedNode =>
+      const leaderOf = (deployment: string): SimulatedNode =>
         defined(
           world.live.find(({ agent }) =>
-            agent?.cohorts().some((group) => group.isSteward && group.charter.deployment === deployment),
+            agent?.cohorts().some((group) => group.isLeader && group.charter.deployment === deployment),
           ),
           "a leader",
         );
       for (const deployment of [web, db]) {
-        const victim = stewardOf(deployment);
+        const victim = leaderOf(deployment);
         world.powerOff(victim);
         // The next leader reschedules the replicas of the old leader's node.
         await world.run(4_000);
@@ -95,7 +95,7 @@ test.each([...seeds(1, 3), 21])(
         expect(await world.until(isSeen(world, web), 4_000)).toBe(true);
       }
       // Pick a node other than the leader's, so that the restart goes unnoticed and causes no election.
-      const restarted = world.node(stewardOf(web) === world.node(5) ? 6 : 5);
+      const restarted = world.node(leaderOf(web) === world.node(5) ? 6 : 5);
       world.killAgent(restarted);
       const starting = world.startAgent(restarted);
       const denied: string[] = [];

@@ -88,13 +88,13 @@ test("a problem that all replicas report is shown once, and survives the loss of
   for (const replica of [0, 1, 2]) (await programOf(replica)).report(disk);
   await world.run(1_000);
   expect(await reported()).toMatchObject([{ ...disk, replicas: [0, 1, 2] }]);
-  const { steward, replicas } = await inspect();
-  for (const node of world.nodes) if (node.id === steward) world.powerOff(node);
+  const { steward: leader, replicas } = await inspect();
+  for (const node of world.nodes) if (node.id === leader) world.powerOff(node);
   for (let polls = 0; polls < 40; polls++) {
     await world.run(250);
     expect(await reported()).toHaveLength(1);
   }
-  const others = replicas.filter(({ node }) => node !== steward).map(({ replica }) => replica);
+  const others = replicas.filter(({ node }) => node !== leader).map(({ replica }) => replica);
   expect(await reported()).toMatchObject([{ replicas: others }]);
 });
 

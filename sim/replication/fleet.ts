@@ -88,7 +88,7 @@ export class Fleet implements AsyncDisposable {
   /** The deployment's state according to a leader, if there is one. */
   get state(): CohortState | undefined {
     const groups = this.world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
-    return groups.find(({ isSteward, state }) => isSteward && state?.status === "active")?.state;
+    return groups.find(({ isLeader, state }) => isLeader && state?.status === "active")?.state;
   }
 
   get primaries(): readonly SimulatedNode[] {

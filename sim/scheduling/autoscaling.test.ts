@@ -69,11 +69,11 @@ test("the replica count follows the load, despite repeated declarations and lead
     expect(await view()).toMatchObject({ desired: 5, scale: { isOverloaded: true } });
     load.percent = 10;
     await world.run(90_000);
-    const { steward, scale: calm } = await view();
+    const { steward: leader, scale: calm } = await view();
     expect(calm?.isOverloaded).toBeUndefined();
     world.powerOff(
       defined(
-        world.nodes.find(({ id }) => id === steward),
+        world.nodes.find(({ id }) => id === leader),
         "a leader",
       ),
     );

@@ -47,9 +47,9 @@ function memberOn(node: SimulatedNode) {
   return node.agent?.cohorts().find(({ charter, state }) => isStore(charter) && state?.status === "active");
 }
 
-function steward(): SimulatedNode {
+function leader(): SimulatedNode {
   return defined(
-    world.live.find((node) => memberOn(node)?.isSteward),
+    world.live.find((node) => memberOn(node)?.isLeader),
     "a leader",
   );
 }
@@ -62,13 +62,13 @@ test("the first write creates a store that is not listed as a deployment; reject
   const first = await put(a, "k", "one", { ifAbsent: true, requestId: "first" });
   expect(first).toEqual({ ok: true, value: { version: 1, changed: true } });
   expect(await get(c, "k")).toBe("one");
-  const index = memberOn(steward())?.state?.index;
+  const index = memberOn(leader())?.state?.index;
   expect(codeOf(await put(b, "k", "two", { ifAbsent: true }))).toBe("changed");
-  expect(memberOn(steward())?.state?.index).toBe(index);
+  expect(memberOn(leader())?.state?.index).toBe(index);
   expect(codeOf(await put(b, "k", "hunter2", { ifVersion: 1, secret: true }))).toBe("ok");
   expect(await put(c, "k", "one", { ifAbsent: true, requestId: "first" })).toEqual(first);
   expect(await get(a, "k")).toBe("hunter2");
-  const kept = defined(memberOn(steward())?.state?.store?.values[0], "the value");
+  const kept = defined(memberOn(leader())?.state?.store?.values[0], "the value");
   expect(Buffer.from(kept.content).includes("hunter2")).toBe(false);
   expect(await settled(agentOf(b).deployments.list(undefined))).toEqual([]);
   expect(await settled(agentOf(b).namespaces.list())).toEqual([]);
@@ -87,7 +87,7 @@ test.each([1, 2, 3])(
     const voterOf = async (): Promise<SimulatedNode> => {
       for (let count = 1; count <= seed; count++)
         expect(codeOf(await put(world.node(1), "k", `${count}`))).toBe("ok");
-      return steward();
+      return leader();
     };
     const voter = await voterOf();
     const other = defined(
@@ -119,7 +119,7 @@ test.each([1, 2, 3])(
 test("with two nodes, the voter acknowledges no write alone until it declares the other node dead", async () => {
   await boot(2);
   await put(world.node(1), "k", "one");
-  const voter = steward();
+  const voter = leader();
   world.powerOff(
     defined(
       world.nodes.find((node) => node !== voter),
@@ -151,9 +151,9 @@ test.each([2, 3, 5])("with %d nodes, the metrics show a store that has lost its 
   await put(world.node(1), "a", "one");
   await world.run(30_000);
   expect(await hasLeader()).toBe(1);
-  const followers = world.live.filter((node) => memberOn(node)?.isSteward === false);
+  const followers = world.live.filter((node) => memberOn(node)?.isLeader === false);
   // With three voters, the leader itself has to notice that it is alone.
-  for (const node of nodes === 2 ? [steward()] : followers) world.powerOff(node);
+  for (const node of nodes === 2 ? [leader()] : followers) world.powerOff(node);
   await world.run(30_000);
   expect(await hasLeader()).toBe(0);
 });
@@ -183,7 +183,7 @@ test("a store with a name of 63 characters is listed, and stays out of the index
   await put(world.node(1), "k", "one");
   expect(codeOf(await settled(stores.put(long, value, {}, { requestId: "long" })))).toBe("ok");
   expect(await settled(stores.list("shop"))).toHaveLength(2);
-  const { charter } = defined(memberOn(steward()), "a member");
+  const { charter } = defined(memberOn(leader()), "a member");
   expect(recordsOf(charter).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
 });
 
@@ -209,11 +209,11 @@ test("values survive when a fleet of three shrinks to one node", async () => {
   await boot(3);
   await put(world.node(1), "k", "kept");
   for (const _ of [1, 2]) {
-    world.leave(steward());
+    world.leave(leader());
     await world.run(10_000);
   }
   expect(world.live).toHaveLength(1);
-  expect([await get(steward(), "k"), codeOf(await put(steward(), "k", "next"))]).toEqual(["kept", "ok"]);
+  expect([await get(leader(), "k"), codeOf(await put(leader(), "k", "next"))]).toEqual(["kept", "ok"]);
 });
 
 test("a namespace is limited to 100 stores, and deleting one allows another", async () => {

@@ -24,7 +24,7 @@ test("the checker detects the values lost by a forced recovery while the voter r
     await world.run(3_000);
     world.net.cut(world.node(1).id, world.node(2).id);
     await world.run(20_000);
-    const other = world.live.find(({ agent }) => agent?.cohorts()[0]?.isSteward === false);
+    const other = world.live.find(({ agent }) => agent?.cohorts()[0]?.isLeader === false);
     const { stores } = defined(other?.agent, "the machine without the vote");
     await world.settle(stores.recover(stormStore, { lostAreOff: true }), 10_000);
     await world.run(3_000);

@@ -32,8 +32,8 @@ export async function failover(seed: number, victim: "any" | "steward"): Promise
       return { seed, recoveredAfterMs: undefined };
     // Wait a random time, so that the node fails at a random phase of the probe and heartbeat periods.
     await world.run(2_000 + rng.int(1_000));
-    const steward = world.live.find(({ agent }) => agent?.cohorts().some(({ isSteward }) => isSteward));
-    const node = victim === "steward" ? steward : world.live[rng.int(3)];
+    const leader = world.live.find(({ agent }) => agent?.cohorts().some(({ isLeader }) => isLeader));
+    const node = victim === "steward" ? leader : world.live[rng.int(3)];
     if (node === undefined) return { seed, recoveredAfterMs: undefined };
     world.powerOff(node);
     const from = world.clock.now();

@@ -131,7 +131,7 @@ export class Faults {
     const members = world.live.filter(({ agent }) =>
       agent
         ?.cohorts()
-        .some(({ state, isSteward }) => state?.spec.name === name && (killsAllMembers || isSteward)),
+        .some(({ state, isLeader }) => state?.spec.name === name && (killsAllMembers || isLeader)),
     );
     for (const node of members) world.killAgent(node);
     if (members.length > 0) this.#record(fault);
@@ -339,7 +339,7 @@ export class Faults {
   #loseQuorum(rng: Rng): readonly SimulatedNode[] {
     const world = this.#world;
     const leading = world.live.flatMap(
-      ({ agent }) => agent?.cohorts().filter(({ isSteward }) => isSteward) ?? [],
+      ({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? [],
     );
     const voters = pick(rng, leading)?.status().voters ?? [];
     const powered = world.nodes.filter(({ id, isPowered }) => isPowered && voters.includes(id));
@@ -433,7 +433,7 @@ export class Faults {
             agent?.cohorts().some((own) => own.id === group.id && own.state !== undefined),
         );
         if (holders.length < voters.length) return false;
-        if (group.isSteward) leading.add(group.id);
+        if (group.isLeader) leading.add(group.id);
       }
     // Without a leader, it is unknown which nodes a cohort needs.
     return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));

@@ -100,8 +100,8 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   const observer = new DeploymentObserver(lab, key);
   const view = await observer.mustSee();
   const cohort = await observer.cohort();
-  const steward = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
-  if (cohort === undefined || steward === undefined)
+  const leader = cohort?.members.find((member) => member.roles.includes("steward"))?.name;
+  if (cohort === undefined || leader === undefined)
     throw new LabError(`cannot inject a failure: the deployment ${key.name} has no leader`, {
       code: "unsuitable",
       what: "steward",
@@ -109,9 +109,9 @@ export async function chaosRound(lab: Lab, options: ChaosOptions): Promise<Chaos
   if (victim === "agent") {
     const holders = holdersOf(view);
     // Prefer the leader's agent, because the death of that agent is the worst case.
-    return agentRound(lab, holders.includes(steward) ? steward : pick(holders, options.rng), options);
+    return agentRound(lab, holders.includes(leader) ? leader : pick(holders, options.rng), options);
   }
-  const injection = chooseInjection(lab, view, { ...options, cohort, steward });
+  const injection = chooseInjection(lab, view, { ...options, cohort, leader });
   const isMajorityLost = !hasMajority(cohort, (name) => !injection.poweredOff.includes(name));
   if (injection.poweredOff.length === lab.machines.length)
     throw new LabError(
@@ -270,7 +270,7 @@ interface Injection {
 function chooseInjection(
   lab: Lab,
   view: DeploymentView,
-  { victim, rng, cohort, steward }: ChaosOptions & { readonly cohort: CohortView; readonly steward: string },
+  { victim, rng, cohort, leader }: ChaosOptions & { readonly cohort: CohortView; readonly leader: string },
 ): Injection {
   if (victim === "replica") {
     const replica = pick(view.replicas, rng);
@@ -296,7 +296,7 @@ function chooseInjection(
     return powerCut(lab, sample(voters, Math.ceil(voters.length / 2), rng));
   }
   if (victim === "all-but-one") {
-    const successors = membersWithLog(cohort).filter(({ name }) => name !== steward);
+    const successors = membersWithLog(cohort).filter(({ name }) => name !== leader);
     const left = successors.length === 0 ? undefined : pick(successors, rng).name;
     return powerCut(
       lab,
@@ -304,8 +304,8 @@ function chooseInjection(
     );
   }
   const holders = holdersOf(view);
-  const others = holders.filter((name) => name !== steward);
-  return powerCut(lab, [victim === "steward" ? steward : pick(others.length > 0 ? others : holders, rng)]);
+  const others = holders.filter((name) => name !== leader);
+  return powerCut(lab, [victim === "steward" ? leader : pick(others.length > 0 ? others : holders, rng)]);
 }
 
 /** Cuts the power of all the named machines simultaneously. */

@@ -124,10 +124,10 @@ describe.skipIf(missing.length > 0)("failures", () => {
     let changes = 0;
     for (let round = 0; round < rounds(2, 100); round++) {
       wanted = 1 + ((wanted + rng.int(3)) % 4);
-      const steward = await stewardOf("ledger");
+      const leader = await leaderOf("ledger");
       const asked = anyOf(fleet.machines);
       // Every fourth round kills all agents, so that only the disks have the write.
-      const victims = round % 4 === 0 ? fleet.machines : [steward];
+      const victims = round % 4 === 0 ? fleet.machines : [leader];
       const pids = victims.flatMap((machine) => fleet.agentPids(machine));
       expect(pids.length).toBeGreaterThanOrEqual(victims.length);
       const { changed } = await retryWrite(async () => {
@@ -136,7 +136,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
         return answer;
       });
       if (changed) changes += 1;
-      if (victims.length === 1) await expectDesired(anyOf(other(steward)), "ledger", wanted);
+      if (victims.length === 1) await expectDesired(anyOf(other(leader)), "ledger", wanted);
       await Promise.all(victims.map((machine) => startAgent(machine)));
       await expectDesired(anyOf(fleet.machines), "ledger", wanted);
     }
@@ -155,13 +155,13 @@ describe.skipIf(missing.length > 0)("failures", () => {
     await run("ledger", 1);
     for (let round = 0; round < rounds(1, 8); round++) {
       const wanted = 1 + ((round + 1) % 3);
-      const steward = await stewardOf("ledger");
-      const witness = anyOf(other(steward));
+      const leader = await leaderOf("ledger");
+      const witness = anyOf(other(leader));
       await retryWrite(() => fleet.client(witness).scale(ledger, wanted));
-      await fleet.lab("kill", steward);
+      await fleet.lab("kill", leader);
       await expectDesired(witness, "ledger", wanted);
       await fleet.untilExactly(witness, "ledger", wanted);
-      await fleet.lab("start", steward);
+      await fleet.lab("start", leader);
       await fleet.untilAllAlive();
     }
   });
@@ -178,7 +178,7 @@ describe.skipIf(missing.length > 0)("failures", () => {
     await fleet.lab("start-agent", machine);
   }
 
-  const stewardOf = (name: string): Promise<string> => fleet.steward("n1", name);
+  const leaderOf = (name: string): Promise<string> => fleet.leader("n1", name);
 
   /** Checks the leader's own view, as soon as there is a leader again. */
   async function expectDesired(machine: string, name: string, wanted: number): Promise<void> {
@@ -236,8 +236,8 @@ describe.skipIf(missing.length > 0)("failures", () => {
 
   test("a deployment stays deleted when a dead machine returns", async () => {
     await run("gone", 3);
-    const steward = await stewardOf("gone");
-    for (const victim of isLong ? [anyOf(other(steward)), steward] : [steward]) {
+    const leader = await leaderOf("gone");
+    for (const victim of isLong ? [anyOf(other(leader)), leader] : [leader]) {
       if (fleet.containers("gone").length === 0) await run("gone", 3);
       const witness = anyOf(other(victim));
       await fleet.lab("kill", victim);

@@ -254,7 +254,7 @@ export class Fleet {
   }
 
   /** Returns the machine that leads the deployment, as soon as `machine` knows one. */
-  steward(machine: string, name: string): Promise<string> {
+  leader(machine: string, name: string): Promise<string> {
     return waitFor(`${name} has a leader`, () =>
       this.cohort(machine, name).then(
         ({ members }) => members.find(({ roles }) => roles.includes("steward"))?.name,

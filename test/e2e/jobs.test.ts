@@ -72,7 +72,7 @@ describe.skipIf(missing.length > 0)("jobs", () => {
   });
 
   test("the metrics used by the alert report when runs ended", async () => {
-    const unix = join(fleet.dataDirectory(await fleet.steward("n1", "once")), "muster.sock");
+    const unix = join(fleet.dataDirectory(await fleet.leader("n1", "once")), "muster.sock");
     const text = await (await fetch("http://muster/metrics", { unix })).text();
     const told = ["success", "failure"].map((end) => {
       const sample = `muster_job_last_${end}_timestamp_seconds{namespace="jobs",deployment="once"} `;

@@ -141,7 +141,7 @@ describe.skipIf(missing.length > 0 || !isLong)("24 machines with a view size of 
   let killed = "";
   test("the replicas of a machine that loses power run again elsewhere", async () => {
     const holders = fleet.containers("web").map(({ machine }) => machine);
-    const leader = await fleet.steward(at(12), "web");
+    const leader = await fleet.leader(at(12), "web");
     killed = holders.includes(leader) ? leader : defined(holders[0], "a holder");
     await fleet.lab("kill", killed);
     const killedAt = performance.now();

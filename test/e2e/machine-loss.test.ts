@@ -149,9 +149,9 @@ describe.skipIf(missing.length > 0)("the loss of a machine", () => {
     // The next apply replaces the killed one, and starts no second run.
     await fleet.text("n2", "apply", "-f", file);
 
-    const steward = await fleet.steward("n1", "web");
-    const other = steward === "n1" ? "n2" : "n1";
-    await fleet.lab("kill", steward);
+    const leader = await fleet.leader("n1", "web");
+    const other = leader === "n1" ? "n2" : "n1";
+    await fleet.lab("kill", leader);
     await waitFor("a successor holds the update", async () => {
       const { freshness, heldUpdate, templateHash } = await fleet.inspect(other, "web");
       expect(templateHash).toBe(before.templateHash);

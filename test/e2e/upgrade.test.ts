@@ -208,11 +208,11 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     }
 
     test("starts with the machine that leads a deployment", async () => {
-      first = await fleet.steward("n1", "web");
+      first = await fleet.leader("n1", "web");
       writes.go();
       await change(first, binaryPath);
       // The restarted agent may win the election again.
-      const leader = await fleet.steward("n1", "web");
+      const leader = await fleet.leader("n1", "web");
       last = leader === first ? (fleet.machines.find((one) => one !== first) ?? "") : leader;
       second = fleet.machines.find((one) => one !== first && one !== last) ?? "";
     });
@@ -347,7 +347,7 @@ describe.skipIf(isSkipped)("an upgrade", () => {
     test("ends with the machine that leads a deployment", async () => {
       // On a busy host, the leadership of web may have moved already.
       await by(release, fleet, last, "run", fleet.image, "--name", "led", "--wait");
-      expect(await fleet.steward("n1", "led")).toBe(last);
+      expect(await fleet.leader("n1", "led")).toBe(last);
       await change(last, binaryPath);
       await writes.pause();
       await fleet.untilExactly("n1", "tide", writes.acknowledged);

@@ -198,32 +198,29 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
   const charter = bootstrapNode.known();
-  const steward = new Harness();
-  expect(steward.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
+  const leader = new Harness();
+  expect(leader.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
     "search",
     "claim",
   ]);
   const silence = { kind: "claimed", claim: undefined, alive: [a], suspect: [] } as const;
-  expect(steward.feed(silence)).toEqual([]);
-  const requestedAt = steward.now;
-  expect(steward.wait()).toEqual(["claim"]);
-  expect(steward.now - requestedAt).toBe(bootstrapDefaults.retryDelayMs);
-  expect(steward.claimed()).toEqual(["publish"]);
-  expect(steward.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
-  expect(steward.wait()).toEqual(["claim"]);
-  steward.claimed();
-  expect(steward.feed({ kind: "charter-seen", charter })).toEqual(["lead a", "accept"]);
+  expect(leader.feed(silence)).toEqual([]);
+  const requestedAt = leader.now;
+  expect(leader.wait()).toEqual(["claim"]);
+  expect(leader.now - requestedAt).toBe(bootstrapDefaults.retryDelayMs);
+  expect(leader.claimed()).toEqual(["publish"]);
+  expect(leader.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
+  expect(leader.wait()).toEqual(["claim"]);
+  leader.claimed();
+  expect(leader.feed({ kind: "charter-seen", charter })).toEqual(["lead a", "accept"]);
 });
 
 test("F6: an elected leader abandons its cohort if another cohort was first", () => {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
-  const steward = new Harness();
-  steward.feed(
-    { kind: "elected", charter: bootstrapNode.known(), isExclusive: false },
-    { kind: "fleet-met" },
-  );
-  expect(steward.claimed(false)).toEqual(["abandon", "refuse rival"]);
+  const leader = new Harness();
+  leader.feed({ kind: "elected", charter: bootstrapNode.known(), isExclusive: false }, { kind: "fleet-met" });
+  expect(leader.claimed(false)).toEqual(["abandon", "refuse rival"]);
 });
 
 test("F7: before contact with the fleet, the bootstrap node times out and an elected leader keeps waiting", () => {
@@ -234,11 +231,11 @@ test("F7: before contact with the fleet, the bootstrap node times out and an ele
   expect(bootstrapNode.now - begunAt).toBe(bootstrapDefaults.searchMs);
   expect(bootstrapNode.feed({ kind: "fleet-met" })).toEqual([]);
 
-  const steward = new Harness();
+  const leader = new Harness();
   const other = new Harness(b);
   other.establish();
-  expect(steward.feed({ kind: "elected", charter: other.known(), isExclusive: false })).toEqual(["search"]);
-  expect(steward.machine.deadline()).toBeUndefined();
+  expect(leader.feed({ kind: "elected", charter: other.known(), isExclusive: false })).toEqual(["search"]);
+  expect(leader.machine.deadline()).toBeUndefined();
 });
 
 /**
@@ -284,11 +281,11 @@ test("F10: an elected leader waits for its witnesses, and abandons its cohort if
   bootstrapNode.establish();
   const charter = bootstrapNode.known();
   const elected = (epoch = 1): Harness => {
-    const steward = new Harness();
-    expect(steward.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
+    const leader = new Harness();
+    expect(leader.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
       "ask-witnesses",
     ]);
-    return steward;
+    return leader;
   };
   const patient = elected();
   expect(patient.feed(witnessed(charter.group, "silent", "silent"))).toEqual([]);
@@ -304,9 +301,9 @@ test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness,
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
   const hears = (charter: Charter): readonly string[] => {
-    const steward = new Harness();
-    steward.feed({ kind: "elected", charter, isExclusive: true });
-    return steward.feed(witnessed(rival, "silent", "silent"));
+    const leader = new Harness();
+    leader.feed({ kind: "elected", charter, isExclusive: true });
+    return leader.feed(witnessed(rival, "silent", "silent"));
   };
   // One node has missed a deletion. On the other side of the partition, the deployment may have been created
   // again and be running.

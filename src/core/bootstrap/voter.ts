@@ -92,6 +92,9 @@ export interface BootstrappedMember {
  * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
  * roll back, because that leader relies on this voter.
  */
-export function acceptsRollback({ isUntouched, hasVoted, steward }: BootstrappedMember, by: NodeId): boolean {
-  return isUntouched && (!hasVoted || steward === by);
+export function acceptsRollback(
+  { isUntouched, hasVoted, steward: leader }: BootstrappedMember,
+  by: NodeId,
+): boolean {
+  return isUntouched && (!hasVoted || leader === by);
 }

@@ -8,7 +8,7 @@ import { ok } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { applyCommand, stewardEvent } from "./log/apply.ts";
+import { applyCommand, leaderEvent } from "./log/apply.ts";
 import { closeDraft, openDraft } from "./log/draft.ts";
 import { settleJob } from "./jobs/apply-job.ts";
 import { jobRestored } from "./jobs/recovery.ts";
@@ -167,7 +167,7 @@ function declaredState(params: BootstrapParams): CohortState {
       },
       ...(lead === undefined
         ? []
-        : [{ ...stamp, ...stewardEvent(lead, bootstrapTerm), actor: params.founder }]),
+        : [{ ...stamp, ...leaderEvent(lead, bootstrapTerm), actor: params.founder }]),
     ],
     historyCount: lead === undefined ? 1 : 2,
   };

@@ -17,7 +17,7 @@ import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Instant } from "../machine.ts";
 import { note, type Draft } from "./log/draft.ts";
 import type { CohortState } from "./state.ts";
-import { earlier, type StewardStep } from "./leader/steward-step.ts";
+import { earlier, type LeaderStep } from "./leader/leader-step.ts";
 import {
   isSameAwaited,
   standingSince,
@@ -139,7 +139,7 @@ export class DependencyTracker {
    * Proposes the conditions that have been met, or the reasons for waiting. Returns the time of the next
    * check.
    */
-  advance(step: StewardStep): Instant | undefined {
+  advance(step: LeaderStep): Instant | undefined {
     const { awaits, awaitedVersions, unplaced } = step.state;
     const statuses = new Map(this.#standings);
     for (const [name, awaited] of Object.entries(awaitedVersions)) {

@@ -1,7 +1,7 @@
 /**
  * The state machine of one deployment on one Raft member of its cohort. Raft is a separate core: committed
  * entries arrive as inputs, and new entries leave as proposals. Every Raft member applies entries, but only
- * the leader (`Steward`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
+ * the leader (`CohortLeader`) acts on them. The invariants are in docs/internals/protocols/cohort.md.
  */
 import { noCalendar, type Calendar } from "../../model/jobs/job.ts";
 import { helpsField } from "../../model/problems/advice.ts";
@@ -26,8 +26,8 @@ import { Proposals } from "./leader/proposals.ts";
 import { pauseNote } from "./versions/apply-rollout.ts";
 import { outageWarning } from "./versions/outage.ts";
 import type { CohortState, RequestOutcome } from "./state.ts";
-import { Steward } from "./leader/steward.ts";
-import { earlier, type GroupConfig, type StewardStep } from "./leader/steward-step.ts";
+import { CohortLeader } from "./leader/cohort-leader.ts";
+import { earlier, type GroupConfig, type LeaderStep } from "./leader/leader-step.ts";
 import { toleranceNotes } from "./voters.ts";
 import type { Sha256 } from "../../model/history/chain.ts";
 
@@ -59,8 +59,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #wallOffsetMs: number;
   #fleet: KnownFleet | undefined;
   #config: GroupConfig | undefined;
-  #steward: Steward | undefined;
-  #leader: NodeId | undefined;
+  #leader: CohortLeader | undefined;
+  #leaderId: NodeId | undefined;
   /**
    * Voters that lost part of their log. Raft reports each such voter only once, possibly before this node may
    * act as leader, so the IDs are buffered here.
@@ -90,12 +90,12 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   }
 
   /** Whether this node is the leader and has applied all earlier entries. */
-  get isActiveSteward(): boolean {
-    return this.#state !== undefined && (this.#steward?.isActive(this.#state) ?? false);
+  get isActiveLeader(): boolean {
+    return this.#state !== undefined && (this.#leader?.isActive(this.#state) ?? false);
   }
 
   isAwaitingInquiries(now: Instant): boolean {
-    return this.#steward?.isAwaitingInquiries(now) ?? false;
+    return this.#leader?.isAwaitingInquiries(now) ?? false;
   }
 
   /**
@@ -103,7 +103,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
    * unscheduled, or a rebalancing move or leadership transfer is pending.
    */
   get isSearching(): boolean {
-    return this.#steward?.isSearching ?? false;
+    return this.#leader?.isSearching ?? false;
   }
 
   /**
@@ -111,13 +111,13 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
    * samples.
    */
   get loadPercent(): number | undefined {
-    return this.#steward?.load.loadPercent;
+    return this.#leader?.load.loadPercent;
   }
 
   deadline(): Instant | undefined {
     const actsWithTime = this.#fleet !== undefined;
     return earlier(
-      actsWithTime ? this.#steward?.deadline() : undefined,
+      actsWithTime ? this.#leader?.deadline() : undefined,
       this.#isRetired ? undefined : this.#retireAt,
     );
   }
@@ -125,10 +125,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   step(input: CohortInput, now: Instant): readonly CohortEffect[] {
     this.#effects = [];
     this.#take(input, now);
-    if (this.#steward !== undefined && this.#fleet !== undefined) {
-      const step = this.#stepOf(now, this.#steward);
-      if (input.kind === "report" && input.inquiry === undefined) this.#steward.advanceReports(step);
-      else this.#steward.advance(step);
+    if (this.#leader !== undefined && this.#fleet !== undefined) {
+      const step = this.#stepOf(now, this.#leader);
+      if (input.kind === "report" && input.inquiry === undefined) this.#leader.advanceReports(step);
+      else this.#leader.advance(step);
     }
     this.#retire(now);
     return this.#effects;
@@ -144,32 +144,32 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#takeRestored(input.state);
       case "config":
         this.#config = input;
-        return this.#steward?.configChanged(input);
+        return this.#leader?.configChanged(input);
       case "request":
         return this.#takeRequest(input, now);
       case "members":
         return this.#takeMembers(fleetOf(input), now);
       case "searched":
-        return this.#steward?.searched(this.#stepOf(now, this.#steward), input.coverage);
+        return this.#leader?.searched(this.#stepOf(now, this.#leader), input.coverage);
       case "load-answer":
-        return this.#steward?.load.recordResponse(input.node, input.containers);
+        return this.#leader?.load.recordResponse(input.node, input.containers);
       case "unnamed-data-answer":
-        return this.#steward?.balance.recordResponse(input.promise, input.hasData);
+        return this.#leader?.balance.recordResponse(input.promise, input.hasData);
       case "peer-progress":
-        return this.#steward?.progress(input.node, input.caughtUp);
+        return this.#leader?.progress(input.node, input.caughtUp);
       case "other":
-        return this.#steward?.dependencyChanged(input, now);
+        return this.#leader?.dependencyChanged(input, now);
       case "clock-answer":
-        return this.#steward?.jobs.clock.record(input.request, input.node, input.wallMs, now);
+        return this.#leader?.jobs.clock.record(input.request, input.node, input.wallMs, now);
       case "peer-forgot":
-        if (this.#steward === undefined) this.#votersWithLostLog.add(input.node);
-        return this.#steward?.forgot(input.node);
+        if (this.#leader === undefined) this.#votersWithLostLog.add(input.node);
+        return this.#leader?.forgot(input.node);
       case "dropped":
         return this.#takeDropped(input.proposal, now);
       case "lock-claimed":
       case "lock-left":
-        return this.isActiveSteward
-          ? this.#steward?.handleLockRequest(this.#stepOf(now, this.#steward), input)
+        return this.isActiveLeader
+          ? this.#leader?.handleLockRequest(this.#stepOf(now, this.#leader), input)
           : undefined;
       case "wall-clock":
         this.#wallOffsetMs = input.offsetMs;
@@ -191,16 +191,15 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #takeRole(input: Extract<CohortInput, { kind: "role" }>): void {
     const votersWithLostLog = [...this.#votersWithLostLog];
     this.#votersWithLostLog.clear();
-    this.#leader = input.role === "steward" ? this.#self : input.steward;
-    const isSame =
-      input.role === "steward" ? this.#steward?.term === input.term : this.#steward === undefined;
+    this.#leaderId = input.role === "steward" ? this.#self : input.steward;
+    const isSame = input.role === "steward" ? this.#leader?.term === input.term : this.#leader === undefined;
     if (isSame) return;
     this.#proposals.clear();
-    for (const requestId of this.#waiting) this.#refuseNoSteward(requestId);
+    for (const requestId of this.#waiting) this.#refuseNoLeader(requestId);
     this.#waiting.clear();
-    this.#steward = undefined;
+    this.#leader = undefined;
     if (input.role === "follower") return;
-    this.#steward = new Steward(
+    this.#leader = new CohortLeader(
       { self: this.#self, term: input.term },
       {
         policy: this.#policy,
@@ -211,7 +210,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       },
       this.#options,
     );
-    for (const node of votersWithLostLog) this.#steward.forgot(node);
+    for (const node of votersWithLostLog) this.#leader.forgot(node);
   }
 
   #takeCommitted({ index, term, command }: Extract<CohortInput, { kind: "committed" }>, now: Instant): void {
@@ -220,10 +219,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     if (state === before) return;
     this.#state = state;
     for (const event of history) this.#effects.push({ kind: "event", event });
-    const isOwn = this.#steward?.term === term && this.#proposals.take(command.proposal) !== undefined;
+    const isOwn = this.#leader?.term === term && this.#proposals.take(command.proposal) !== undefined;
     if ("requestId" in command) this.#replyFromState(command.requestId);
-    if (this.#steward !== undefined)
-      this.#steward.applied(this.#stepOf(now, this.#steward), command, {
+    if (this.#leader !== undefined)
+      this.#leader.applied(this.#stepOf(now, this.#leader), command, {
         isOwn,
         before,
       });
@@ -238,11 +237,11 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #takeMembers(fleet: KnownFleet, now: Instant): void {
     const before = this.#fleet;
     this.#fleet = fleet;
-    if (this.#steward !== undefined) this.#steward.fleetChanged(before, this.#stepOf(now, this.#steward));
+    if (this.#leader !== undefined) this.#leader.fleetChanged(before, this.#stepOf(now, this.#leader));
   }
 
   #takeRequest({ requestId, change, by }: Extract<CohortInput, { kind: "request" }>, now: Instant): void {
-    if (this.#steward === undefined) return this.#refuseNoSteward(requestId);
+    if (this.#leader === undefined) return this.#refuseNoLeader(requestId);
     if (this.#state?.requests.has(requestId)) {
       this.#waiting.add(requestId);
       return this.#replyFromState(requestId);
@@ -278,10 +277,10 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     const command = this.#proposals.take(proposal);
     if (command !== undefined && "requestId" in command) {
       this.#waiting.delete(command.requestId);
-      this.#refuseNoSteward(command.requestId);
+      this.#refuseNoLeader(command.requestId);
       return;
     }
-    this.#steward?.dropped(proposal, command, now);
+    this.#leader?.dropped(proposal, command, now);
   }
 
   #takeFromNode(
@@ -293,30 +292,30 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     >,
     now: Instant,
   ): void {
-    const steward = this.#steward;
+    const leader = this.#leader;
     // Only a leader with the complete state may handle this message. Dropping it is safe, because nodes
     // resend unacknowledged messages.
-    if (steward === undefined || !this.isActiveSteward) return;
-    const step = this.#stepOf(now, steward);
+    if (leader === undefined || !this.isActiveLeader) return;
+    const step = this.#stepOf(now, leader);
     switch (input.kind) {
       case "call-answer":
-        return steward.handleOfferResponse(input, now);
+        return leader.handleOfferResponse(input, now);
       case "prepare-answer":
-        return steward.handlePrepareResponse(input);
+        return leader.handlePrepareResponse(input);
       case "award-answer":
-        return steward.handleAwardResponse(step, input);
+        return leader.handleAwardResponse(step, input);
       case "report":
-        return steward.report(step, input);
+        return leader.report(step, input);
       case "release-answer":
-        return steward.handleReleaseResponse(step, input);
+        return leader.handleReleaseResponse(step, input);
       case "lease-asked":
-        return steward.handleLeaseRequest(step, input);
+        return leader.handleLeaseRequest(step, input);
       default:
         return unreachable(input);
     }
   }
 
-  #stepOf(now: Instant, steward: Steward): StewardStep {
+  #stepOf(now: Instant, leader: CohortLeader): LeaderStep {
     const fleet = this.#fleet ?? emptyFleet;
     const state = defined(this.#state, "the leader's state");
     const { group, deployment, epoch, founder } = state;
@@ -334,7 +333,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         epoch,
         founder,
         ...omitUndefined({ first }),
-        term: steward.term,
+        term: leader.term,
         voters,
         asOf: state.index,
         ...omitUndefined({ place, sleep, private: state.spec.private }),
@@ -342,9 +341,9 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       },
       config: this.#config,
       options: this.#options,
-      search: steward.search,
-      isLost: (node) => steward.isLost(fleet, node, now),
-      isLeased: (promise) => steward.isLeased(state, promise, now),
+      search: leader.search,
+      isLost: (node) => leader.isLost(fleet, node, now),
+      isLeased: (promise) => leader.isLeased(state, promise, now),
       emit: (effect) => {
         this.#effects.push(effect);
       },
@@ -399,13 +398,13 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
     return ok({ ...accepted.value, notes, ...helpsField(paused?.helps) });
   }
 
-  #refuseNoSteward(requestId: string): void {
+  #refuseNoLeader(requestId: string): void {
     const name = this.#state === undefined ? "the deployment" : deploymentName(this.#state.spec);
     this.#refuse(requestId, "no-steward", {
       message:
-        this.#leader === undefined || this.#leader === this.#self
+        this.#leaderId === undefined || this.#leaderId === this.#self
           ? `${name} has no leader at the moment`
-          : `the leader of ${name} is ${nodeName(this.#fleet ?? emptyFleet, this.#leader)}`,
+          : `the leader of ${name} is ${nodeName(this.#fleet ?? emptyFleet, this.#leaderId)}`,
       next: "retry with the same request id",
     });
   }

@@ -96,11 +96,20 @@ export function encodeState({
 }
 
 export function decodeState(encoded: EncodedState): CohortState {
-  const { format: _format, steward, homes, closed, replacements, awaits = {}, declaredMs, ...rest } = encoded;
+  const {
+    format: _format,
+    steward: leader,
+    homes,
+    closed,
+    replacements,
+    awaits = {},
+    declaredMs,
+    ...rest
+  } = encoded;
   const templates = new Map(encoded.templates);
   return {
     ...rest,
-    steward: steward ?? undefined,
+    steward: leader ?? undefined,
     // Fall back to the time of the oldest history event that is kept, which may be later than the real
     // creation.
     declaredMs: declaredMs ?? encoded.history[0]?.atMs ?? 0,

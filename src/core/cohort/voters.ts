@@ -162,14 +162,14 @@ function shrinking(
  * A drained voter succeeds only a leaving leader that has no other successor.
  */
 export function successorsOf(
-  steward: NodeId,
+  leader: NodeId,
   voters: readonly NodeId[],
   fleet: KnownFleet,
 ): readonly NodeId[] {
-  if (fleet.alive.get(steward)?.isLeaving !== true) return [];
+  if (fleet.alive.get(leader)?.isLeaving !== true) return [];
   const staying = voters.filter((node) => fleet.alive.has(node) && !isLeavingFleet(fleet, node)).toSorted();
   const undrained = staying.filter((node) => !isDrained(fleet, node));
-  return undrained.length > 0 || isDrained(fleet, steward) ? undrained : staying;
+  return undrained.length > 0 || isDrained(fleet, leader) ? undrained : staying;
 }
 
 function promotion(

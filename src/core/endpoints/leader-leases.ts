@@ -7,17 +7,17 @@ import type { Instant } from "../machine.ts";
 import type { EndpointsOptions } from "./options.ts";
 import type { LiveNode } from "./protocol.ts";
 
-interface Steward {
+interface Leader {
   readonly deployments: Set<DeploymentId>;
   receivedAt: Instant;
   /** Time since which the leader's node is suspect. Undefined while that node responds to probes. */
   suspectAt: Instant | undefined;
 }
 
-export class StewardLeases {
+export class LeaderLeases {
   readonly #self: NodeId;
   readonly #options: EndpointsOptions;
-  readonly #all = new Map<NodeId, Steward>();
+  readonly #all = new Map<NodeId, Leader>();
   #live: ReadonlyMap<NodeId, LiveNode> = new Map();
 
   constructor(self: NodeId, options: EndpointsOptions) {
@@ -27,14 +27,14 @@ export class StewardLeases {
 
   deadline(): Instant {
     let earliest = Infinity;
-    for (const [node, steward] of this.#all) earliest = Math.min(earliest, this.#expiryOf(node, steward));
+    for (const [node, leader] of this.#all) earliest = Math.min(earliest, this.#expiryOf(node, leader));
     return earliest;
   }
 
   /** Renews a leader's lease on its heartbeat. */
   renew(node: NodeId, now: Instant): void {
-    const steward = this.#all.get(node);
-    if (steward !== undefined) steward.receivedAt = now;
+    const leader = this.#all.get(node);
+    if (leader !== undefined) leader.receivedAt = now;
   }
 
   nodes(): Iterable<NodeId> {
@@ -46,18 +46,18 @@ export class StewardLeases {
   }
 
   add(node: NodeId, deployment: DeploymentId, now: Instant): void {
-    let steward = this.#all.get(node);
-    if (steward === undefined) {
+    let leader = this.#all.get(node);
+    if (leader === undefined) {
       const suspectAt = this.#live.get(node)?.isSuspect === true ? now : undefined;
-      this.#all.set(node, (steward = { deployments: new Set(), receivedAt: now, suspectAt }));
+      this.#all.set(node, (leader = { deployments: new Set(), receivedAt: now, suspectAt }));
     }
-    steward.deployments.add(deployment);
+    leader.deployments.add(deployment);
   }
 
   remove(node: NodeId, deployment: DeploymentId): void {
-    const steward = this.#all.get(node);
-    steward?.deployments.delete(deployment);
-    if (steward?.deployments.size === 0) this.#all.delete(node);
+    const leader = this.#all.get(node);
+    leader?.deployments.delete(deployment);
+    if (leader?.deployments.size === 0) this.#all.delete(node);
   }
 
   /**
@@ -67,19 +67,19 @@ export class StewardLeases {
   membersChanged(nodes: readonly LiveNode[], now: Instant): readonly NodeId[] {
     const before = this.#live;
     const live = (this.#live = new Map(nodes.map((node) => [node.id, node])));
-    for (const [node, steward] of this.#all)
-      steward.suspectAt = live.get(node)?.isSuspect === true ? (steward.suspectAt ?? now) : undefined;
+    for (const [node, leader] of this.#all)
+      leader.suspectAt = live.get(node)?.isSuspect === true ? (leader.suspectAt ?? now) : undefined;
     return [...this.#all.keys()].filter((node) => before.has(node) && !live.has(node));
   }
 
   /** Returns the leaders whose lease has expired. */
   expired(now: Instant): readonly NodeId[] {
     return [...this.#all]
-      .filter(([node, steward]) => this.#expiryOf(node, steward) <= now)
+      .filter(([node, leader]) => this.#expiryOf(node, leader) <= now)
       .map(([node]) => node);
   }
 
-  #expiryOf(node: NodeId, { receivedAt, suspectAt }: Steward): Instant {
+  #expiryOf(node: NodeId, { receivedAt, suspectAt }: Leader): Instant {
     if (node === this.#self) return Infinity;
     const { leaseMs, suspectMs } = this.#options;
     return Math.min(receivedAt + leaseMs, suspectAt === undefined ? Infinity : suspectAt + suspectMs);

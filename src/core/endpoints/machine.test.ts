@@ -99,29 +99,29 @@ test("a recovered cohort's endpoints are removed when the directory reports a de
 
 test("a subscriber with a listing of an earlier epoch requests the full listing, not a delta", () => {
   const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
-  const steward = "b".repeat(32);
+  const leader = "b".repeat(32);
   const tell = (piece: ListingUpdate): readonly EndpointsEffect[] =>
-    machine.step({ kind: "message", from: steward, message: { kind: "tell", pieces: [piece] } }, 0);
-  const nodes = [self, steward].map((id) => ({ id, isSuspect: false }));
+    machine.step({ kind: "message", from: leader, message: { kind: "tell", pieces: [piece] } }, 0);
+  const nodes = [self, leader].map((id) => ({ id, isSuspect: false }));
   machine.step({ kind: "members", nodes }, 0);
   machine.step({ kind: "follow", deployment }, 0);
   const known = fullUpdateOf(listingAt(22, [{ replica: 0, node: self }]));
   tell(known);
-  machine.step({ kind: "taken", debt: { to: steward, group, index: 22 } }, 0);
+  machine.step({ kind: "taken", debt: { to: leader, group, index: 22 } }, 0);
   const about = { ...known.about, epoch: 2, index: 24 };
   const ask = { kind: "ask", versions: [{ group, index: 0 }] } as const;
   expect(tell({ ...known, about, since: 22, replicas: [] })).toContainEqual({
-    ...{ kind: "send", to: [steward] },
+    ...{ kind: "send", to: [leader] },
     message: ask,
   });
-  const replicas = [{ replica: 1, node: steward }];
+  const replicas = [{ replica: 1, node: leader }];
   tell({ ...known, about, replicas });
   expect(machine.current(deployment)?.endpoints).toMatchObject({ epoch: 2, replicas });
 });
 
 test("a subscriber follows the cohort that wins over a recovered one, by the directory's ranking", () => {
   const machine = new EndpointsMachine({ self, rng: createRng(1) }, endpointsDefaults);
-  const [steward, other] = ["f", "b"].map((digit) => digit.repeat(32)) as [string, string];
+  const [leader, other] = ["f", "b"].map((digit) => digit.repeat(32)) as [string, string];
   const first = { epoch: 1, group, founder: self };
   const listingOf = (founder: string, index: number): Listing => {
     const { endpoints, ...listing } = listingAt(index, [{ replica: 0, node: founder }]);
@@ -133,11 +133,11 @@ test("a subscriber follows the cohort that wins over a recovered one, by the dir
   };
   const tell = (from: string, listing: Listing): unknown =>
     machine.step({ kind: "message", from, message: { kind: "tell", pieces: [fullUpdateOf(listing)] } }, 0);
-  machine.step({ kind: "members", nodes: [self, steward, other].map((id) => ({ id, isSuspect: false })) }, 0);
+  machine.step({ kind: "members", nodes: [self, leader, other].map((id) => ({ id, isSuspect: false })) }, 0);
   machine.step({ kind: "follow", deployment }, 0);
   tell(other, { ...listingOf(other, 9), first });
-  tell(steward, listingOf(steward, 5));
-  expect(machine.current(deployment)?.endpoints?.replicas).toEqual([{ replica: 0, node: steward }]);
+  tell(leader, listingOf(leader, 5));
+  expect(machine.current(deployment)?.endpoints?.replicas).toEqual([{ replica: 0, node: leader }]);
 });
 
 test("a new epoch is published even with unchanged replicas, because subscribers may follow the losing lineage", () => {

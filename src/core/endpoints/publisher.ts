@@ -106,13 +106,13 @@ export class Publisher {
     }
   }
 
-  handleLeaderChange({ group, steward }: Input<"led">): readonly EndpointsEffect[] {
+  handleLeaderChange({ group, steward: leader }: Input<"led">): readonly EndpointsEffect[] {
     const lead = this.#leads.get(group);
     if (lead === undefined) return [];
     this.#leads.delete(group);
     this.#unannounced.delete(group);
     for (const node of lead.followers.keys()) this.#retransmits.acknowledged(node, group);
-    const message = { kind: "hearsay", group, ...omitUndefined({ steward }) } as const;
+    const message = { kind: "hearsay", group, ...omitUndefined({ steward: leader }) } as const;
     return lead.followers.size === 0 ? [] : [{ kind: "send", to: [...lead.followers.keys()], message }];
   }
 

@@ -48,7 +48,7 @@ function disturb(fleet: SimulatedFleet): void {
     fleet.restart(node);
   } else if (what === 2 && !node.isCut) {
     node.isCut = true;
-    for (const one of fleet.cohorts) if (one.steward === node) fleet.elect(one);
+    for (const one of fleet.cohorts) if (one.leader === node) fleet.elect(one);
     fleet.announce();
     fleet.after(fleet.rng.int(8_000), () => {
       node.isCut = false;
@@ -104,9 +104,9 @@ describe("endpoint distribution in a simulated fleet", () => {
         fleet.change(cohort);
         const before = fleet.now;
         const wait = fleet.settle(cohort, 2_000);
-        while (cohort.steward !== undefined && !fleet.settled.has(wait)) fleet.run(1);
+        while (cohort.leader !== undefined && !fleet.settled.has(wait)) fleet.run(1);
         expect(fleet.settled.get(wait) ?? []).toEqual([]);
-        if (cohort.steward === undefined) continue;
+        if (cohort.leader === undefined) continue;
         // A new leader waits for its predecessor's subscribers.
         expect(fleet.now - before).toBeLessThan(endpointsDefaults.succeedMs + 50);
         for (const { routes } of fleet.nodes)
@@ -143,12 +143,12 @@ describe("endpoint distribution in a simulated fleet", () => {
     fleet.run(5_000);
     fleet.elects = false;
     // The remaining voters keep naming the stopped node as the leader.
-    fleet.stop(defined(fleet.any(fleet.cohorts).steward, "a steward"));
+    fleet.stop(defined(fleet.any(fleet.cohorts).leader, "a steward"));
     fleet.announce();
     fleet.run(30_000);
     fleet.messages = 0;
     fleet.run(60_000);
-    expect(fleet.cohorts.some(({ steward }) => steward === undefined)).toBe(true);
+    expect(fleet.cohorts.some(({ leader }) => leader === undefined)).toBe(true);
     expect(fleet.messages / 60).toBeLessThan(10);
   });
 });

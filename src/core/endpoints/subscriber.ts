@@ -20,7 +20,7 @@ import {
   type Version,
 } from "./protocol.ts";
 import { LeaderSearches } from "./leader-search.ts";
-import { StewardLeases } from "./leader-leases.ts";
+import { LeaderLeases } from "./leader-leases.ts";
 import { indexOf, isNeeded, rankOfListing, mergeUpdate, type Watch } from "./watch.ts";
 
 type Message<Kind extends EndpointsMessage["kind"]> = Extract<EndpointsMessage, { readonly kind: Kind }>;
@@ -38,7 +38,7 @@ export class Subscriber {
   readonly #rng: Rng;
   readonly #watches = new Map<DeploymentId, Watch>();
   readonly #searches: LeaderSearches;
-  readonly #stewards: StewardLeases;
+  readonly #leaders: LeaderLeases;
   /** Acks that are deferred until this node routes connections by the listing. */
   readonly #pendingAcks = new Map<GroupId, PendingAck>();
   #nodes: ReadonlySet<NodeId> = new Set();
@@ -51,7 +51,7 @@ export class Subscriber {
     this.#rng = rng;
     this.#options = options;
     this.#searches = new LeaderSearches(rng, options);
-    this.#stewards = new StewardLeases(self, options);
+    this.#leaders = new LeaderLeases(self, options);
   }
 
   get watches(): ReadonlyMap<DeploymentId, Readonly<Watch>> {
@@ -59,11 +59,11 @@ export class Subscriber {
   }
 
   leaders(): Iterable<NodeId> {
-    return this.#stewards.nodes();
+    return this.#leaders.nodes();
   }
 
   deadline(): Instant {
-    return Math.min(this.#searches.deadline(), this.#stewards.deadline());
+    return Math.min(this.#searches.deadline(), this.#leaders.deadline());
   }
 
   follow(deployment: DeploymentId, now: Instant): void {
@@ -91,7 +91,7 @@ export class Subscriber {
     );
     for (const node of newNodes) this.#greeted.add(node);
     if (newNodes.length > 0) this.#effects.push({ kind: "send", to: newNodes, message: { kind: "hello" } });
-    for (const node of this.#stewards.membersChanged(nodes, now)) this.#loseAll(node, now);
+    for (const node of this.#leaders.membersChanged(nodes, now)) this.#loseAll(node, now);
   }
 
   receiveUpdate(from: NodeId, pieces: readonly ListingUpdate[], now: Instant): void {
@@ -154,14 +154,14 @@ export class Subscriber {
       }
     }
     if (isAll) {
-      this.#stewards.renew(from, now);
-      for (const deployment of this.#stewards.deploymentsOf(from))
+      this.#leaders.renew(from, now);
+      for (const deployment of this.#leaders.deploymentsOf(from))
         if (!named.has(deployment)) this.#lose(deployment, now);
     }
     this.#reply(from, replies);
   }
 
-  hearsay(from: NodeId, { group, piece, steward }: Message<"hearsay">, now: Instant): void {
+  hearsay(from: NodeId, { group, piece, steward: leader }: Message<"hearsay">, now: Instant): void {
     const deployment = deploymentOf(group);
     const watch = this.#watches.get(deployment);
     if (watch === undefined) return;
@@ -173,8 +173,8 @@ export class Subscriber {
     }
     if (watch.publisher === from && watch.listing?.endpoints.group === group) this.#lose(deployment, now);
     if (watch.publisher !== undefined) return;
-    if (steward === undefined || steward === from) this.#searches.tryNext(deployment, from, now);
-    else this.#searches.hint(deployment, { group, node: steward, isItsOwn: false }, now);
+    if (leader === undefined || leader === from) this.#searches.tryNext(deployment, from, now);
+    else this.#searches.hint(deployment, { group, node: leader, isItsOwn: false }, now);
   }
 
   found(deployment: DeploymentId, charter: Charter | undefined | "unknown", now: Instant): void {
@@ -209,7 +209,7 @@ export class Subscriber {
 
   /** Runs the timers that are due, and returns all pending effects. */
   advance(now: Instant): readonly EndpointsEffect[] {
-    for (const node of this.#stewards.expired(now)) this.#loseAll(node, now);
+    for (const node of this.#leaders.expired(now)) this.#loseAll(node, now);
     for (const step of this.#searches.advance(
       now,
       (node) => this.#options.isPartial ?? this.#nodes.has(node),
@@ -252,29 +252,29 @@ export class Subscriber {
   }
 
   /** Marks the listing as fresh, because the leader's listing has the same index. */
-  #confirm(watch: Watch, steward: NodeId, now: Instant): void {
+  #confirm(watch: Watch, leader: NodeId, now: Instant): void {
     const wasFresh = watch.isFresh;
-    this.#setPublisher(watch, steward, now);
+    this.#setPublisher(watch, leader, now);
     if (!wasFresh) this.#changed(watch);
   }
 
-  #setPublisher(watch: Watch, steward: NodeId, now: Instant): void {
-    if (watch.publisher !== steward) {
+  #setPublisher(watch: Watch, leader: NodeId, now: Instant): void {
+    if (watch.publisher !== leader) {
       this.#clearPublisher(watch);
-      this.#stewards.add(steward, watch.deployment, now);
+      this.#leaders.add(leader, watch.deployment, now);
     }
-    watch.publisher = steward;
+    watch.publisher = leader;
     watch.isFresh = true;
     this.#searches.end(watch.deployment);
   }
 
   #clearPublisher(watch: Watch): void {
-    if (watch.publisher !== undefined) this.#stewards.remove(watch.publisher, watch.deployment);
+    if (watch.publisher !== undefined) this.#leaders.remove(watch.publisher, watch.deployment);
     watch.publisher = undefined;
   }
 
-  #loseAll(steward: NodeId, now: Instant): void {
-    for (const deployment of this.#stewards.deploymentsOf(steward)) this.#lose(deployment, now);
+  #loseAll(leader: NodeId, now: Instant): void {
+    for (const deployment of this.#leaders.deploymentsOf(leader)) this.#lose(deployment, now);
   }
 
   /**

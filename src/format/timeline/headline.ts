@@ -178,14 +178,14 @@ function ofReturn({ events, names, lost }: Material): Headline | undefined {
 }
 
 function ofLead({ events, names }: Material): Headline | undefined {
-  const steward = lastOf(events, "steward");
-  if (steward?.node === undefined) return undefined;
+  const leader = lastOf(events, "steward");
+  if (leader?.node === undefined) return undefined;
   const handover = lastOf(events, "handing-over");
   const why = handover && formatCause(handover);
   return {
     kind: "lead",
     isBad: false,
-    words: `${names(steward.node)} is the new leader${why === undefined ? "" : `: ${why}`}`,
+    words: `${names(leader.node)} is the new leader${why === undefined ? "" : `: ${why}`}`,
   };
 }
 

@@ -111,7 +111,7 @@ class BootstrapNode {
     this.#request = request;
     this.#driver = new BootstrapDriver(ports, {
       isFleetKnown: () => !ports.isSearching(),
-      isElected: (group) => ports.groups.get(group)?.isSteward === true,
+      isElected: (group) => ports.groups.get(group)?.isLeader === true,
       runEffect: (effect) => this.#runEffect(effect),
       failed: (error) => this.#result.reject(error),
     });

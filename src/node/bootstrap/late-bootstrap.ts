@@ -23,7 +23,7 @@ export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): 
   return new Promise((resolve) => {
     const driver = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
-      isOver: () => !group.isSteward,
+      isOver: () => !group.isLeader,
       runEffect: async ({ kind }) => {
         if (kind === "refuse")
           ports.logger.info(

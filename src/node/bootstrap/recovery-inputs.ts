@@ -65,15 +65,15 @@ function memberSummaryOf({
   serial,
   charter,
   standing,
-  isSteward,
-  isCurrentSteward,
+  isLeader,
+  isCurrentLeader,
   isLeaderless,
 }: Group): Survey["members"][number] {
   return {
     serial,
     charter,
-    isSteward,
-    isCurrentSteward,
+    isLeader,
+    isCurrentLeader,
     isHeadless: isLeaderless,
     isUntouched: isUntouched(standing),
   };

@@ -9,7 +9,7 @@ import type {
   RecoveryResponse,
   CohortAddress,
   RecoveryRequest,
-  StewardReply,
+  LeaderReply,
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { branchOf } from "../../model/cohort/ancestry.ts";
 import { unreachable } from "../../model/assert.ts";
@@ -20,7 +20,7 @@ import { pause } from "../../ports/clock.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { pollVoters } from "../cohorts/routing/poll-voters.ts";
-import { callSteward } from "../cohorts/routing/steward-route.ts";
+import { callLeader } from "../cohorts/routing/leader-route.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { heldOf } from "../promises/lineage-handover.ts";
@@ -112,11 +112,11 @@ async function waitForFleet(
   withinMs: number,
 ): Promise<void> {
   const end = clock.now() + withinMs;
-  while (!membership.isSettled && clock.now() < end && groups.get(group)?.isSteward === true)
+  while (!membership.isSettled && clock.now() < end && groups.get(group)?.isLeader === true)
     await pause(clock, settlePauseMs);
 }
 
-async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<StewardReply> {
+async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<LeaderReply> {
   const { groups, promiseTable, peers, clock } = ports;
   const member = groups.get(group);
   const state = member?.remains()?.state ?? member?.state;
@@ -139,10 +139,10 @@ async function proposeTo(
   ports: RecoveryQueryPorts,
   cohort: CohortAddress,
   { requestId, change }: { readonly requestId: string; readonly change: UserChange },
-): Promise<StewardReply> {
+): Promise<LeaderReply> {
   const { peers, clock } = ports;
   const request = { group: cohort.group, requestId, change };
-  const response = await callSteward(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
+  const response = await callLeader(ports, cohort, clock.now() + queryTimeoutMs, (node, timeoutMs) =>
     requestChange(peers, node, request, timeoutMs),
   );
   if (response.ok) return response.value.ok ? "taken" : "not-taken";

@@ -76,8 +76,8 @@ export class Recovery {
     this.#feed({ kind: "overruled", cohort: { deployment, group, voters }, epoch });
   }
 
-  outranked(steward: NodeId, cohort: CohortRef): void {
-    this.#feed({ kind: "outranked", steward, cohort });
+  outranked(leader: NodeId, cohort: CohortRef): void {
+    this.#feed({ kind: "outranked", steward: leader, cohort });
   }
 
   /**
@@ -125,9 +125,9 @@ export class Recovery {
       case "release":
         return promiseTable.releaseGroup(effect.group, effect.reason);
       case "tell-steward": {
-        const { steward, group, requestId, change } = effect;
+        const { steward: leader, group, requestId, change } = effect;
         const request = { group, requestId, change, isRelayed: true };
-        return void peers.call(steward, methods.change, request, queryTimeoutMs).catch(() => undefined);
+        return void peers.call(leader, methods.change, request, queryTimeoutMs).catch(() => undefined);
       }
       case "probe-gateways":
         return machineNetwork.probeGateways();

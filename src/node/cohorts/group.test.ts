@@ -172,7 +172,7 @@ test("a leader elected after an unconfirmed bootstrap accepts changes only once 
     // A sole voter wins its election immediately.
     const { member, turn } = started(initialState([self]), false, async () => isSettled);
     await turn.idle();
-    expect(member.isSteward).toBe(true);
+    expect(member.isLeader).toBe(true);
     const change = member.change("r2", { kind: "scale", replicas: 0 });
     await turn.idle();
     member.close();

@@ -181,7 +181,7 @@ export class Group {
   }
 
   /** The leader according to this member. */
-  get steward(): NodeId | undefined {
+  get leader(): NodeId | undefined {
     return this.#role.leader;
   }
 
@@ -198,7 +198,7 @@ export class Group {
     return this.#role.leader === undefined || (!this.#role.isLeading && this.peers.isLeaderUnresponsive);
   }
 
-  get isSteward(): boolean {
+  get isLeader(): boolean {
     return this.#role.isLeading;
   }
 
@@ -206,8 +206,8 @@ export class Group {
    * True if this member leads and its state includes every acknowledged change. A newly elected leader may
    * have applied only part of its log, so its state can lack changes that users have already seen.
    */
-  get isCurrentSteward(): boolean {
-    return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveSteward;
+  get isCurrentLeader(): boolean {
+    return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveLeader;
   }
 
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */

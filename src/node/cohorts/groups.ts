@@ -205,9 +205,10 @@ export class Groups {
   async abandon(id: GroupId, by: NodeId): Promise<void> {
     const group = this.#groups.get(id);
     if (group === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
-    const { standing, steward } = group;
+    const { standing, leader } = group;
     const hasVoted = group.status().term > bootstrapTerm;
-    if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, steward }, by)) await this.drop(id);
+    if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, steward: leader }, by))
+      await this.drop(id);
   }
 
   /** True once the agent is shutting down. */

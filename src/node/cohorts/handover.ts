@@ -45,7 +45,7 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
   const isUp = (node: NodeId): boolean =>
     withEffectiveStatus(fleet.member(node), peers.self)?.status === "alive";
   const isLeaderOf = (group: Group): boolean =>
-    group.isSteward && group.status().voters.some((node) => node !== peers.self && isUp(node));
+    group.isLeader && group.status().voters.some((node) => node !== peers.self && isUp(node));
   const all = await groups.allCreated();
   const needed = new Set(all.filter((group) => isNeededBy(group, peers.self, isUp)));
   let remaining = all.filter((group) => isLeaderOf(group) || needed.has(group));

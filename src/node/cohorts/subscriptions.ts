@@ -34,7 +34,7 @@ export class CohortSubscriptions {
   /** Subscribes on every member, not only on the leader, so that a new leader needs no lookup. */
   stepped(group: Group): void {
     if (!this.#ports.discovery.isPartial) return;
-    if (this.#searching.has(group) && !group.isSteward) this.#keep(group, []);
+    if (this.#searching.has(group) && !group.isLeader) this.#keep(group, []);
     const owner = `cohort/${group.serial}`;
     if (group.isClosed) return this.#ports.discovery.subscribe(owner, []);
     const { state, peers, charter } = group;
@@ -54,7 +54,7 @@ export class CohortSubscriptions {
       isEverywhere(place) ? listEligible(discovery, { place, runtime }) : findNodes(this.#ports, request);
     const { rows, coverage } =
       home === undefined ? await find().catch(() => notSearched) : { rows: [{ id: home }], coverage: 1 };
-    if (!group.isSteward) return;
+    if (!group.isLeader) return;
     const ids = rows.map(({ id }) => id);
     if (ids.length >= holdersMax)
       logger.warn(

@@ -88,8 +88,8 @@ export class ConfigPoller {
 }
 
 /** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
-function pollKeyOf({ state, isSteward }: Group): string | undefined {
-  if (state?.status !== "active" || !isSteward) return undefined;
+function pollKeyOf({ state, isLeader }: Group): string | undefined {
+  if (state?.status !== "active" || !isLeader) return undefined;
   const { configs } = state.spec.template;
   if (configs === undefined || workloadOf(state.spec).kind === "one-off") return undefined;
   // Poll again after a merge of lineages, because the other lineage may have received a config version that

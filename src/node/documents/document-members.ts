@@ -10,7 +10,7 @@ import type { Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Groups } from "../cohorts/groups.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
-import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
+import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import type { Peers } from "../peers/peers.ts";
 import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
@@ -42,8 +42,8 @@ export function serveDocumentReads({ peers, groups }: DocumentMembersPorts): voi
       epoch: state.epoch,
     } as const;
     if (read.isDeleted) return read;
-    if (!isStale && !member.isCurrentSteward)
-      return { kind: "not-steward", ...omitUndefined({ steward: member.steward }) };
+    if (!isStale && !member.isCurrentLeader)
+      return { kind: "not-steward", ...omitUndefined({ steward: member.leader }) };
     if (part === "versions") return { ...read, versions: versionDocumentsOf(state) };
     const document = storedDocumentOf(state.spec);
     if (document === undefined) return read;
@@ -77,7 +77,7 @@ export async function readFromCohort(
   if (2 * live.length > voters.length) {
     // A directory record omits the spec only if the spec is large.
     const isLarge = part !== "metadata" && charter.declaration === undefined;
-    const response = await callStewardForUser(ports, { ...charter, voters: live }, (node, timeoutMs) =>
+    const response = await callLeaderForUser(ports, { ...charter, voters: live }, (node, timeoutMs) =>
       call(node, isLarge ? transferTimeoutMs : timeoutMs),
     );
     if (response.ok) return response.value;

@@ -24,7 +24,7 @@ import { pause } from "../../ports/clock.ts";
 import { documentCohortName } from "../../wire/encoding/digest.ts";
 import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
-import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
+import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
@@ -157,7 +157,7 @@ export class DocumentWrites {
   ): Promise<Written> {
     const request = { group: charter.group, requestId, change, ...byField(by) };
     const transferMs = change.kind === "declare" ? documentTransferMs(change.spec.template) : 0;
-    const response = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
+    const response = await callLeaderForUser(this.#ports, charter, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
     if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, charter)));

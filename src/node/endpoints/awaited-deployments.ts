@@ -38,10 +38,10 @@ export class AwaitedDeployments {
    * Called after each step of a group, because this node may have gained or lost leadership, or the
    * deployment may have started or stopped waiting.
    */
-  stepped(group: Pick<Group, "id" | "state" | "isCurrentSteward" | "feed">): void {
-    const { id, state, isCurrentSteward } = group;
+  stepped(group: Pick<Group, "id" | "state" | "isCurrentLeader" | "feed">): void {
+    const { id, state, isCurrentLeader } = group;
     const before = this.#waiting.get(id);
-    const waits = isCurrentSteward && state !== undefined && awaitedIn(state).length > 0;
+    const waits = isCurrentLeader && state !== undefined && awaitedIn(state).length > 0;
     if (!waits) {
       if (before !== undefined) this.#stopWaiting(id, before);
       return;

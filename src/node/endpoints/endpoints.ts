@@ -170,18 +170,18 @@ export class Following {
    * leadership.
    */
   stepped(group: Group): void {
-    const { id, state, isCurrentSteward, steward } = group;
+    const { id, state, isCurrentLeader, leader } = group;
     this.#awaited.stepped(group);
     this.#indexes?.stepped(group);
     const published = this.#leading.get(id);
-    if (isCurrentSteward && state !== undefined) {
+    if (isCurrentLeader && state !== undefined) {
       if (published === state) return;
       this.#leading.set(id, state);
       if (this.#dirty.size === 0) this.#lane.feedWith(() => this.#drainDirty());
       this.#dirty.add(id);
     } else if (published !== undefined) {
       this.#leading.delete(id);
-      const known = steward === undefined || steward === this.#self ? {} : { steward };
+      const known = leader === undefined || leader === this.#self ? {} : { steward: leader };
       this.#lane.feed({ kind: "led", group: id, ...known });
     }
   }
@@ -283,12 +283,12 @@ export class Following {
 
   #refer(to: NodeId, id: GroupId): void {
     const group = this.#ports.groups.get(id);
-    const { state, steward } = group ?? {};
+    const { state, leader } = group ?? {};
     this.#send([to], {
       kind: "hearsay",
       group: id,
       ...(state === undefined ? {} : { piece: fullUpdateOf(listingOf(state)) }),
-      ...omitUndefined({ steward }),
+      ...omitUndefined({ steward: leader }),
     });
   }
 }

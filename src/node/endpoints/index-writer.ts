@@ -45,10 +45,10 @@ export class IndexWriter {
   }
 
   stepped(group: Group): void {
-    const { state, isCurrentSteward } = group;
+    const { state, isCurrentLeader } = group;
     if (state === undefined) return;
     const { spec, status, epoch, deployment: id } = state;
-    const version = `${isCurrentSteward} ${status} ${epoch} ${state.specVersion}`;
+    const version = `${isCurrentLeader} ${status} ${epoch} ${state.specVersion}`;
     const before = this.#seen.get(group);
     if (before?.version === version) return;
     const aliases = [...(spec.aliases ?? []), ...(spec.aliasMaps ?? []).map(({ name }) => name)];
@@ -58,7 +58,7 @@ export class IndexWriter {
     const keys = [...new Set([...listed.keys(), ...(before?.keys ?? [])])].slice(0, 64);
     this.#seen.set(group, { version, keys });
     const order = { name: id, id, epoch, lineage: lineageOf(state), version: state.index };
-    for (const key of isCurrentSteward ? keys : []) {
+    for (const key of isCurrentLeader ? keys : []) {
       const names = status === "active" ? listed.get(key) : undefined;
       const entry = { ...order, isPresent: names !== undefined, ...(names && { names }) };
       // The directory keeps retrying a put, even after the put has timed out.

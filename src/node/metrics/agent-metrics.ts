@@ -22,7 +22,7 @@ export interface AgentParts {
 /** The parts of a cohort that metrics need. */
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };
-  readonly isSteward: boolean;
+  readonly isLeader: boolean;
   status(): GroupStatus;
 }
 
@@ -138,7 +138,7 @@ function reservations(promiseTable: PromiseTableSummary): readonly MetricFamily[
 }
 
 function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
-  const leaderCount = all.filter(({ isSteward }) => isSteward).length;
+  const leaderCount = all.filter(({ isLeader }) => isLeader).length;
   const each = (value: (status: GroupStatus) => number): readonly MetricSample[] =>
     all
       .filter(({ charter }) => !isDocument(charter))

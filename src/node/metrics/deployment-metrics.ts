@@ -16,8 +16,8 @@ import { activeCopies, availableCopies, criticalNodes } from "../../model/proble
 
 interface Cohort {
   readonly state: CohortState | undefined;
-  readonly isSteward: boolean;
-  readonly steward: NodeId | undefined;
+  readonly isLeader: boolean;
+  readonly leader: NodeId | undefined;
 }
 
 export function deploymentMetrics(
@@ -25,14 +25,14 @@ export function deploymentMetrics(
   fleet: FleetView,
   nowMs: number,
 ): readonly MetricFamily[] {
-  const all = cohorts.flatMap(({ state, isSteward, steward }) => {
-    if (state?.status !== "active" || (!isSteward && steward !== undefined)) return [];
+  const all = cohorts.flatMap(({ state, isLeader, leader }) => {
+    if (state?.status !== "active" || (!isLeader && leader !== undefined)) return [];
     const freshness = {
-      source: isSteward ? "steward" : "member",
-      node: steward ?? "",
+      source: isLeader ? "steward" : "member",
+      node: leader ?? "",
       index: state.index,
     } as const;
-    const view = withProblems(deploymentView(state, fleet, steward, freshness), { nowMs });
+    const view = withProblems(deploymentView(state, fleet, leader, freshness), { nowMs });
     return { ...view, runs: state.job?.runs ?? [] };
   });
   // The two `last_..._timestamp` metrics can be computed from the run history, because the history always

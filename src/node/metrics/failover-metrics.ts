@@ -8,7 +8,7 @@ import { incidentsOf } from "../../format/timeline/incidents.ts";
 
 interface Cohort {
   readonly charter: { readonly namespace: string; readonly name: string };
-  readonly isSteward: boolean;
+  readonly isLeader: boolean;
   readonly state: { readonly history: readonly HistoryEvent[] } | undefined;
 }
 
@@ -24,8 +24,8 @@ export class FailoverMetrics {
   readonly #last = new WeakMap<readonly HistoryEvent[], Failover | undefined>();
 
   families(cohorts: readonly Cohort[]): readonly MetricFamily[] {
-    const all = cohorts.flatMap(({ charter: { namespace, name }, isSteward, state }) => {
-      const last = isSteward && state !== undefined ? this.#lastOf(state.history) : undefined;
+    const all = cohorts.flatMap(({ charter: { namespace, name }, isLeader, state }) => {
+      const last = isLeader && state !== undefined ? this.#lastOf(state.history) : undefined;
       return last === undefined ? [] : { labels: { namespace, deployment: name }, ...last };
     });
     return [

@@ -142,9 +142,9 @@ test("commit durations and failures are recorded", async () => {
 });
 
 test("agent metrics cover members, promises, reservations and cohorts", () => {
-  const group = (name: string, isSteward: boolean) => ({
+  const group = (name: string, isLeader: boolean) => ({
     charter: { namespace: "shop", name },
-    isSteward,
+    isLeader,
     status: () => ({
       term: 4,
       leader: undefined,

@@ -11,8 +11,8 @@ import { isUp } from "../../model/fleet/member.ts";
 interface Cohort {
   readonly charter: Charter;
   readonly state: { readonly status: string; readonly voters: readonly NodeId[] } | undefined;
-  readonly isSteward: boolean;
-  readonly steward: NodeId | undefined;
+  readonly isLeader: boolean;
+  readonly leader: NodeId | undefined;
 }
 
 /**
@@ -28,14 +28,14 @@ export function storeLeaders(
   // leader.
   const up = idsOfLive(nodes);
   const samples = [
-    ...directoryRecords.filter(({ deleted }) => !deleted).map((charter) => ({ charter, steward: undefined })),
+    ...directoryRecords.filter(({ deleted }) => !deleted).map((charter) => ({ charter, leader: undefined })),
     ...cohorts.filter(({ state }) => state?.status === "active"),
   ]
     .filter(({ charter }) => isStore(charter))
-    .map(({ charter, steward }) => {
+    .map(({ charter, leader }) => {
       const key = storeKeyOf(charter);
       const labels = { namespace: key.namespace, store: key.name };
-      return [storeName(key), { labels, value: Number(steward !== undefined && up.has(steward)) }] as const;
+      return [storeName(key), { labels, value: Number(leader !== undefined && up.has(leader)) }] as const;
     });
   return {
     type: "gauge",
@@ -53,8 +53,8 @@ export function missingStoreVoters(cohorts: readonly Cohort[], nodes: readonly N
     type: "gauge",
     name: "muster_value_store_missing_voters",
     help: "Number of further live voters that a key-value store should have. Exported by the store's leader.",
-    samples: cohorts.flatMap(({ charter, state, isSteward }) => {
-      if (!isSteward || !isStore(charter) || state?.status !== "active") return [];
+    samples: cohorts.flatMap(({ charter, state, isLeader }) => {
+      if (!isLeader || !isStore(charter) || state?.status !== "active") return [];
       const { namespace, name } = storeKeyOf(charter);
       const value = countMissingVoters(state.voters, (node) => up.has(node), aliveCount);
       return [{ labels: { namespace, store: name }, value }];
@@ -74,9 +74,9 @@ export function leaderlessDocuments(
     const hasLeader = 2 * voters.filter((node) => up.has(node)).length > voters.length;
     if (!deleted) documents.set(deployment, { namespace, hasLeader });
   }
-  for (const { charter, state, steward } of cohorts) {
+  for (const { charter, state, leader } of cohorts) {
     if (!isDocument(charter) || state?.status !== "active") continue;
-    const hasLeader = steward !== undefined && up.has(steward);
+    const hasLeader = leader !== undefined && up.has(leader);
     documents.set(charter.deployment, { namespace: charter.namespace, hasLeader });
   }
   return {

@@ -101,7 +101,7 @@ test("a report finds the leader through the voters' hints, and the next report g
 
 test("reports submitted during a call are batched, keeping the latest for each promise", async () => {
   const rig = new Rig(() => ({ kind: "taken" }));
-  rig.reporter.learnSteward(group, a);
+  rig.reporter.learnLeader(group, a);
   for (const seq of [1, 2]) rig.reporter.submit(report(seq), cohort);
   await Promise.resolve();
   for (const seq of [3, 4]) rig.reporter.submit(report(seq), cohort);

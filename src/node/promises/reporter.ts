@@ -37,7 +37,7 @@ interface Outgoing {
 export class Reporter {
   readonly #ports: ReporterPorts;
   readonly #outgoing = new Map<GroupId, Outgoing>();
-  readonly #stewards = new Map<GroupId, NodeId>();
+  readonly #leaders = new Map<GroupId, NodeId>();
 
   constructor(ports: ReporterPorts) {
     this.#ports = ports;
@@ -58,8 +58,8 @@ export class Reporter {
   }
 
   /** Records a cohort's leader, as learned from an award, a release or an acknowledgement. */
-  learnSteward(group: GroupId, steward: NodeId): void {
-    this.#stewards.set(group, steward);
+  learnLeader(group: GroupId, leader: NodeId): void {
+    this.#leaders.set(group, leader);
   }
 
   async #send(outgoing: Outgoing): Promise<void> {
@@ -79,7 +79,7 @@ export class Reporter {
   async #deliver(cohort: CohortRef, reports: readonly InstanceReport[]): Promise<boolean> {
     const { group, voters } = cohort;
     const tried = new Set<NodeId>();
-    const hint = this.#stewards.get(group);
+    const hint = this.#leaders.get(group);
     const queue = [...(hint === undefined ? [] : [hint]), ...voters];
     let unknownCount = 0;
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
@@ -93,7 +93,7 @@ export class Reporter {
           callTimeoutMs,
         );
         if (response.kind === "taken") {
-          this.#stewards.set(group, next);
+          this.#leaders.set(group, next);
           return true;
         }
         if (response.kind === "unknown-group") unknownCount += 1;
@@ -102,7 +102,7 @@ export class Reporter {
         this.#ports.logger.debug("report not delivered", { to: next, error: String(error) });
       }
     }
-    this.#stewards.delete(group);
+    this.#leaders.delete(group);
     if (unknownCount > 0)
       await this.#lookUp(cohort).catch((error: unknown) =>
         this.#ports.logger.debug("failed to look up the directory record", { group, error: String(error) }),

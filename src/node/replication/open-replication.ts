@@ -3,7 +3,7 @@ import { nodeAddress } from "../../model/network/address.ts";
 import type { ReplicatedDisks } from "../../ports/replicated-disks.ts";
 import type { Address } from "../../ports/transport.ts";
 import { requestStorage } from "../cohorts/routing/storage-request.ts";
-import type { StewardRoutePorts } from "../cohorts/routing/steward-route.ts";
+import type { LeaderRoutePorts } from "../cohorts/routing/leader-route.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { RegisteredVolumes } from "../containers/registered-volumes.ts";
 import type { Network } from "../network/network.ts";
@@ -24,7 +24,7 @@ type Derived =
   | "addresses";
 
 export type ReplicationParts = Omit<ReplicationPorts, Derived> &
-  StewardRoutePorts & {
+  LeaderRoutePorts & {
     readonly disks?: ReplicatedDisks;
     readonly volumes: RegisteredVolumes;
     readonly promiseTable: PromiseTableDriver;

@@ -20,17 +20,13 @@ import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import {
-  callSteward,
-  type StewardResponse,
-  type StewardRoutePorts,
-} from "../cohorts/routing/steward-route.ts";
+import { callLeader, type LeaderResponse, type LeaderRoutePorts } from "../cohorts/routing/leader-route.ts";
 import { storeName, type StoreKey } from "../../model/storage/store.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import type { StoreRoute } from "./store-route.ts";
 import type { Peers } from "../peers/peers.ts";
 
-export interface LockRequestsPorts extends StewardRoutePorts {
+export interface LockRequestsPorts extends LeaderRoutePorts {
   readonly peers: Peers;
   readonly entropy: Entropy;
   readonly route: Pick<StoreRoute, "charterOf" | "getOrCreate">;
@@ -176,7 +172,7 @@ export class LockRequests {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;
     type ClaimResult = { readonly response: ClaimResponse; readonly requestedAt: number };
-    const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<ClaimResult>> => {
+    const call = async (node: NodeId, timeoutMs: number): Promise<LeaderResponse<ClaimResult>> => {
       const requestedAt = clock.now();
       if (signal.aborted) return { kind: "done", value: { response: { kind: "over" }, requestedAt } };
       const request = { group: charter.group, claim, isWaiting };
@@ -184,7 +180,7 @@ export class LockRequests {
       if (response.kind === "not-steward" || response.kind === "unknown-group") return response;
       return { kind: "done", value: { response, requestedAt } };
     };
-    const pending = callSteward(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
+    const pending = callLeader(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
       call(node, timeoutMs).catch(failedCall),
     );
     const left = Promise.withResolvers<undefined>();
@@ -197,7 +193,7 @@ export class LockRequests {
 
   async #leave(charter: Charter, leaving: Leaving): Promise<boolean> {
     const { clock, peers } = this.#ports;
-    const call = async (node: NodeId, timeoutMs: number): Promise<StewardResponse<true>> => {
+    const call = async (node: NodeId, timeoutMs: number): Promise<LeaderResponse<true>> => {
       const response = await peers.call(
         node,
         methods.leaveLock,
@@ -207,7 +203,7 @@ export class LockRequests {
       return response.kind === "left" ? { kind: "done", value: true } : response;
     };
     const deadline = clock.now() + roundMs;
-    return (await callSteward(this.#ports, charter, deadline, (node, ms) => call(node, ms).catch(failedCall)))
+    return (await callLeader(this.#ports, charter, deadline, (node, ms) => call(node, ms).catch(failedCall)))
       .ok;
   }
 }

@@ -62,7 +62,7 @@ export class StoreMembers {
     const { groups, turn, clock } = this.#ports;
     const member = await groups.joined(group);
     if (member === undefined || member.standing.kind === "yielding") return { kind: "unknown-group" };
-    if (!member.isCurrentSteward) return notSteward(member);
+    if (!member.isCurrentLeader) return notLeader(member);
     const leaderState = this.#leaderStateOf(member);
     const refusal = (): Problem | undefined =>
       member.hasRequest(requestId)
@@ -70,7 +70,7 @@ export class StoreMembers {
         : (leaderState.refusals.get(requestId) ?? refusalOf(member.state, change));
     // A refusal reveals the store's state, so it needs the same leadership confirmation as a read (invariant
     // V3).
-    if (refusal() !== undefined && !(await isConfirmed(member))) return notSteward(member);
+    if (refusal() !== undefined && !(await isConfirmed(member))) return notLeader(member);
     const problem = refusal();
     if (problem !== undefined) {
       leaderState.refusals.set(requestId, problem);
@@ -85,7 +85,7 @@ export class StoreMembers {
     const outcome = await turn.unlessStoreFails(() => member.change(requestId, { kind: "store", change }));
     if (!outcome.ok)
       return outcome.error.code === "no-steward"
-        ? notSteward(member)
+        ? notLeader(member)
         : { kind: "problem", problem: outcome.error };
     const { index, version = 0, changed } = outcome.value;
     return (await this.#isCopied(member, index))
@@ -118,7 +118,7 @@ export class StoreMembers {
   async #read({ group, isStale, key, prefix = "", withContents, unlessVersion }: Read) {
     const member = await this.#ports.groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!isStale && !(await isConfirmed(member))) return notSteward(member);
+    if (!isStale && !(await isConfirmed(member))) return notLeader(member);
     const state = isStale ? newestOf(member) : member.state;
     if (state === undefined) return { kind: "unknown-group" } as const;
     const { store = emptyStore } = state;
@@ -140,9 +140,7 @@ export class StoreMembers {
  * before the call (invariant V2).
  */
 async function isConfirmed(member: Group): Promise<boolean> {
-  return (
-    member.isCurrentSteward && (await member.confirmations.confirmLeadership()) && member.isCurrentSteward
-  );
+  return member.isCurrentLeader && (await member.confirmations.confirmLeadership()) && member.isCurrentLeader;
 }
 
 /**
@@ -163,6 +161,6 @@ function refusalOf(state: CohortState | undefined, change: StoreChange): Problem
   return changed.ok ? undefined : changed.error;
 }
 
-function notSteward({ steward }: Group) {
-  return { kind: "not-steward", ...omitUndefined({ steward }) } as const;
+function notLeader({ leader }: Group) {
+  return { kind: "not-steward", ...omitUndefined({ steward: leader }) } as const;
 }

@@ -27,7 +27,7 @@ import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
-import { callSteward, callStewardForUser, type StewardResponse } from "../cohorts/routing/steward-route.ts";
+import { callLeader, callLeaderForUser, type LeaderResponse } from "../cohorts/routing/leader-route.ts";
 import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
@@ -206,7 +206,7 @@ export class StoreRoute {
     const sendWrite = async (
       node: NodeId,
       timeoutMs: number,
-    ): Promise<StewardResponse<Outcome<ValueWritten, Problem>>> => {
+    ): Promise<LeaderResponse<Outcome<ValueWritten, Problem>>> => {
       const response = await peers
         .call(node, methods.writeStore, { group: charter.group, ...request }, timeoutMs)
         .catch(failedCall);
@@ -220,7 +220,7 @@ export class StoreRoute {
         ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
         : response;
     };
-    const response = await callStewardForUser(this.#ports, charter, sendWrite);
+    const response = await callLeaderForUser(this.#ports, charter, sendWrite);
     if (response.ok) return response.value;
     mayBeDone ||= response.error.mayBeDone;
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
@@ -250,8 +250,8 @@ export class StoreRoute {
       isDeleted ? refused(noStore(storeKeyOf(charter))) : ok({ state, freshness });
     if (!isStale || hasMajority(charter, view)) {
       const response = isStale
-        ? await callSteward(this.#ports, charter, clock.now() + staleMs, sendRead)
-        : await callStewardForUser(this.#ports, charter, sendRead);
+        ? await callLeader(this.#ports, charter, clock.now() + staleMs, sendRead)
+        : await callLeaderForUser(this.#ports, charter, sendRead);
       if (response.ok) return toOutcome(response.value);
     }
     const pending = isStale

@@ -19,7 +19,7 @@ import {
   type ValueView,
 } from "../../model/storage/store.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
-import { callStewardForUser } from "../cohorts/routing/steward-route.ts";
+import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { mayRespond, nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Recovery } from "../bootstrap/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
@@ -101,7 +101,7 @@ export class Stores implements StoresApi {
         });
     }
     const request = { group: charter.value.group, requestId, change: { kind: "delete" } } as const;
-    const response = await callStewardForUser(this.#ports, charter.value, (node, timeoutMs) =>
+    const response = await callLeaderForUser(this.#ports, charter.value, (node, timeoutMs) =>
       requestChange(peers, node, request, timeoutMs),
     );
     if (!response.ok)

@@ -24,11 +24,11 @@ export function digestOf(value: object): string {
 export function statusUpdateOf(
   state: CohortState,
   fleet: FleetView,
-  { node, isSteward }: { readonly node: NodeId; readonly isSteward: boolean },
+  { node, isLeader }: { readonly node: NodeId; readonly isLeader: boolean },
 ): StatusUpdate {
   const { group, index, historyCount } = state;
-  const source = isSteward ? "steward" : "member";
-  const fullView = deploymentView(state, fleet, isSteward ? node : undefined, { source, node, index });
+  const source = isLeader ? "steward" : "member";
+  const fullView = deploymentView(state, fleet, isLeader ? node : undefined, { source, node, index });
   const { spec, epoch: _epoch, freshness: _freshness, ...view } = fullView;
   const { containers, labels } = withoutRestart(spec).template;
   const is: WatchedDeployment = {
@@ -50,7 +50,7 @@ export function statusUpdateOf(
     firstEpoch,
     index,
     historyCount,
-    isSteward,
+    isSteward: isLeader,
     digest,
     is,
     ...omitUndefined({ document }),

@@ -12,7 +12,7 @@ import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Following } from "../endpoints/endpoints.ts";
 import { listDeploymentNames } from "./queries.ts";
 
-export interface StewardlessPorts {
+export interface LeaderlessPorts {
   readonly groups: Pick<Groups, "all">;
   readonly directory: Pick<Directory, "get" | "lookUp">;
   readonly discovery: Pick<Discovery, "sample">;
@@ -26,7 +26,7 @@ const lookupConcurrency = 32;
  * Never rejects.
  */
 export async function* unannouncedDeployments(
-  ports: StewardlessPorts,
+  ports: LeaderlessPorts,
   program: DeploymentName,
 ): AsyncGenerator<DeploymentName> {
   const { groups, directory, discovery, following } = ports;

@@ -26,7 +26,7 @@ import { indexPollMs, programIndexOf } from "../endpoints/index-writer.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
 import { Notifier } from "./notifier.ts";
 import { digestOf } from "./cohort-status.ts";
-import { unannouncedDeployments, type StewardlessPorts } from "./leaderless.ts";
+import { unannouncedDeployments, type LeaderlessPorts } from "./leaderless.ts";
 import { isUp } from "../../model/fleet/member.ts";
 
 /** Time after startup within which a node can expect endpoint updates from all live leaders. */
@@ -43,7 +43,7 @@ const discoveryTimeoutMs = 5_000;
 const numbersPerStream = 2 ** 32;
 const streamsMax = 2 ** 20;
 
-export interface RoutesPorts extends StewardlessPorts {
+export interface RoutesPorts extends LeaderlessPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Discovery;

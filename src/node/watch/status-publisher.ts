@@ -175,11 +175,11 @@ export class StatusPublisher {
     if (group === undefined || state === undefined || group.standing.kind === "set-aside") return undefined;
     if (workloadOf(state.spec).kind === "store") return undefined;
     const isDeleted = state.status === "deleted";
-    const isSteward = group.isCurrentSteward && !isDeleted;
-    if (!isSteward && !isDeleted && !(wasLeaderless && isLeaderless(group))) return undefined;
+    const isLeader = group.isCurrentLeader && !isDeleted;
+    if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(group))) return undefined;
     const cache = this.#cache.get(state);
     const statusUpdate =
-      cache?.isSteward === isSteward ? cache : statusUpdateOf(state, view, { node: peers.self, isSteward });
+      cache?.isSteward === isLeader ? cache : statusUpdateOf(state, view, { node: peers.self, isLeader });
     this.#cache.set(state, statusUpdate);
     return statusUpdate;
   }
@@ -205,7 +205,7 @@ export class StatusPublisher {
  * cannot report the cohort's state yet.
  */
 function isLeaderless(group: Group): boolean {
-  return group.state !== undefined && (group.isSteward ? !group.isCurrentSteward : group.isLeaderless);
+  return group.state !== undefined && (group.isLeader ? !group.isCurrentLeader : group.isLeaderless);
 }
 
 function isSame(a: StatusUpdate, b: StatusUpdate | undefined): boolean {

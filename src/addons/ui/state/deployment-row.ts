@@ -166,9 +166,9 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
   const replicas = (is?.replicas ?? []).map((one) =>
     replicaRow(one, { deployment: name, label }, problems, context),
   );
-  const steward = isUnsure ? undefined : is?.steward;
+  const cohortLeader = isUnsure ? undefined : is?.steward;
   const nameOf = (node: NodeId): string => sanitize(state.nodeName(node));
-  const leader = steward === undefined ? undefined : nameOf(steward);
+  const leader = cohortLeader === undefined ? undefined : nameOf(cohortLeader);
   const voters = (is?.voters ?? []).map(nameOf).toSorted(byName);
   const deadVoters = context.machines.filter(
     ({ id, status }) => status === "dead" && is?.voters?.includes(id),
@@ -218,7 +218,7 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     ),
     dataText: is === undefined ? undefined : formatData(is, context.nowMs),
     replicas,
-    cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, steward)),
+    cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, cohortLeader)),
     ...usageOf(context.rates, state),
   };
 }
@@ -333,10 +333,10 @@ function cellOf(
   { id, name }: NodeView,
   replicas: readonly ReplicaRow[],
   is: WatchedDeployment | undefined,
-  steward: NodeId | undefined,
+  leader: NodeId | undefined,
 ): Cell {
   const votes = is?.voters?.includes(id) === true;
-  const leads = steward === id;
+  const leads = leader === id;
   const hasAwaitedData =
     is?.obstacles?.some(
       (one) => (one.kind === "data-away" || one.kind === "data-refused") && one.nodeName === name,

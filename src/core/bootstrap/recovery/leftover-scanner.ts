@@ -95,7 +95,7 @@ export class LeftoverScanner {
     // Every Raft member without a leader is checked, because it may be stale. A cohort with a leader is
     // checked only by that leader, in batches.
     const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
-    const leading = this.#batchOf(members.filter(({ isSteward }) => isSteward));
+    const leading = this.#batchOf(members.filter(({ isLeader }) => isLeader));
     const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
     return [
       ...[...headless, ...leading].map(
@@ -145,7 +145,7 @@ export class LeftoverScanner {
         return this.#pollVoters(member);
       case "ask-steward": {
         const holding = defined(living, "the directory record that lists the voters");
-        return this.#pollSteward(member, holding, holding.voters);
+        return this.#pollLeader(member, holding, holding.voters);
       }
       default:
         return unreachable(verdict);
@@ -181,7 +181,7 @@ export class LeftoverScanner {
    * Polls the voters one by one until the leader responds. Drops the local Raft member if that leader does
    * not list this node in the cohort (rules L1 and L4).
    */
-  #pollSteward(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
+  #pollLeader(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
     if (voter === undefined) return this.#next();
     this.#requesterFor(group)(
@@ -189,9 +189,9 @@ export class LeftoverScanner {
       (here, { responses }) => {
         const { member } = here;
         if (member?.serial !== asker.serial) return this.#next();
-        if (!anyHasLeader(responses)) return this.#pollSteward(asker, holding, others);
+        if (!anyHasLeader(responses)) return this.#pollLeader(asker, holding, others);
         if (!isRemovedFromCohort(member, responses.includes("leads"))) return this.#next();
-        if (!member.isSteward) return this.#drop(group);
+        if (!member.isLeader) return this.#drop(group);
         this.#merger.rejoin(here, holding, (isTaken) => (isTaken ? this.#drop(group) : this.#next()));
       },
     );

@@ -27,8 +27,8 @@ const charter: Charter = {
 const rival: Charter = { ...charter, group: `${deployment}.1.b0000001` };
 const follower: KeptMember = {
   charter,
-  isSteward: false,
-  isCurrentSteward: false,
+  isLeader: false,
+  isCurrentLeader: false,
   isHeadless: false,
   isUntouched: false,
 };
@@ -51,21 +51,21 @@ test("L1: a member that may hold data is dropped only if its cohort is permanent
 });
 
 test("a leader republishes a record that the directory lost, unless its cohort is still unconfirmed", () => {
-  const steward = { ...follower, isSteward: true };
-  expect(judge({ ...steward, isCurrentSteward: true }, undefined)).toBe("publish");
-  expect(judge({ ...steward, isCurrentSteward: true, charter: { ...charter, version: 3 } }, charter)).toBe(
+  const leader = { ...follower, isLeader: true };
+  expect(judge({ ...leader, isCurrentLeader: true }, undefined)).toBe("publish");
+  expect(judge({ ...leader, isCurrentLeader: true, charter: { ...charter, version: 3 } }, charter)).toBe(
     "publish",
   );
-  expect(judge({ ...steward, isUntouched: true }, undefined)).toBe("keep");
+  expect(judge({ ...leader, isUntouched: true }, undefined)).toBe("keep");
 });
 
 test("L4: a leader that the directory does not list as a voter looks for the cohort's current leader", () => {
-  const steward = { ...follower, isSteward: true, isCurrentSteward: true };
+  const leader = { ...follower, isLeader: true, isCurrentLeader: true };
   const others = { ...charter, version: 2, voters: [b, c] };
-  expect(judge(steward, others)).toBe("ask-steward");
-  expect(isRemovedFromCohort(steward, false)).toBe(true);
-  expect(judge(steward, { ...charter, version: 2 })).toBe("keep");
-  expect(judge({ ...steward, isCurrentSteward: false }, others)).toBe("keep");
+  expect(judge(leader, others)).toBe("ask-steward");
+  expect(isRemovedFromCohort(leader, false)).toBe(true);
+  expect(judge(leader, { ...charter, version: 2 })).toBe("keep");
+  expect(judge({ ...leader, isCurrentLeader: false }, others)).toBe("keep");
 });
 
 test("F9: a new cohort that at least half of its voters do not know cannot have been acknowledged", () => {

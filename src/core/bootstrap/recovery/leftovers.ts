@@ -17,12 +17,12 @@ import type { GroupId, NodeId } from "../../../model/ids.ts";
 /** A local Raft member's view of its cohort. */
 export interface KeptMember {
   readonly charter: Charter;
-  readonly isSteward: boolean;
+  readonly isLeader: boolean;
   /**
    * True if the member may act as leader. A newly elected leader may still need confirmation that its lineage
    * is the current one.
    */
-  readonly isCurrentSteward: boolean;
+  readonly isCurrentLeader: boolean;
   /** True if the member knows no leader. */
   readonly isHeadless: boolean;
   /** True if no leader has written to the log, so deleting the member loses nothing. */
@@ -43,15 +43,15 @@ export type Verdict =
 
 /** Decides what to do with a local Raft member. `living` is the deployment's current directory record. */
 export function judgeMember(member: KeptMember, living: Charter | undefined, self: NodeId): Verdict {
-  const { charter, isSteward, isCurrentSteward, isHeadless: isLeaderless, isUntouched } = member;
+  const { charter, isLeader, isCurrentLeader, isHeadless: isLeaderless, isUntouched } = member;
   if (living === undefined || compareCharters(living, charter) < 0) {
-    if (isSteward) return isCurrentSteward ? "publish" : "keep";
+    if (isLeader) return isCurrentLeader ? "publish" : "keep";
     return isUntouched ? "ask-voters" : "keep";
   }
   if (living.group !== charter.group) return "stand-down";
   // A voter with a rolled-back disk can split a cohort into two halves, each with a leader. The leader that
   // is not a voter in the directory record must give way (rule L4).
-  const isOtherHalf = isCurrentSteward && !living.deleted && !living.voters.includes(self);
+  const isOtherHalf = isCurrentLeader && !living.deleted && !living.voters.includes(self);
   if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
   return living.voters.includes(self) ? "keep" : "ask-steward";
@@ -80,10 +80,10 @@ export function mayBeForgotten(
  * L1, L4: returns true if the leader does not list this node as a member and has sent nothing since the poll.
  */
 export function isRemovedFromCohort(
-  { isHeadless: isLeaderless, isCurrentSteward }: KeptMember,
+  { isHeadless: isLeaderless, isCurrentLeader }: KeptMember,
   isMember: boolean,
 ): boolean {
-  return (isLeaderless || isCurrentSteward) && !isMember;
+  return (isLeaderless || isCurrentLeader) && !isMember;
 }
 
 /** A scan's result for a cohort that has a promise but no Raft member on this node. */

@@ -107,7 +107,7 @@ export class LineageMerger {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
     }
-    if (member?.isCurrentSteward === true) {
+    if (member?.isCurrentLeader === true) {
       // This leader never lost its quorum, so it does not yield to a cohort that recovery created from the
       // local cohort (rule R4). With replicated volumes it does, because a user has chosen the other copy.
       const hasCopies = [member.applied?.spec, holding.declaration?.spec].some(

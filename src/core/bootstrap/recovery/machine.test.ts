@@ -43,8 +43,8 @@ function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Me
       newest: state,
     },
     ...{
-      isSteward: role !== "headless",
-      isCurrentSteward: role === "steward",
+      isLeader: role !== "headless",
+      isCurrentLeader: role === "steward",
       isHeadless: role === "headless",
     },
     ...{ isUntouched: false, isYielding: false },
@@ -104,7 +104,7 @@ class Harness {
     if (effect.kind === "stand") {
       const isYielding = effect.news === "yields";
       if (this.member !== undefined)
-        this.member = { ...this.member, isYielding, isCurrentSteward: !isYielding };
+        this.member = { ...this.member, isYielding, isCurrentLeader: !isYielding };
       return effect.news;
     }
     if (effect.kind !== "ask") return effect.kind;

@@ -55,7 +55,7 @@ export class OutdatedStateHandler {
     if (living === undefined) return true;
     if (living.group === charter.group && newest !== undefined && lacksDeclared(newest, living)) {
       this.#context.emitEvent({ kind: "reminded", charter: living });
-      if (member.isSteward) this.#reapplySpec(member, living);
+      if (member.isLeader) this.#reapplySpec(member, living);
     }
     if (!isDescendant(living, charter.group)) return true;
     // The previous leader appended an entry that raises the epoch above the recovered cohort's, and then
@@ -69,7 +69,7 @@ export class OutdatedStateHandler {
   #reapplySpec(member: Member, charter: Charter): void {
     const { group, version } = charter;
     const resume = (here: LocalCohortState): void => {
-      if (here.member?.serial === member.serial && here.member.isSteward) this.#reapplySpec(member, charter);
+      if (here.member?.serial === member.serial && here.member.isLeader) this.#reapplySpec(member, charter);
     };
     const again = (): void => this.#context.after(retryMinMs, () => send({ kind: "look" }, resume));
     const send = this.#context.requesterFor(group, again);
@@ -104,8 +104,8 @@ export class OutdatedStateHandler {
    * request is harmless if that leader was deposed, because a deposed leader cannot commit. If the request is
    * lost, the next scan for stale state repeats it.
    */
-  outranked({ steward, cohort: { group, epoch } }: InputOf<"outranked">): void {
-    this.#context.emit({ kind: "tell-steward", steward, group, ...newEpochAfter(epoch) });
+  outranked({ steward: leader, cohort: { group, epoch } }: InputOf<"outranked">): void {
+    this.#context.emit({ kind: "tell-steward", steward: leader, group, ...newEpochAfter(epoch) });
   }
 }
 

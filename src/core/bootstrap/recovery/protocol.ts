@@ -135,7 +135,7 @@ export type RecoveryRequest =
   | { readonly kind: "found-anew"; readonly left: SurvivingState; readonly request: number | undefined };
 
 /** `forgotten`: none of the voters knows the cohort. */
-export type StewardReply = "taken" | "not-taken" | "forgotten";
+export type LeaderReply = "taken" | "not-taken" | "forgotten";
 
 export type RecoveryResponse =
   | { readonly kind: "look" }
@@ -143,9 +143,9 @@ export type RecoveryResponse =
   | { readonly kind: "look-up"; readonly charter: Charter | undefined }
   | { readonly kind: "publish" }
   | { readonly kind: "poll"; readonly responses: readonly VoterResponse[] }
-  | { readonly kind: "hand-over"; readonly reply: StewardReply }
-  | { readonly kind: "remind"; readonly reply: StewardReply }
-  | { readonly kind: "ask-steward"; readonly reply: StewardReply }
+  | { readonly kind: "hand-over"; readonly reply: LeaderReply }
+  | { readonly kind: "remind"; readonly reply: LeaderReply }
+  | { readonly kind: "ask-steward"; readonly reply: LeaderReply }
   | { readonly kind: "propose"; readonly isTaken: boolean }
   | { readonly kind: "drop" }
   | { readonly kind: "report-again" }

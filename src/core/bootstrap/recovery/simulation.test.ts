@@ -57,7 +57,7 @@ test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages are recovered from survivin
     const kept = fleet.nodes.flatMap(({ members, promisee }) =>
       [...members.keys(), promisee?.group ?? []].flat(),
     );
-    const hasLeader = fleet.stewardOf(defined(first, "a node"), living.group) !== undefined;
+    const hasLeader = fleet.leaderOf(defined(first, "a node"), living.group) !== undefined;
     expect({ seed, breaches, kept: [...new Set(kept)], isLed: hasLeader }).toEqual({
       ...{ seed, breaches: [], kept: living.deleted ? [] : [living.group], isLed: !living.deleted },
     });

@@ -327,8 +327,8 @@ export class BootstrapSimulation {
     this.#join(voter, group, { kind: "taken-back" });
     const member = voter.members.get(group);
     if (member === undefined) return;
-    const { isTouched, hasVoted, steward } = member;
-    if (acceptsRollback({ isUntouched: !isTouched, hasVoted, steward }, by)) this.#drop(voter, group);
+    const { isTouched, hasVoted, steward: leader } = member;
+    if (acceptsRollback({ isUntouched: !isTouched, hasVoted, steward: leader }, by)) this.#drop(voter, group);
   }
 
   #drop(node: SimulatedNode, group: GroupId): void {
@@ -356,9 +356,9 @@ export class BootstrapSimulation {
   }
 
   /** Simulates a leader's log write, which makes every reachable Raft member follow that leader. */
-  #write(group: GroupId, steward: NodeId): void {
+  #write(group: GroupId, leader: NodeId): void {
     for (const member of this.#upIn(group)) {
-      member.steward = steward;
+      member.steward = leader;
       member.isTouched = true;
     }
   }
@@ -370,7 +370,7 @@ export class BootstrapSimulation {
     for (const group of groups) {
       const members = this.#upIn(group);
       const hasLeader = members.some(
-        ({ steward }) => steward !== undefined && this.#node(steward).members.has(group),
+        ({ steward: leader }) => leader !== undefined && this.#node(leader).members.has(group),
       );
       const able = this.nodes.filter(({ members }) => members.has(group));
       if (hasLeader || members.length === 0) continue;
@@ -408,13 +408,13 @@ export class BootstrapSimulation {
   }
 
   #judge(node: SimulatedNode, member: Member, living: Charter | undefined): void {
-    const { charter, isTouched, steward } = member;
+    const { charter, isTouched, steward: leader } = member;
     const { group, voters } = charter;
-    const isSteward = steward === node.id;
-    const isHeadless = steward === undefined || !this.#node(steward).members.has(group);
+    const isLeader = leader === node.id;
+    const isHeadless = leader === undefined || !this.#node(leader).members.has(group);
     const kept = {
-      ...{ charter, isSteward, isHeadless },
-      ...{ isCurrentSteward: isSteward && isTouched, isUntouched: !isTouched },
+      ...{ charter, isLeader, isHeadless },
+      ...{ isCurrentLeader: isLeader && isTouched, isUntouched: !isTouched },
     };
     const verdict = judgeMember(kept, living, node.id);
     const knows = (id: NodeId): boolean => !this.#node(id).isUp || this.#node(id).disk.has(group);

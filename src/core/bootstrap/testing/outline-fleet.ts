@@ -58,7 +58,7 @@ export class OutlineFleet {
     return isUp ? this.nodes.filter((node) => node.isUp && node.side === side) : [];
   }
 
-  stewardOf(from: OutlineNode, group: GroupId): OutlineNode | undefined {
+  leaderOf(from: OutlineNode, group: GroupId): OutlineNode | undefined {
     return this.reachedBy(from).find(({ members }) => members.get(group)?.role === "steward");
   }
 
@@ -71,11 +71,11 @@ export class OutlineFleet {
 
   /** Commits a change. Returns false if the node is not the confirmed leader or cannot reach a majority. */
   commit(node: OutlineNode, group: GroupId, change: (log: OutlineLog) => OutlineLog): boolean {
-    const steward = node.members.get(group);
+    const leader = node.members.get(group);
     const majority = this.#majorityAt(node, group);
-    if (steward?.role !== "steward" || steward.standing.kind === "yielding" || majority === undefined)
+    if (leader?.role !== "steward" || leader.standing.kind === "yielding" || majority === undefined)
       return false;
-    const log = { ...change(steward.log), index: steward.log.index + 1 };
+    const log = { ...change(leader.log), index: leader.log.index + 1 };
     for (const member of majority) member.log = log;
     this.committed.push(log);
     this.publish(node, charterOf(log));
@@ -131,7 +131,7 @@ export class OutlineFleet {
         applied: state,
         newest: state,
       },
-      ...{ isSteward: role !== "follower", isCurrentSteward: role === "steward" && !isYielding },
+      ...{ isLeader: role !== "follower", isCurrentLeader: role === "steward" && !isYielding },
       ...{ isHeadless: !hasLeader, isUntouched: false, isYielding },
     };
   }

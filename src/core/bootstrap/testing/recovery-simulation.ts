@@ -22,7 +22,7 @@ import type {
   RecoveryRequest,
   RecoveryEffect,
   RecoveryInput,
-  StewardReply,
+  LeaderReply,
 } from "../recovery/protocol.ts";
 import { standingAfter } from "../standing.ts";
 import { OutlineFleet, type OutlineMember, type OutlineNode } from "./outline-fleet.ts";
@@ -129,7 +129,7 @@ export class RecoverySimulation {
     const living = this.fleet.lookUp(node);
     const replicas = ++this.#numbers;
     if (living !== undefined && !living.deleted)
-      this.#querySteward(node, living, (log) =>
+      this.#queryLeader(node, living, (log) =>
         isDeletion ? changed(log, { kind: "delete" }) : declared(log, replicas),
       );
   }
@@ -320,13 +320,13 @@ export class RecoverySimulation {
     }
   }
 
-  #querySteward(
+  #queryLeader(
     node: OutlineNode,
     { group, voters }: CohortAddress,
     change: (log: OutlineLog) => OutlineLog,
-  ): StewardReply {
-    const steward = this.fleet.stewardOf(node, group);
-    if (steward !== undefined && this.fleet.commit(steward, group, change)) return "taken";
+  ): LeaderReply {
+    const leader = this.fleet.leaderOf(node, group);
+    if (leader !== undefined && this.fleet.commit(leader, group, change)) return "taken";
     return voters.every((voter) => this.fleet.wordOf(node, voter, group) === "unknown-group")
       ? "forgotten"
       : "not-taken";
@@ -338,7 +338,7 @@ export class RecoverySimulation {
     to: CohortAddress,
     brought: { readonly log: OutlineLog | undefined; readonly isRunning: boolean },
   ): RecoveryResponse {
-    const reply = this.#querySteward(node, to, (log) => {
+    const reply = this.#queryLeader(node, to, (log) => {
       if (brought.isRunning && node.promisee?.group === group) node.promisee = promiseeOf(log);
       return brought.log === undefined ? log : afterMerge(log, brought.log);
     });

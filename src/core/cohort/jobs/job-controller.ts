@@ -11,7 +11,7 @@ import { lossOf } from "../fleet.ts";
 import type { Leases } from "../leader/leases.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { isOccupying } from "../state.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { DueChange } from "./commands.ts";
 import { isOpen, isUnstarted, scheduleKey } from "./runs.ts";
 import { VotersClock } from "./voters-clock.ts";
@@ -41,7 +41,7 @@ export class JobController {
   }
 
   advance(
-    step: StewardStep,
+    step: LeaderStep,
     job: JobState,
     { scheduler, leases }: { readonly scheduler: Scheduler; readonly leases: Leases },
   ): void {
@@ -58,7 +58,7 @@ export class JobController {
       this.#deadline = earlier(this.#deadline, part.deadline());
   }
 
-  #slotsToFill({ state, now }: StewardStep, { number, tasks }: ActiveRun): readonly number[] {
+  #slotsToFill({ state, now }: LeaderStep, { number, tasks }: ActiveRun): readonly number[] {
     const keyOf = ({ completion, failed }: Task): string => `${number}/${completion}/${failed}`;
     const idle = tasks.filter(({ promise }) => promise === undefined);
     this.#pauses = new Map(
@@ -75,7 +75,7 @@ export class JobController {
       .filter((slot) => !held.some(({ replica }) => replica === slot));
   }
 
-  #keepSchedule(step: StewardStep, job: JobState): void {
+  #keepSchedule(step: LeaderStep, job: JobState): void {
     const { now, state } = step;
     const settings = desiredReplicas(state) > 0 ? state.spec.job : undefined;
     if (settings?.schedule === undefined || step.isInFlight("due") || step.isInFlight("too-late"))
@@ -142,7 +142,7 @@ function startDeadlines(
  * Breaks the promises of nodes that count as dead (`isLost`). For an exclusive job, a promise is broken only
  * after its lease expires.
  */
-function breakLost(step: StewardStep, leases: Leases): void {
+function breakLost(step: LeaderStep, leases: Leases): void {
   const forgotten = leases.advance(step);
   if (step.isInFlight("break")) return;
   const lost = [...step.state.promises.values()].filter(

@@ -5,7 +5,7 @@ import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { applyCommand } from "../log/apply.ts";
 import { charterWithDeclaration } from "../charter.ts";
-import type { StewardChange, UserChange } from "../log/commands.ts";
+import type { LeaderChange, UserChange } from "../log/commands.ts";
 import { endpointsOf } from "../endpoints.ts";
 import { termsOf } from "../leader/pending-calls.ts";
 import { initialCohortState } from "../bootstrap.ts";
@@ -32,7 +32,7 @@ class Log {
     return [...this.state.promises.values()].filter(isServing);
   }
 
-  write(change: StewardChange | UserChange): void {
+  write(change: LeaderChange | UserChange): void {
     const index = this.state.index + 1;
     const stamp = { atMs: index, actor: "a", proposal: index, requestId: `r${index}` };
     this.state = decodeState(encodeState(applyCommand(this.state, { ...change, ...stamp }, index).state));

@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 
 /** Timeout for responses from live voters, and also the time for which a reading stays valid. */
 const responseTimeoutMs = 1_000;
@@ -41,7 +41,7 @@ export class VotersClock {
   }
 
   /** Returns the current time, or undefined while the voters are being queried. */
-  read({ now, cohort: { voters }, fleet, emit }: StewardStep): number | undefined {
+  read({ now, cohort: { voters }, fleet, emit }: LeaderStep): number | undefined {
     const round = this.#round;
     if (round !== undefined) {
       const offsets = voters.flatMap((voter) => round.offsets.get(voter) ?? []).toSorted((a, b) => a - b);

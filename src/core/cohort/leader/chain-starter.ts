@@ -4,7 +4,7 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { chainBase, chainHead } from "../log/history-chain.ts";
-import type { Controller, StewardStep } from "./steward-step.ts";
+import type { Controller, LeaderStep } from "./leader-step.ts";
 
 export class ChainStarter implements Controller {
   readonly #self: NodeId;
@@ -13,7 +13,7 @@ export class ChainStarter implements Controller {
     this.#self = self;
   }
 
-  advance({ state, cohort, isInFlight, propose }: StewardStep): void {
+  advance({ state, cohort, isInFlight, propose }: LeaderStep): void {
     if (state.history.length === 0 || chainHead(state) !== undefined || isInFlight("steward")) return;
     propose({ kind: "steward", node: this.#self, term: cohort.term, chain: chainBase(state) });
   }

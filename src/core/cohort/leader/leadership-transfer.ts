@@ -10,7 +10,7 @@ import type { Resources } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { Candidate } from "../messages.ts";
 import { staggerOf } from "../scheduling/balance.ts";
-import type { StewardStep } from "./steward-step.ts";
+import type { LeaderStep } from "./leader-step.ts";
 
 /** A node is nearly full if less than this share of its CPU or memory is free. */
 const nearlyFullShare = 0.1;
@@ -39,10 +39,10 @@ export class Leadership {
   /**
    * Returns the voter that should take over as leader, once a better voter has been available for a while.
    */
-  check(step: StewardStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
+  check(step: LeaderStep, self: NodeId, voters: readonly NodeId[]): Succession | undefined {
     const { state, now, options } = step;
     this.#deadline = undefined;
-    const successor = state.status === "active" ? betterSteward(step, self, voters) : undefined;
+    const successor = state.status === "active" ? betterLeader(step, self, voters) : undefined;
     if (successor === undefined) {
       this.#since = undefined;
       return undefined;
@@ -59,8 +59,8 @@ export class Leadership {
   }
 }
 
-function betterSteward(
-  { fleet, state: { deployment } }: StewardStep,
+function betterLeader(
+  { fleet, state: { deployment } }: LeaderStep,
   self: NodeId,
   voters: readonly NodeId[],
 ): Succession | undefined {

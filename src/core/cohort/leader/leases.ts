@@ -12,7 +12,7 @@ import type { Instant } from "../../machine.ts";
 import { hasRun } from "../scheduling/data-nodes.ts";
 import { bootstrapTerm } from "../bootstrap.ts";
 import { isOccupying, type CohortState } from "../state.ts";
-import { earlier, type StewardStep } from "./steward-step.ts";
+import { earlier, type LeaderStep } from "./leader-step.ts";
 import { hasCopies } from "../storage/records.ts";
 
 /** Replicas with replicated volumes keep their leases while an update removes `copies` and the guarantee. */
@@ -44,7 +44,7 @@ export class Leases {
   /**
    * Starts tracking leases. Called once this leader may act, when no other node can grant leases any more.
    */
-  begin({ state, now }: Pick<StewardStep, "state" | "now">, term: number): void {
+  begin({ state, now }: Pick<LeaderStep, "state" | "now">, term: number): void {
     if (this.#hasBegun) return;
     this.#hasBegun = true;
     if (!usesLeases(state)) return;
@@ -59,7 +59,7 @@ export class Leases {
    * Grants leases and returns the promises that got one. A node that counts as dead (`isLost`) gets no lease.
    */
   grant(
-    { state, now, isLost }: StewardStep,
+    { state, now, isLost }: LeaderStep,
     { node, promises }: { readonly node: NodeId; readonly promises: readonly PromiseId[] },
     isGivenUp: (promise: PromiseId) => boolean,
   ): readonly PromiseId[] {
@@ -90,7 +90,7 @@ export class Leases {
   }
 
   /** Returns the missing promises whose lease has expired, and sets the deadline for the next check. */
-  advance({ state, now, isLost, isLeased }: StewardStep): readonly PromiseId[] {
+  advance({ state, now, isLost, isLeased }: LeaderStep): readonly PromiseId[] {
     this.#deadline = undefined;
     for (const id of this.#grantedAt.keys()) if (!state.promises.has(id)) this.#grantedAt.delete(id);
     const over: PromiseId[] = [];

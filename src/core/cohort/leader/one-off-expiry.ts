@@ -3,7 +3,7 @@
  * run. If the caller has died, the leader deletes the run after this time.
  */
 import type { Instant } from "../../machine.ts";
-import type { StewardStep } from "./steward-step.ts";
+import type { LeaderStep } from "./leader-step.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 
 export const oneOffKeptMs = 3_600_000;
@@ -20,7 +20,7 @@ export class OneOffExpiry {
     return this.#dueAt;
   }
 
-  advance({ state, now, isLost, propose }: StewardStep): void {
+  advance({ state, now, isLost, propose }: LeaderStep): void {
     const isIdle =
       workloadOf(state.spec).kind === "one-off" &&
       state.status === "active" &&

@@ -10,7 +10,7 @@ import type { Instant } from "../../machine.ts";
 import { isUnknown, nodeName } from "../fleet.ts";
 import { termsOfTry } from "../jobs/tries.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
-import { earlier, type StewardStep } from "./steward-step.ts";
+import { earlier, type LeaderStep } from "./leader-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
 import { portWaitOf } from "../versions/port-wait.ts";
 import { reloadedCopies } from "../../../model/storage/config.ts";
@@ -99,7 +99,7 @@ export class PendingCalls {
    * - `makesRoom`: whether the award may preempt replicas of lower priority.
    */
   advance(
-    step: StewardStep,
+    step: LeaderStep,
     {
       isSettling,
       makesRoom,
@@ -126,7 +126,7 @@ export class PendingCalls {
   }
 
   #sendAwards(
-    step: StewardStep,
+    step: LeaderStep,
     byNode: ReadonlyMap<NodeId, readonly PromiseRecord[]>,
     makesRoom: (promise: PromiseRecord) => boolean,
   ): void {
@@ -152,7 +152,7 @@ export class PendingCalls {
     }
   }
 
-  #sendReleases(step: StewardStep, byNode: ReadonlyMap<NodeId, readonly PromiseRecord[]>): void {
+  #sendReleases(step: LeaderStep, byNode: ReadonlyMap<NodeId, readonly PromiseRecord[]>): void {
     for (const [to, waiting] of byNode) {
       const due = this.#due(step, this.#releases, waiting);
       for (const stage of ["releasing", "broken"] as const) {
@@ -164,7 +164,7 @@ export class PendingCalls {
     }
   }
 
-  #sendInquiries(step: StewardStep): void {
+  #sendInquiries(step: LeaderStep): void {
     const { now, options, state } = step;
     for (const node of this.#toInquire) {
       const expected = new Set<PromiseId>();
@@ -201,7 +201,7 @@ export class PendingCalls {
 
   /** Returns the promises to send now, and marks them as sent. */
   #due(
-    step: StewardStep,
+    step: LeaderStep,
     sentById: Map<PromiseId, Sent>,
     waiting: readonly PromiseRecord[],
   ): readonly PromiseRecord[] {
@@ -263,7 +263,7 @@ export function nodesToReload({ spec, promises }: CohortState, command: CohortCo
  * Returns whether the logged status of a replica on `node` lacks the replica's network addresses. The
  * addresses are missing if Muster 0.1.0 wrote the node's data directory.
  */
-function lacksNetworks({ state }: StewardStep, node: NodeId): boolean {
+function lacksNetworks({ state }: LeaderStep, node: NodeId): boolean {
   return [...state.promises.values()].some(
     (promise) => promise.node === node && promise.stage === "promised" && promise.network === undefined,
   );

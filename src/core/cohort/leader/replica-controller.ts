@@ -21,7 +21,7 @@ import { ReplacementController } from "../versions/replacement-controller.ts";
 import { successorSlot } from "../versions/replacements.ts";
 import { isAvailable, isOccupying, type PromiseRecord } from "../state.ts";
 import { Trial } from "../versions/trial.ts";
-import { earlier, type Controller, type StewardStep } from "./steward-step.ts";
+import { earlier, type Controller, type LeaderStep } from "./leader-step.ts";
 import { watchVersion } from "../versions/version-watch.ts";
 
 /** The components that the controller advances, and to which the leader also passes inputs. */
@@ -52,7 +52,7 @@ export class ReplicaController implements Controller {
     return this.#deadline;
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     const { scheduler, dependencies, jobs, leases, reinstatement, balance, preparation } = this.#parts;
     this.#deadline = undefined;
     if (isWaiting(step.state)) {
@@ -122,7 +122,7 @@ export class ReplicaController implements Controller {
   /**
    * Advances a rolling update. A serving replica keeps running until a node is prepared for its replacement.
    */
-  #update(step: StewardStep, outdated: PromiseRecord | undefined): void {
+  #update(step: LeaderStep, outdated: PromiseRecord | undefined): void {
     const { scheduler, preparation } = this.#parts;
     if (outdated === undefined || step.isInFlight("replace")) return preparation.cancel();
     // A replica that is still starting is also kept until the new image has been pulled.

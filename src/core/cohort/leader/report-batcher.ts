@@ -9,7 +9,7 @@ import { mountFailurePrefix, type InstanceReport } from "../../../model/cohort/p
 import { areSameProblems } from "../../../model/problems/reported-problems.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
-import type { StewardStep } from "./steward-step.ts";
+import type { LeaderStep } from "./leader-step.ts";
 
 type Batches = readonly {
   readonly node: NodeId;
@@ -25,7 +25,7 @@ export class ReportBatcher {
    */
   readonly #highestSeq = new Map<PromiseId, number>();
 
-  receive(step: StewardStep, node: NodeId, reports: readonly InstanceReport[]): void {
+  receive(step: LeaderStep, node: NodeId, reports: readonly InstanceReport[]): void {
     const acked: { promise: PromiseId; seq: number }[] = [];
     const unknown: PromiseId[] = [];
     this.#forgetGone(step.state);
@@ -77,7 +77,7 @@ export class ReportBatcher {
       });
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     if (this.#waiting.size === 0 || step.isInFlight("report")) return;
     const isNew = ({ promise, seq }: InstanceReport): boolean =>
       seq > (step.state.promises.get(promise)?.seq ?? seq);
@@ -90,7 +90,7 @@ export class ReportBatcher {
     step.propose({ kind: "report", batches });
   }
 
-  committed(step: StewardStep, batches: Batches): void {
+  committed(step: LeaderStep, batches: Batches): void {
     this.#inFlight.clear();
     for (const { node, reports } of batches)
       step.emit({
@@ -139,7 +139,7 @@ export class ReportBatcher {
  * so that the slot is not rescheduled.
  */
 function isStopOfRunOnce(
-  { state, fleet }: StewardStep,
+  { state, fleet }: LeaderStep,
   promise: PromiseRecord,
   { phase }: InstanceReport,
 ): boolean {

@@ -6,7 +6,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isUnknown } from "../fleet.ts";
 import { isOccupying } from "../state.ts";
-import { earlier, type StewardStep } from "./steward-step.ts";
+import { earlier, type LeaderStep } from "./leader-step.ts";
 
 export class UnknownNodes {
   readonly #self: NodeId;
@@ -25,7 +25,7 @@ export class UnknownNodes {
     return this.#deadline;
   }
 
-  advance({ state, fleet, config, options, now }: StewardStep): void {
+  advance({ state, fleet, config, options, now }: LeaderStep): void {
     const relevant = new Set(config?.voters);
     for (const promise of state.promises.values()) if (isOccupying(promise)) relevant.add(promise.node);
     // After a restore, no partial view may remember a node with data. The slot must still report why it waits.

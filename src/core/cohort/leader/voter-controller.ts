@@ -6,7 +6,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { Leadership } from "./leadership-transfer.ts";
 import type { VoterChange } from "../messages.ts";
-import type { GroupConfig, StewardStep } from "./steward-step.ts";
+import type { GroupConfig, LeaderStep } from "./leader-step.ts";
 import { planVoters, successorsOf } from "../voters.ts";
 
 export class VoterController {
@@ -69,7 +69,7 @@ export class VoterController {
     return this.#leadership.isWatching;
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     const { config, state, now } = step;
     this.#deadline = undefined;
     if (config === undefined || config.joint) {
@@ -105,7 +105,7 @@ export class VoterController {
     this.#deadline = this.#inFlight.until;
   }
 
-  #rebalanceLeadership(step: StewardStep, voters: readonly NodeId[]): void {
+  #rebalanceLeadership(step: LeaderStep, voters: readonly NodeId[]): void {
     if (step.isInFlight("hand-over")) return;
     if (this.#successor !== undefined) step.emit({ kind: "transfer-leadership", voter: this.#successor });
     this.#successor = undefined;
@@ -121,7 +121,7 @@ export class VoterController {
    * from the group. A leader that removed itself would leave the group leaderless until an election timeout.
    * Returns false if this node is staying or has no possible successor.
    */
-  #handOver({ now, fleet, options, emit }: StewardStep, voters: readonly NodeId[]): boolean {
+  #handOver({ now, fleet, options, emit }: LeaderStep, voters: readonly NodeId[]): boolean {
     const successors = successorsOf(this.#self, voters, fleet);
     const [first] = successors;
     if (first === undefined) {

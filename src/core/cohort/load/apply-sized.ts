@@ -1,13 +1,13 @@
 /** Applies an autoscaling step to the replicated state. */
 import { counted } from "../../../format/counting.ts";
 import { isAutoscaled, withinRange } from "../../../model/deployment/autoscaling.ts";
-import type { StewardChange } from "../log/commands.ts";
+import type { LeaderChange } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { changeSpec } from "../log/spec-change.ts";
 
 export function applySized(
   draft: Draft,
-  { specVersion, from, to, loadPercent, isOverloaded }: Extract<StewardChange, { readonly kind: "sized" }>,
+  { specVersion, from, to, loadPercent, isOverloaded }: Extract<LeaderChange, { readonly kind: "sized" }>,
 ): void {
   const { spec } = draft;
   if (draft.status !== "active" || !isAutoscaled(spec) || to !== withinRange(spec.scale, to)) return;

@@ -7,7 +7,7 @@ import { pastStepMs, type ContainerPast } from "../../../model/usage/past-usage.
 import { isAutoscaled, reservedCpuOf, type Scale } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { decide, type Recommendations } from "./decide.ts";
 
 /** Number of samples in one minute. */
@@ -40,7 +40,7 @@ export class Autoscaler {
     if (this.#responses?.has(node) === true) this.#responses.set(node, containers);
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     const { state, now } = step;
     const { spec } = state;
     if (state.status !== "active" || !isAutoscaled(spec)) {
@@ -56,7 +56,7 @@ export class Autoscaler {
     if (isDue) this.#poll(step);
   }
 
-  #poll({ state, now, emit }: StewardStep): void {
+  #poll({ state, now, emit }: LeaderStep): void {
     // Skip the warm-up period for replicas that were ready before this leader's first poll. The number of
     // samples on their nodes shows whether they have run long enough.
     const since = this.#nextAt === undefined ? -Infinity : now;
@@ -86,7 +86,7 @@ export class Autoscaler {
   }
 
   #conclude(
-    step: StewardStep,
+    step: LeaderStep,
     scale: Scale,
     responses: ReadonlyMap<NodeId, readonly ContainerPast[] | undefined>,
   ): void {

@@ -6,7 +6,7 @@ import { leaseWaitMs } from "../../../model/cohort/lease.ts";
 import { lockBeatMs, locksMax, waitersMax } from "../../../model/storage/lock.ts";
 import type { Claim, ClaimResponse, Holding, Leaving, Locks } from "../../../model/storage/lock.ts";
 import type { Instant } from "../../machine.ts";
-import { earlier } from "../leader/steward-step.ts";
+import { earlier } from "../leader/leader-step.ts";
 import type { LocksChange } from "./apply-locks.ts";
 
 export interface LockView {

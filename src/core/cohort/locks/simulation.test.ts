@@ -24,13 +24,13 @@ function play(seed: number, slowest: number): number {
   const readers = Array.from({ length: 4 }, (_, at) => ({
     ...{ id: `${at}`, rate: rate(), until: 0, fence: 0, asksAt: 0 },
   }));
-  let steward = elect();
+  let leader = elect();
   let state = { locks: undefined as Locks | undefined, epoch: 1, status: "active" };
   let older = state.locks;
   let open: LocksChange | undefined;
   let due: { readonly at: number; readonly act: () => void }[] = [];
   let [time, newest, holdings] = [0, 0, 0];
-  const view = () => ({ now: time * steward.rate, state });
+  const view = () => ({ now: time * leader.rate, state });
   const send = (act: () => void): void => {
     if (rng.int(10) > 0) due.push({ at: time + (rng.int(10) === 0 ? rng.int(15_000) : 0), act });
   };
@@ -45,7 +45,7 @@ function play(seed: number, slowest: number): number {
     // The client is occasionally partitioned.
     reader.asksAt = time + (rng.int(8) === 0 ? rng.int(25_000) : lockBeatMs);
     send(() => {
-      const response = steward.desk.claim(view(), { lock: "a", id, by: id });
+      const response = leader.desk.claim(view(), { lock: "a", id, by: id });
       send(() => {
         if (reader.id !== id || response.kind !== "held" || until <= Math.max(time, reader.until)) return;
         if (response.fence < newest) throw new Error(`seed ${seed}: a fence went back at ${time}`);
@@ -59,7 +59,7 @@ function play(seed: number, slowest: number): number {
     if (rng.int(200) === 0) older = state.locks;
     if (rng.int(300) === 0) {
       if (rng.int(2) === 0) commit();
-      [steward, open] = [elect(), undefined];
+      [leader, open] = [elect(), undefined];
       // Simulate a recovery from an older copy, or a store that was deleted and created again.
       if (rng.int(3) === 0)
         state = { ...state, epoch: state.epoch + 1, locks: rng.int(2) === 0 ? older : undefined };
@@ -69,12 +69,12 @@ function play(seed: number, slowest: number): number {
       if (rng.int(150) > 0) continue;
       const leaving = rng.int(2) === 0 ? { id: reader.id } : { fence: reader.fence };
       Object.assign(reader, { id: `${reader.id}+`, until: 0, fence: 0 });
-      send(() => steward.desk.leave(view(), { lock: "a", ...leaving }));
+      send(() => leader.desk.leave(view(), { lock: "a", ...leaving }));
     }
     const arrived = due.filter(({ at }) => at <= time);
     due = due.filter(({ at }) => at > time);
     for (const { act } of arrived) act();
-    open = steward.desk.advance(view(), open !== undefined) ?? open;
+    open = leader.desk.advance(view(), open !== undefined) ?? open;
     if (readers.filter(({ until }) => until > time).length > 1)
       throw new Error(`seed ${seed}: two holders at ${time}`);
   }

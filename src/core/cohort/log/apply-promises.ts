@@ -9,7 +9,7 @@ import type { InstancePhase, InstanceReport } from "../../../model/cohort/promis
 import { unreachable } from "../../../model/assert.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { StewardChange } from "./commands.ts";
+import type { LeaderChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
 import { isFilling } from "../scheduling/filling.ts";
 import { hasRun, homesAfter } from "../scheduling/data-nodes.ts";
@@ -21,7 +21,7 @@ import { settlePins } from "../versions/pins.ts";
 import { noteSleep } from "./sleep-events.ts";
 import { cancelMove } from "../storage/apply-roles.ts";
 
-type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
+type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
 export function applyAward(draft: Draft, change: Change<"award">): void {
   if (draft.status !== "active" || isWaiting(draft)) return;

@@ -3,7 +3,7 @@ import fc from "fast-check";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { applyCommand } from "./apply.ts";
-import type { CohortCommand, StewardChange, UserChange } from "./commands.ts";
+import type { CohortCommand, LeaderChange, UserChange } from "./commands.ts";
 import { bootstrapIndex, initialCohortState } from "../bootstrap.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { brokenMax, historyMax, isOccupying, requestsMax, type CohortState } from "../state.ts";
@@ -41,7 +41,7 @@ class Log {
     this.state = state;
   }
 
-  steward(...changes: StewardChange[]): this {
+  leader(...changes: LeaderChange[]): this {
     for (const change of changes) this.#apply({ ...change, atMs: 7, actor: "a", proposal: 0 });
     return this;
   }
@@ -69,7 +69,7 @@ class Log {
   }
 }
 
-function award(...places: [replica: number, node: string][]): StewardChange {
+function award(...places: [replica: number, node: string][]): LeaderChange {
   const awards = places.map(([replica, node]) => ({ replica, node }));
   return { kind: "award", templateHash: "web:1", awards, reason: "best offer" };
 }
@@ -79,7 +79,7 @@ function report(
   promise: string,
   seq: number,
   phase: "starting" | "running" | "stopped",
-): StewardChange {
+): LeaderChange {
   const ready = phase === "running";
   const one = { promise, seq, phase, ready, restarts: 0, sinceMs: 9, containers: [] };
   return { kind: "report", batches: [{ node, reports: [one] }] };
@@ -131,7 +131,7 @@ describe("requests", () => {
   test("changing `allow` keeps the template, and a change based on the old list is refused", () => {
     const same = { kind: "declare", spec: specOf(2), templateHash: "web:1", createOnly: false } as const;
     const allow = ["blog/*", "crm/web"];
-    const log = new Log(initialState(2)).steward(award([0, "a"], [1, "b"]));
+    const log = new Log(initialState(2)).leader(award([0, "a"], [1, "b"]));
     log.user("1", { ...same, spec: { ...specOf(2), allow } });
     expect(log.response("1")).toMatchObject({ ok: true, value: { changed: true } });
     expect(log.state).toMatchObject({ templateHash: "web:1", specVersion: 2, spec: { allow } });
@@ -198,15 +198,15 @@ describe("requests", () => {
   });
 
   test("H7: deletion is final: it raises the directory record's version, refuses new specs and completes when no replica is left", () => {
-    const log = new Log(initialState(2)).steward(award([0, "a"], [1, "b"]));
+    const log = new Log(initialState(2)).leader(award([0, "a"], [1, "b"]));
     log.user("del", { kind: "delete" });
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
     log.user("again", { kind: "declare", spec: specOf(3), templateHash: "web:1", createOnly: false });
     expect(log.response("again")).toMatchObject({ ok: false, error: { code: "conflict" } });
-    log.steward(award([0, "c"]), { kind: "release", promises: ["g/1", "g/2"], reason: "deleted" });
-    log.steward({ kind: "released", promises: ["g/1"], reason: "gone" });
+    log.leader(award([0, "c"]), { kind: "release", promises: ["g/1", "g/2"], reason: "deleted" });
+    log.leader({ kind: "released", promises: ["g/1"], reason: "gone" });
     expect(log.state.status).toBe("deleting");
-    log.steward({ kind: "break", promises: ["g/2"], reason: "node b is dead" });
+    log.leader({ kind: "break", promises: ["g/2"], reason: "node b is dead" });
     expect(log.state.status).toBe("deleted");
     expect(log.user("late", { kind: "delete" }).response("late")).toMatchObject({
       ok: false,
@@ -225,37 +225,37 @@ describe("requests", () => {
 
 describe("promises", () => {
   test("H1: an award for an occupied slot, an out-of-range slot or another template is ignored", () => {
-    const log = new Log(initialState(2)).steward(
+    const log = new Log(initialState(2)).leader(
       award([0, "a"], [0, "b"], [2, "c"]),
       award([0, "c"], [1, "c"]),
     );
-    log.steward({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: "" });
+    log.leader({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: "" });
     expect(log.stages()).toEqual(["g/1 0@a awarded", "g/2 1@c awarded"]);
   });
 
   test("H1: a slot is free once its promise is broken or gone, not while it is releasing", () => {
-    const log = new Log(initialState(1)).steward(award([0, "a"]), {
+    const log = new Log(initialState(1)).leader(award([0, "a"]), {
       kind: "release",
       promises: ["g/1"],
       reason: "update",
     });
-    expect(log.steward(award([0, "b"])).stages()).toEqual(["g/1 0@a releasing"]);
-    log.steward({ kind: "break", promises: ["g/1"], reason: "node a is dead" }, award([0, "b"]));
+    expect(log.leader(award([0, "b"])).stages()).toEqual(["g/1 0@a releasing"]);
+    log.leader({ kind: "break", promises: ["g/1"], reason: "node a is dead" }, award([0, "b"]));
     expect(log.stages()).toEqual(["g/1 0@a broken", "g/2 0@b awarded"]);
   });
 
   test("H2: promise IDs increase and are never reused", () => {
-    const log = new Log(initialState(1)).steward(award([0, "a"]), {
+    const log = new Log(initialState(1)).leader(award([0, "a"]), {
       kind: "answer",
       promised: [],
       refused: [{ promise: "g/1", refusal: { node: "a", reason: "memory", detail: "full" } }],
     });
-    expect(log.steward(award([0, "a"])).stages()).toEqual(["g/2 0@a awarded"]);
+    expect(log.leader(award([0, "a"])).stages()).toEqual(["g/2 0@a awarded"]);
     expect(log.lines).toEqual(["awarded", "refused", "awarded"]);
   });
 
   test("a report confirms an unacknowledged award, and a later refusal is ignored", () => {
-    const log = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, "running"), {
+    const log = new Log(initialState(1)).leader(award([0, "a"]), report("a", "g/1", 1, "running"), {
       kind: "answer",
       promised: [],
       refused: [{ promise: "g/1", refusal: { node: "a", reason: "busy", detail: "" } }],
@@ -265,7 +265,7 @@ describe("promises", () => {
   });
 
   test("a report is applied only if it is newer and comes from the promise's node", () => {
-    const log = new Log(initialState(1)).steward(
+    const log = new Log(initialState(1)).leader(
       award([0, "a"]),
       report("a", "g/1", 2, "running"),
       report("a", "g/1", 1, "starting"),
@@ -277,31 +277,31 @@ describe("promises", () => {
   test("the history line of a restart says how the previous run ended", () => {
     const phase = "running" as const;
     const main = { name: "main", isInit: false, phase, ready: true, restarts: 1, lastEnd: "exited with 9" };
-    const log = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, phase));
+    const log = new Log(initialState(1)).leader(award([0, "a"]), report("a", "g/1", 1, phase));
     const again = { promise: "g/1", seq: 2, phase, ready: true, restarts: 1, exitCode: 9, sinceMs: 9 };
-    log.steward({ kind: "report", batches: [{ node: "a", reports: [{ ...again, containers: [main] }] }] });
+    log.leader({ kind: "report", batches: [{ node: "a", reports: [{ ...again, containers: [main] }] }] });
     expect(log.causes.at(-1)).toBe("restart 1: exited with 9");
     const side = { ...main, name: "side", restarts: 2, lastEnd: "killed: out of memory" };
     const third = { ...again, seq: 3, restarts: 3, containers: [main, side] };
-    log.steward({ kind: "report", batches: [{ node: "a", reports: [third] }] });
+    log.leader({ kind: "report", batches: [{ node: "a", reports: [third] }] });
     expect(log.causes.at(-1)).toBe("restart 3: side killed: out of memory");
   });
 
   test("an unexpected stop breaks the promise, and a requested stop releases it", () => {
-    const asked = new Log(initialState(1)).steward(
+    const asked = new Log(initialState(1)).leader(
       award([0, "a"]),
       { kind: "release", promises: ["g/1"], reason: "scaled" },
       report("a", "g/1", 1, "stopped"),
     );
     expect(asked.lines).toEqual(["awarded", "releasing", "released"]);
-    const unasked = new Log(initialState(1)).steward(award([0, "a"]), report("a", "g/1", 1, "stopped"));
+    const unasked = new Log(initialState(1)).leader(award([0, "a"]), report("a", "g/1", 1, "stopped"));
     expect(unasked.lines).toEqual(["awarded", "promised", "broken"]);
     expect(unasked.stages()).toEqual([]);
   });
 
   test("scaling down first removes a replica that restarted recently", () => {
     const closedAfter = (sinceMs: number): readonly number[] => {
-      const log = new Log(initialState(3)).steward(award([0, "a"], [1, "b"], [2, "c"]));
+      const log = new Log(initialState(3)).leader(award([0, "a"], [1, "b"], [2, "c"]));
       const runs = { seq: 1, phase: "running" as const, ready: true, containers: [] };
       const reports = [1, 0, 0].map((restarts, slot) => ({
         ...runs,
@@ -310,7 +310,7 @@ describe("promises", () => {
         sinceMs,
       }));
       const batches = reports.map((one, slot) => ({ node: "abc"[slot] ?? "", reports: [one] }));
-      log.steward({ kind: "report", batches });
+      log.leader({ kind: "report", batches });
       log.user("s", { kind: "scale", replicas: 2, keepsRunning: true });
       return [...log.state.closed];
     };
@@ -319,17 +319,17 @@ describe("promises", () => {
   });
 
   test("templates stay as long as an occupied slot needs them", () => {
-    const log = new Log(initialState(1)).steward(award([0, "a"]));
+    const log = new Log(initialState(1)).leader(award([0, "a"]));
     log.user("r", { kind: "declare", spec: specOf(1, "web:2"), templateHash: "web:2", createOnly: false });
     expect([...log.state.templates.keys()]).toEqual(["web:2", "web:1"]);
-    log.steward({ kind: "release", promises: ["g/1"], reason: "update" }, report("a", "g/1", 1, "stopped"));
+    log.leader({ kind: "release", promises: ["g/1"], reason: "update" }, report("a", "g/1", 1, "stopped"));
     expect([...log.state.templates.keys()]).toEqual(["web:2"]);
   });
 
   test("broken promises and history are bounded", () => {
     const log = new Log(initialState(1));
     for (let i = 1; i <= brokenMax + 5; i++)
-      log.steward(award([0, "a"]), { kind: "break", promises: [`g/${i}`], reason: "node a is dead" });
+      log.leader(award([0, "a"]), { kind: "break", promises: [`g/${i}`], reason: "node a is dead" });
     expect(log.state.promises.size).toBe(brokenMax);
     expect(log.state.promises.has("g/5")).toBe(false);
     for (let i = 0; i < historyMax; i++) log.user(`s${i}`, { kind: "scale", replicas: i % 2 });
@@ -340,7 +340,7 @@ describe("promises", () => {
 
 describe("leaders, voters and scheduling failures", () => {
   test("H4: a leader entry with an older term changes nothing", () => {
-    const log = new Log(initialState(1)).steward(
+    const log = new Log(initialState(1)).leader(
       { kind: "steward", node: "b", term: 4 },
       { kind: "steward", node: "a", term: 3 },
     );
@@ -349,18 +349,18 @@ describe("leaders, voters and scheduling failures", () => {
   });
 
   test("a voter change raises the directory record's version and adds history lines", () => {
-    const log = new Log(initialState(1)).steward({ kind: "voters-changed", voters: ["b", "c", "d"] });
+    const log = new Log(initialState(1)).leader({ kind: "voters-changed", voters: ["b", "c", "d"] });
     expect(log.state).toMatchObject({ voters: ["b", "c", "d"], charterVersion: 2 });
     expect(log.lines).toEqual(["voter-added", "voter-added", "voter-added", "voter-removed"]);
   });
 
   test("identical scheduling failures add one history line", () => {
-    const full: StewardChange = {
+    const full: LeaderChange = {
       kind: "unplaceable",
       key: "memory:2",
       reasons: ["2 nodes: not enough memory"],
     };
-    const log = new Log(initialState(1)).steward(full, full, { kind: "placeable" }, { kind: "placeable" });
+    const log = new Log(initialState(1)).leader(full, full, { kind: "placeable" }, { kind: "placeable" });
     expect(log.lines).toEqual(["unplaceable", "placeable"]);
   });
 });

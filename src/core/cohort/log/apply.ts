@@ -18,7 +18,7 @@ import {
 } from "./apply-promises.ts";
 import { applyHeldUpdate, applyRequest } from "./apply-request.ts";
 import { applyFailed, applySettled } from "../versions/apply-rollout.ts";
-import type { CohortCommand, StewardChange } from "./commands.ts";
+import type { CohortCommand, LeaderChange } from "./commands.ts";
 import { applyDue, settleJob } from "../jobs/apply-job.ts";
 import { closeDraft, note, openDraft, type Draft } from "./draft.ts";
 import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
@@ -75,7 +75,7 @@ export function applyCommand(
       applyRequest(draft, command);
       break;
     default:
-      applySteward(draft, command);
+      applyLeader(draft, command);
   }
   settleJob(draft, command.kind === "report" ? command.batches.flatMap(({ reports }) => reports) : []);
   draft.history = appended(base, draft.history, sha256);
@@ -83,20 +83,20 @@ export function applyCommand(
 }
 
 /** Returns the history event for a new leader. */
-export function stewardEvent(
+export function leaderEvent(
   node: NodeId,
   term: number,
 ): { readonly kind: "steward"; readonly node: NodeId; readonly cause: string } {
   return { kind: "steward", node, cause: `leads since term ${term}` };
 }
 
-function applySteward(draft: Draft, change: StewardChange): void {
+function applyLeader(draft: Draft, change: LeaderChange): void {
   switch (change.kind) {
     case "steward":
       if (change.term <= draft.stewardTerm) return;
       draft.steward = change.node;
       draft.stewardTerm = change.term;
-      return note(draft, stewardEvent(change.node, change.term));
+      return note(draft, leaderEvent(change.node, change.term));
     case "award":
       return applyAward(draft, change);
     case "answer":

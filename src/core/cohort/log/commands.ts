@@ -126,7 +126,7 @@ export function protocolOfChange(change: UserChange): number {
   return change.kind === "declare" ? protocolOfSpec(change.spec) : oldestProtocol;
 }
 
-export type StewardChange =
+export type LeaderChange =
   | DueChange
   | SecondaryChange
   /** The first entry of a new leader. The leader acts only after this entry is committed. */
@@ -275,6 +275,6 @@ export interface RequestStamp {
 
 /** A change that the leader proposes without a user request. */
 export type OwnChange =
-  StewardChange | (Extract<UserChange, { kind: "forget-data" | "delete" }> & RequestStamp);
+  LeaderChange | (Extract<UserChange, { kind: "forget-data" | "delete" }> & RequestStamp);
 
-export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (StewardChange & CommandStamp);
+export type CohortCommand = (UserChange & RequestStamp & CommandStamp) | (LeaderChange & CommandStamp);

@@ -7,13 +7,13 @@ import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 import { slotsThatRan } from "../versions/past-runs.ts";
 import { applyCommand } from "./apply.ts";
-import type { StewardChange } from "./commands.ts";
+import type { LeaderChange } from "./commands.ts";
 import { consecutiveSleepsMax, sleepsMax } from "./sleep-events.ts";
 
 let state: CohortState;
 let atMs: number;
 
-function apply(change: StewardChange): void {
+function apply(change: LeaderChange): void {
   state = applyCommand(state, { ...change, atMs, actor: "a", proposal: 0 }, state.index + 1).state;
 }
 

@@ -21,7 +21,7 @@ import type { Candidate } from "../messages.ts";
 import { heldInZones } from "./misplaced.ts";
 import { wantedSlots } from "../slots.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { shortageOf } from "../../../model/scheduling/resources.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
@@ -68,7 +68,7 @@ export class Balance {
   }
 
   /** Returns the current move, from the decision to move until the old replica has gone. */
-  check(step: StewardStep): Move | undefined {
+  check(step: LeaderStep): Move | undefined {
     const { state, fleet, now, options } = step;
     this.#deadline = undefined;
     if (this.#move !== undefined) {
@@ -105,7 +105,7 @@ export class Balance {
    * Returns whether the replica's node has confirmed that the replica has no unnamed data, and queries the
    * node otherwise.
    */
-  #isFree({ now, emit }: StewardStep, { promise, from }: Move): boolean {
+  #isFree({ now, emit }: LeaderStep, { promise, from }: Move): boolean {
     if (this.#query?.promise === promise && this.#query.isFree) return true;
     if (this.#query?.promise !== promise || now >= this.#query.againAt) {
       this.#query = { promise, againAt: now + retryMs, isFree: false };
@@ -144,7 +144,7 @@ function isSteady(state: CohortState): boolean {
 }
 
 function bestMove(
-  { state, fleet }: StewardStep,
+  { state, fleet }: LeaderStep,
   open: readonly Candidate[],
   pinned: ReadonlySet<PromiseId>,
 ): Move | undefined {

@@ -8,7 +8,7 @@ import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
 import type { CohortOptions } from "../options.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
 import { joined, refusedData, type Reasons } from "./reasons.ts";
 import { dataNodesOf, outdatedReasons } from "../storage/copy-choice.ts";
@@ -67,7 +67,7 @@ export class DataNodeScheduler {
    * nodes that must first stop the replica of a broken promise.
    */
   advance(
-    step: StewardStep,
+    step: LeaderStep,
     bound: readonly BoundSlot[],
     { uncleared, call }: { readonly uncleared: ReadonlySet<NodeId>; readonly call: Call },
   ): { readonly reasons: Reasons; readonly againAt: Instant | undefined } {
@@ -108,7 +108,7 @@ export class DataNodeScheduler {
     return { reasons: joined(waitingReasons(away, step.fleet, deploymentName(spec)), ...reasons), againAt };
   }
 
-  #poll({ now }: StewardStep, node: NodeId, call: () => number): Refused | undefined {
+  #poll({ now }: LeaderStep, node: NodeId, call: () => number): Refused | undefined {
     const refused = this.#refused.get(node);
     if (refused === undefined || refused.dueAt > now || refused.callId !== undefined) return refused;
     const retry = { ...refused, callId: call(), dueAt: now + this.#options.callTimeoutMaxMs };

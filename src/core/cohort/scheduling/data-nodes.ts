@@ -14,7 +14,7 @@ import { keepsData, keepsOwnData, sharedVolumesOf } from "../../../model/deploym
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
 import { joined, noReasons, type Reasons } from "./reasons.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 
 export type Homes = ReadonlyMap<number, NodeId>;
 
@@ -131,7 +131,7 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
  * Returns a reason that names the dead nodes on which the deployment ran, because those nodes have the host
  * paths that the deployment mounts.
  */
-export function awaited({ state, fleet, isLost }: StewardStep): Reasons {
+export function awaited({ state, fleet, isLost }: LeaderStep): Reasons {
   const nodes = new Set<NodeId>();
   for (const { node, phase } of state.promises.values()) if (isLost(node) && hasRun(phase)) nodes.add(node);
   const names = [...nodes].map((node) => nodeName(fleet, node)).toSorted();

@@ -7,12 +7,12 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
-import type { StewardChange } from "../log/commands.ts";
+import type { LeaderChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";
 import { closedExcept, wantedSlots } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import type { RuntimeChoice } from "../../../model/runtimes/runtime-table.ts";
 
@@ -43,7 +43,7 @@ export function spreadOver<Spec extends Spread>(spec: Spec, alive: Iterable<Cand
  * - `back`: broken promises that may be reinstated.
  */
 export function slotsEverywhere(
-  { state, fleet, isLost }: Pick<StewardStep, "state" | "fleet" | "isLost">,
+  { state, fleet, isLost }: Pick<LeaderStep, "state" | "fleet" | "isLost">,
   toGo: ReadonlyMap<PromiseId, string>,
   back: readonly PromiseRecord[],
 ): readonly number[] | undefined {
@@ -85,7 +85,7 @@ function slotFor({ homes, promises }: CohortState, node: NodeId, used: ReadonlyS
 
 export function applyEverywhereSlots(
   draft: Draft,
-  { slots }: Extract<StewardChange, { readonly kind: "fitted" }>,
+  { slots }: Extract<LeaderChange, { readonly kind: "fitted" }>,
 ): void {
   const { spec } = draft;
   if (!isEverywhere(spec.place) || desiredReplicas(draft) === 0 || slots.length === 0) return;

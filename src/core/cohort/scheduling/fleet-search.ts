@@ -14,7 +14,7 @@ import {
 import type { PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
-import type { Controller, StewardStep } from "../leader/steward-step.ts";
+import type { Controller, LeaderStep } from "../leader/leader-step.ts";
 import { isOccupying, isServing } from "../state.ts";
 
 const backoffMs = { min: 2_000, max: 5 * 60_000 };
@@ -31,7 +31,7 @@ export class FleetSearch implements Controller {
   #deadline: Instant | undefined;
 
   /** Starts a search unless it is in backoff. Returns true if the caller should wait for the result. */
-  widen(step: StewardStep, request: PlacementRequest, refusals: readonly Refusal[] = []): boolean {
+  widen(step: LeaderStep, request: PlacementRequest, refusals: readonly Refusal[] = []): boolean {
     if (step.fleet.partial === undefined) return false;
     this.#releaseAt = step.now + intervalMs;
     if (this.isPending || step.now < this.#nextAt) return this.isPending;
@@ -41,7 +41,7 @@ export class FleetSearch implements Controller {
     return true;
   }
 
-  finished({ state, now }: StewardStep, coverage: number): void {
+  finished({ state, now }: LeaderStep, coverage: number): void {
     this.isPending = false;
     this.coverage = coverage;
     const pauseMs = Math.min(backoffMs.min * 2 ** this.#attempt++, backoffMs.max);
@@ -58,7 +58,7 @@ export class FleetSearch implements Controller {
     return this.isPending ? undefined : this.#deadline;
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     const { state, fleet, now } = step;
     if (fleet.partial === undefined) return;
     if (isEverywhere(state.spec.place) && desiredReplicas(state) > 0) {
@@ -80,7 +80,7 @@ export class FleetSearch implements Controller {
 
 /** Drops the items whose nodes would exceed the limit of holders, which only a partial view has. */
 export function withinHolderLimit<T>(
-  { state, fleet, options }: StewardStep,
+  { state, fleet, options }: LeaderStep,
   items: readonly T[],
   nodeOf: (item: T) => NodeId,
 ): readonly T[] {
@@ -96,7 +96,7 @@ export function withinHolderLimit<T>(
 }
 
 /** Returns true with a partial view, except in a failover, which takes the first offers from the view. */
-export function mayTakeTime({ state, fleet }: StewardStep, missing: readonly number[]): boolean {
+export function mayTakeTime({ state, fleet }: LeaderStep, missing: readonly number[]): boolean {
   return (
     fleet.partial !== undefined && !state.promises.values().some(({ replica }) => missing.includes(replica))
   );
@@ -104,7 +104,7 @@ export function mayTakeTime({ state, fleet }: StewardStep, missing: readonly num
 
 /** Returns whether a search should precede the offers, to give each slot a preferred node of its own. */
 export function isViewTooSmall(
-  step: StewardStep,
+  step: LeaderStep,
   nodes: readonly Site[],
   missing: readonly number[],
 ): boolean {

@@ -7,7 +7,7 @@
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isOccupying } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { dispensableNodes, isReplicatedSlot } from "../storage/forget-copies.ts";
 
 /**
@@ -23,7 +23,7 @@ export class ForgottenHomes {
     return this.#dueAt;
   }
 
-  advance({ state, fleet, now, propose }: StewardStep): void {
+  advance({ state, fleet, now, propose }: LeaderStep): void {
     const isHeld = (slot: number): boolean =>
       state.promises.values().some((promise) => promise.replica === slot && isOccupying(promise));
     const isForgotten = (node: NodeId): boolean => fleet.dead.get(node)?.isForgotten === true;

@@ -7,7 +7,7 @@ import type { Instant } from "../../machine.ts";
 import { isEverywhere, specMisfit, mostPerNode, withOverlay } from "../../../model/scheduling/constraints.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { KnownFleet } from "../fleet.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 
 /**
@@ -90,7 +90,7 @@ export class Evictions {
     return this.#deadline;
   }
 
-  check(step: StewardStep): ReadonlyMap<PromiseId, string> {
+  check(step: LeaderStep): ReadonlyMap<PromiseId, string> {
     const { state, fleet, now, options } = step;
     const unfit = misplaced(state, fleet);
     this.#unfitSince = new Map([...unfit.keys()].map((id) => [id, this.#unfitSince.get(id) ?? now]));

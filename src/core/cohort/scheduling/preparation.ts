@@ -22,7 +22,7 @@ import type { PreparationResponse, CohortEffect } from "../messages.ts";
 import { heldInZones, isFull } from "./misplaced.ts";
 import { noPlace, noReasons, refusedData, type Reasons } from "./reasons.ts";
 import { isServing, type PromiseRecord, type CohortState } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
 import { storageNeedOf } from "../../../model/storage/replication.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
@@ -74,7 +74,7 @@ export class Preparation {
   /**
    * Returns the node that is prepared to run this replica's replacement, or undefined if there is none yet.
    */
-  check(step: StewardStep, outdated: PromiseRecord): NodeId | undefined {
+  check(step: LeaderStep, outdated: PromiseRecord): NodeId | undefined {
     const { id, node, replica } = outdated;
     const { state, fleet, now, options } = step;
     const { templateHash } = state;
@@ -129,7 +129,7 @@ export class Preparation {
   }
 
   /** Returns the reasons why the update is blocked. */
-  reasons(step: StewardStep): Reasons {
+  reasons(step: LeaderStep): Reasons {
     const request = this.#request;
     const reasons = request === undefined ? noReasons : reasonsOf(step, request);
     return request?.isDoubted === true && reasons.key !== "" ? { ...reasons, obstacles: undefined } : reasons;
@@ -157,7 +157,7 @@ export function prepareEffect(
   };
 }
 
-function reasonsOf(step: StewardStep, request: PrepareRequest): Reasons {
+function reasonsOf(step: LeaderStep, request: PrepareRequest): Reasons {
   const { node, replica, fault } = request;
   const refusedBy = request.lastRound ?? request.refusedBy;
   const { fleet, state } = step;
@@ -178,14 +178,14 @@ function reasonsOf(step: StewardStep, request: PrepareRequest): Reasons {
   return noPlace(step, { key: `update:${details.length}`, lines: [storedWaitingUpdateText(details)] });
 }
 
-function first(step: StewardStep, outdated: PromiseRecord): NodeId {
+function first(step: LeaderStep, outdated: PromiseRecord): NodeId {
   const { node } = outdated;
   return step.fleet.alive.has(node) ? (nextOf(step, outdated, new Map()) ?? node) : node;
 }
 
 /** Returns the node that has the replacement's shared volume, if that node can be asked. */
 function homeOf(
-  { fleet, state }: StewardStep,
+  { fleet, state }: LeaderStep,
   refusedBy: ReadonlyMap<NodeId, Refusal>,
   { home }: Refusal,
 ): NodeId | undefined {
@@ -194,7 +194,7 @@ function homeOf(
 }
 
 function nextOf(
-  step: StewardStep,
+  step: LeaderStep,
   outdated: PromiseRecord,
   refusedBy: ReadonlyMap<NodeId, Refusal>,
 ): NodeId | undefined {

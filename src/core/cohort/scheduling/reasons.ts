@@ -13,7 +13,7 @@ import {
 import { specMisfit, withOverlay } from "../../../model/scheduling/constraints.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import { nodeName } from "../fleet.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 
 export interface Reasons {
   /** Identifies the set of reasons, ignoring their ever-changing counts. Empty if there are none. */
@@ -42,7 +42,7 @@ export function joined(...all: readonly Reasons[]): Reasons {
  * replicas.
  */
 export function refusedData(
-  { state, fleet }: StewardStep,
+  { state, fleet }: LeaderStep,
   {
     node,
     replicas,
@@ -75,7 +75,7 @@ export function refusedData(
  * might match the constraints.
  */
 export function noPlace(
-  { state, fleet, search }: StewardStep,
+  { state, fleet, search }: LeaderStep,
   { key, lines: local, helps }: Omit<Reasons, "obstacles">,
   commonRefusals: readonly CommonRefusal[] = [],
 ): Reasons {

@@ -9,7 +9,7 @@ import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { isWantedSlot } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { isFilling } from "./filling.ts";
 import { slotsByHome } from "./data-nodes.ts";
 
@@ -63,7 +63,7 @@ export class Reinstatement {
    * Finds the broken promises to reinstate, unless their nodes report the replicas as gone. These promises
    * are not released in the meantime.
    */
-  findCandidates({ state, fleet }: StewardStep): void {
+  findCandidates({ state, fleet }: LeaderStep): void {
     for (const id of this.#reported.keys())
       if (state.promises.get(id)?.stage !== "broken") this.#reported.delete(id);
     const { place, replicas } = state.spec;
@@ -91,7 +91,7 @@ export class Reinstatement {
    * Proposes the reinstatements and returns their slots. An unresponsive node does not prevent its slot from
    * being rescheduled.
    */
-  advance(step: StewardStep): ReadonlySet<number> {
+  advance(step: LeaderStep): ReadonlySet<number> {
     const going = this.#candidates.filter(
       ({ id, replica }) => this.#reported.has(id) && isWantedSlot(step.state, replica),
     );

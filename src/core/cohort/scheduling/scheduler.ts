@@ -29,7 +29,7 @@ import type { PlacementPolicy } from "./placement-policy.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import { isNearOthers, isPacked, specMisfit } from "../../../model/scheduling/constraints.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
 import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
@@ -116,7 +116,7 @@ export class Scheduler {
     if (this.#refused !== undefined) this.#refused = { ...this.#refused, obstacles: undefined };
   }
 
-  fleetChanged(before: KnownFleet | undefined, { state, fleet: after, now }: StewardStep): void {
+  fleetChanged(before: KnownFleet | undefined, { state, fleet: after, now }: LeaderStep): void {
     if (this.#retry === undefined && state.unplaced.key === "") return;
     const improved = hintsImproved(before, after, isNearOthers(state.spec.place));
     if (improved === "node") this.#homes.reconsider(now);
@@ -163,7 +163,7 @@ export class Scheduler {
   }
 
   /** Advances the scheduling of the missing slots by one step. */
-  advance(step: StewardStep, missing: readonly number[], update: Reasons = noReasons): void {
+  advance(step: LeaderStep, missing: readonly number[], update: Reasons = noReasons): void {
     const { bound, free } = slotsByHome(step.state, missing);
     this.#awardExpected(step, free);
     const home = this.#homes.advance(step, bound, {
@@ -187,7 +187,7 @@ export class Scheduler {
    * Awards slots to the nodes that are prepared for them. If such a node has become unavailable, its slot is
    * scheduled normally.
    */
-  #awardExpected(step: StewardStep, free: readonly number[]): void {
+  #awardExpected(step: LeaderStep, free: readonly number[]): void {
     if (step.isInFlight("award")) return;
     const awards: BoundSlot[] = [];
     for (const replica of free) {
@@ -202,7 +202,7 @@ export class Scheduler {
   }
 
   /** Logs once why slots cannot be scheduled, and once when all are scheduled. */
-  #logReasons(step: StewardStep, missing: readonly number[], waiting: Reasons): void {
+  #logReasons(step: LeaderStep, missing: readonly number[], waiting: Reasons): void {
     const { key, lines, obstacles, helps } = joined(waiting, this.#refused ?? noReasons);
     const { key: before, obstacles: logged } = step.state.unplaced;
     if (key !== "" && !step.isInFlight("unplaceable")) {
@@ -219,7 +219,7 @@ export class Scheduler {
       step.propose({ kind: "placeable" });
   }
 
-  #search(step: StewardStep, missing: readonly number[]): void {
+  #search(step: LeaderStep, missing: readonly number[]): void {
     if (this.#round !== undefined && this.#round.templateHash !== step.state.templateHash)
       this.#round = undefined;
     if (this.#round === undefined && !this.#awardFromSpare(step, missing)) this.#open(step, missing);
@@ -232,7 +232,7 @@ export class Scheduler {
     this.#refused = undefined;
   }
 
-  #open(step: StewardStep, missing: readonly number[]): void {
+  #open(step: LeaderStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && (step.now < this.#retry.at || step.search.isPending)) return;
     const request = withSlots(requestFor(step.state, missing.length), missing);
     const candidates = this.#candidates(step);
@@ -252,11 +252,11 @@ export class Scheduler {
     this.#requestOffers(step, this.#round, first);
   }
 
-  #requestOffers(step: StewardStep, round: OfferRound, nodes: readonly NodeId[]): void {
+  #requestOffers(step: LeaderStep, round: OfferRound, nodes: readonly NodeId[]): void {
     for (const to of nodes) step.emit({ kind: "call", callId: round.id, to, request: round.request });
   }
 
-  #follow(step: StewardStep, missing: readonly number[]): void {
+  #follow(step: LeaderStep, missing: readonly number[]): void {
     const round = this.#round;
     if (round === undefined) return;
     // The nodes from a search have no connection yet, and would lose against the faster neighbours.
@@ -285,7 +285,7 @@ export class Scheduler {
    * Tries preemption when all nodes have responded and none has capacity. Any remaining slots go into another
    * round.
    */
-  #displace(step: StewardStep, missing: readonly number[], round: OfferRound): boolean {
+  #displace(step: LeaderStep, missing: readonly number[], round: OfferRound): boolean {
     if (step.search.coverage === 0) return false;
     const refusals = withinHolderLimit(step, round.refusals(), ({ node }) => node);
     if ((this.#retry?.attempt ?? -1) < 0 && refusals.some(({ reason }) => reason === "unreachable"))
@@ -308,7 +308,7 @@ export class Scheduler {
     return true;
   }
 
-  #recordFailure(step: StewardStep, round: OfferRound): void {
+  #recordFailure(step: LeaderStep, round: OfferRound): void {
     const attempt = (this.#retry?.attempt ?? -1) + 1;
     const refusals = [...round.refusals()];
     const isSilence = attempt === 0 && refusals.some(({ reason }) => reason === "unreachable");
@@ -358,7 +358,7 @@ export class Scheduler {
     );
   }
 
-  #awardFromSpare(step: StewardStep, missing: readonly number[]): boolean {
+  #awardFromSpare(step: LeaderStep, missing: readonly number[]): boolean {
     const spare = this.#spare;
     this.#spare = undefined;
     if (spare === undefined || step.now > spare.until || spare.templateHash !== step.state.templateHash)
@@ -377,7 +377,7 @@ export class Scheduler {
 
   /** Proposes awards for the best offers, and returns the number of replicas that each node got. */
   #award(
-    step: StewardStep,
+    step: LeaderStep,
     missing: readonly number[],
     from: Spare & { readonly reason: string },
   ): ReadonlyMap<NodeId, number> {
@@ -410,7 +410,7 @@ export class Scheduler {
    * Returns the live nodes that are not leaving or cordoned, support the template, are not in backoff, and
    * have no broken promise of this deployment left to stop.
    */
-  #candidates(step: StewardStep): readonly Candidate[] {
+  #candidates(step: LeaderStep): readonly Candidate[] {
     const tainted = nodesToClear(step.state);
     const protocol = protocolOfReplica(step.state.spec);
     return [...step.fleet.alive.values()].filter(
@@ -423,7 +423,7 @@ export class Scheduler {
     );
   }
 
-  #isBackedOff(node: NodeId, step: StewardStep): boolean {
+  #isBackedOff(node: NodeId, step: LeaderStep): boolean {
     const backoff = this.#backoffs.get(node);
     return backoff !== undefined && backoff.until > step.now;
   }
@@ -447,7 +447,7 @@ export class Scheduler {
  * Returns whether the slot is for the replacement of a replica that can keep serving. Such a slot does not
  * justify preemption.
  */
-function isStillServed({ state, fleet }: StewardStep, successor: number): boolean {
+function isStillServed({ state, fleet }: LeaderStep, successor: number): boolean {
   const old = [...state.promises.values()].find(
     (one) => isServing(one) && state.replacements.get(one.replica) === successor,
   );

@@ -4,7 +4,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { OfferResponse } from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
 import { hintsImproved, nodeName, type KnownFleet } from "../fleet.ts";
-import { earlier, type Controller, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type Controller, type LeaderStep } from "../leader/leader-step.ts";
 import type { PreparationResponse } from "../messages.ts";
 import { Evictions } from "../scheduling/misplaced.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
@@ -45,7 +45,7 @@ export class CopiesController implements Controller {
     for (const { search } of this.#watches.values()) search?.retryNow();
   }
 
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     this.#deadline = undefined;
     if (step.state.status !== "active" || step.state.spec.template.copies === undefined)
       return this.#watches.clear();
@@ -70,7 +70,7 @@ export class CopiesController implements Controller {
     }
   }
 
-  *#slots(step: StewardStep): Iterable<WatchedSlot> {
+  *#slots(step: LeaderStep): Iterable<WatchedSlot> {
     const { state, fleet, now, options } = step;
     const toGo = this.#evictions.check(step);
     this.#deadline = this.#evictions.deadline();

@@ -4,7 +4,7 @@ import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { CopiesRequest } from "../../../model/storage/replication.ts";
 import { applyCommand } from "../log/apply.ts";
-import { protocolOfChange, type StewardChange, type UserChange } from "../log/commands.ts";
+import { protocolOfChange, type LeaderChange, type UserChange } from "../log/commands.ts";
 import { decodeState, encodeState } from "../state-codec.ts";
 import { Harness, specOf } from "../testing/harness.ts";
 import { needsEntry, storageResponse } from "./slot-storage.ts";
@@ -67,7 +67,7 @@ class Cohort extends Harness {
   }
 
   /** Returns the state after an entry that the leader would not propose now. */
-  after(change: StewardChange) {
+  after(change: LeaderChange) {
     return applyCommand(this.state, { ...change, atMs: 0, actor: "a", proposal: 0 }, 1_000).state;
   }
 }

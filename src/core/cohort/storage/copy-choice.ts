@@ -1,12 +1,12 @@
 /** Decides which copy of a replicated volume an empty slot goes to. */
 import type { NodeId } from "../../../model/ids.ts";
 import { nodeName } from "../fleet.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import type { BoundSlot } from "../scheduling/data-nodes.ts";
 import { noReasons, type Reasons } from "../scheduling/reasons.ts";
 
 /** Returns the nodes that may get the slot, best first. */
-export function dataNodesOf({ state, fleet }: StewardStep, slot: BoundSlot): readonly BoundSlot[] {
+export function dataNodesOf({ state, fleet }: LeaderStep, slot: BoundSlot): readonly BoundSlot[] {
   const record = state.copies.get(slot.replica);
   if (record === undefined) return [slot];
   const rankOf = (node: NodeId): number =>
@@ -17,7 +17,7 @@ export function dataNodesOf({ state, fleet }: StewardStep, slot: BoundSlot): rea
 }
 
 /** Explains why a waiting slot does not go to its other copy. */
-export function outdatedReasons({ state, fleet }: StewardStep, { replica }: BoundSlot): Reasons {
+export function outdatedReasons({ state, fleet }: LeaderStep, { replica }: BoundSlot): Reasons {
   const { current = [], outdated: [newest] = [] } = state.copies.get(replica) ?? {};
   if (current.length !== 1 || newest === undefined) return noReasons;
   const line = `the copy of replica ${replica} on ${nodeName(fleet, newest.node)} is outdated, and is used only if the current copy is abandoned`;

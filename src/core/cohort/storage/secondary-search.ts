@@ -6,7 +6,7 @@ import type { Offer, OfferResponse } from "../../../model/scheduling/offers.ts";
 import { storageNeedOf, type SlotCopies } from "../../../model/storage/replication.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName, supportsProtocol } from "../fleet.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { OfferRound } from "../scheduling/offer-round.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 
@@ -49,7 +49,7 @@ export class SecondarySearch {
   }
 
   /** Returns the best node once a round has ended with an offer. */
-  advance(step: StewardStep, slot: number, record: SlotCopies): NodeId | undefined {
+  advance(step: LeaderStep, slot: number, record: SlotCopies): NodeId | undefined {
     const { now, options } = step;
     if (this.#round === undefined && now < this.#retryAt) return undefined;
     const round = (this.#round ??= this.#open(step, slot, record));
@@ -69,7 +69,7 @@ export class SecondarySearch {
     return node;
   }
 
-  #open(step: StewardStep, slot: number, { primary, secondary, outdated }: SlotCopies): OfferRound {
+  #open(step: LeaderStep, slot: number, { primary, secondary, outdated }: SlotCopies): OfferRound {
     const { deployment, spec, templateHash } = step.state;
     const request = { deployment, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, slot) };
     const candidates = [...step.fleet.alive.values()]
@@ -98,7 +98,7 @@ export class SecondarySearch {
     return round;
   }
 
-  #recordFailure({ fleet }: StewardStep, round: OfferRound): void {
+  #recordFailure({ fleet }: LeaderStep, round: OfferRound): void {
     const refusals = round
       .refusals()
       .toSorted((a, b) => (a.node < b.node ? -1 : 1))
@@ -115,7 +115,7 @@ export class SecondarySearch {
   }
 }
 
-function requestOffers({ emit }: StewardStep, { id, request }: OfferRound, nodes: Iterable<NodeId>): void {
+function requestOffers({ emit }: LeaderStep, { id, request }: OfferRound, nodes: Iterable<NodeId>): void {
   for (const to of nodes) emit({ kind: "call", callId: id, to, request });
 }
 

@@ -9,7 +9,7 @@ import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName } from "../fleet.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import type { PreparationResponse } from "../messages.ts";
 import { prepareEffect } from "../scheduling/preparation.ts";
 import type { PromiseRecord } from "../state.ts";
@@ -48,7 +48,7 @@ export class SecondaryWatch {
   }
 
   /** Returns the next step to log, if any. */
-  advance(step: StewardStep, slot: WatchedSlot): SecondaryStep | undefined {
+  advance(step: LeaderStep, slot: WatchedSlot): SecondaryStep | undefined {
     const { holder, record, moveReason } = slot;
     const { secondary, current, moveTo } = record;
     this.#deadline = undefined;
@@ -77,7 +77,7 @@ export class SecondaryWatch {
   }
 
   /** Makes the secondary pull the images, and checks regularly that it could still run the replica. */
-  #prepare(step: StewardStep, { holder, record }: WatchedSlot, maySwap: boolean): void {
+  #prepare(step: LeaderStep, { holder, record }: WatchedSlot, maySwap: boolean): void {
     const { state, fleet, now, options } = step;
     const node = fleet.alive.get(record.secondary ?? "");
     if (node === undefined) return;
@@ -104,7 +104,7 @@ export class SecondaryWatch {
     );
   }
 
-  #isReplacementDue(step: StewardStep, slot: WatchedSlot, secondary: NodeId): boolean {
+  #isReplacementDue(step: LeaderStep, slot: WatchedSlot, secondary: NodeId): boolean {
     const graceMs = this.#graceMs(step, slot, secondary);
     // A node that returns gets the whole time for its resync.
     if (this.#wasLost && !step.isLost(secondary)) this.#troubledSince = undefined;
@@ -120,7 +120,7 @@ export class SecondaryWatch {
 
   /** Returns how long the secondary's present trouble is tolerated, or undefined if it has none. */
   #graceMs(
-    { state, fleet, options, isLost }: StewardStep,
+    { state, fleet, options, isLost }: LeaderStep,
     { record, moveReason }: WatchedSlot,
     secondary: NodeId,
   ): number | undefined {

@@ -6,7 +6,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { versionContents } from "../../../model/deployment/template.ts";
 import { fallbackOf } from "../charter.ts";
-import type { StewardChange } from "../log/commands.ts";
+import type { LeaderChange } from "../log/commands.ts";
 import { isAvailableIn, note, slotsWithout, type Draft } from "../log/draft.ts";
 import { changeSpec, firstRollout } from "../log/spec-change.ts";
 import { isServing, type CohortState } from "../state.ts";
@@ -16,7 +16,7 @@ import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
 import { templateToReturnTo } from "./config-copies.ts";
 import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
-type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
+type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
 /** Rolls a failed version back to the last one that ran, unless `onFailure` says otherwise. */
 export function applyFailed(draft: Draft, { templateHash, cause }: Change<"failed">): void {

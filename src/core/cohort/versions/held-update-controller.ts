@@ -8,7 +8,7 @@ import { verdictOn, type Verdict } from "../../../model/deployment/update-order.
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import { missingMs, type DependencyTracker } from "../dependencies.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { heldFor, waitingUpdate } from "./held-update.ts";
 
 /**
@@ -31,7 +31,7 @@ export class HeldUpdateController {
   }
 
   /** Proposes a log entry when the status of the awaited dependency versions has changed. */
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     this.#deadline = undefined;
     const { state, now } = step;
     const before = this.#missingSince;

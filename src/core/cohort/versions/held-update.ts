@@ -9,7 +9,7 @@ import { formatReached, formatWaiting, type Prerequisites } from "../../../model
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
 import { isSameAwaited, type AwaitedVersions } from "../../../model/deployment/update-order.ts";
-import type { StewardChange } from "../log/commands.ts";
+import type { LeaderChange } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { firstRollout } from "../log/spec-change.ts";
 import type { CohortState } from "../state.ts";
@@ -72,7 +72,7 @@ export function dropUpdate(draft: Draft, why?: string): boolean {
  */
 export function applyAwaited(
   draft: Draft,
-  { versions, reached, reasons, failure }: Extract<StewardChange, { readonly kind: "awaited" }>,
+  { versions, reached, reasons, failure }: Extract<LeaderChange, { readonly kind: "awaited" }>,
 ): HeldUpdate | undefined {
   const update = waitingUpdate(draft);
   if (update === undefined || !areSame(versions, draft.awaitedVersions)) return undefined;

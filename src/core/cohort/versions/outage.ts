@@ -6,7 +6,7 @@ import { haveSameDigests } from "../../../model/images/pin.ts";
 import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/stop-first.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 import { haveSameContents } from "./config-copies.ts";
 import { slowestStartMs } from "./past-runs.ts";
 import { lastThatRan } from "./versions.ts";
@@ -41,7 +41,7 @@ export function outageWarning({
  * therefore shortened only in two cases: the replica has crashed again and waits for its restart, or its
  * version differs from the last working version only in secrets and configs.
  */
-export function outageLimitMs({ state, isLost }: StewardStep, { phase }: PromiseRecord): number | undefined {
+export function outageLimitMs({ state, isLost }: LeaderStep, { phase }: PromiseRecord): number | undefined {
   const { spec, templateHash, promises, rollout, history } = state;
   const back = lastThatRan(rollout);
   if (back === undefined || spec.update?.readyWithinMs !== undefined || spec.update?.onFailure !== undefined)

@@ -5,7 +5,7 @@
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { readyWithinMsDefault } from "../../../model/deployment/update-policy.ts";
 import { isRunning, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 
 /**
  * The longest wait for a port. With the trial period that follows (trial.ts), an update whose port never
@@ -19,7 +19,7 @@ const portWaitMsMax = 30_000;
  * DNS name before listening, and that name resolves only once a replica is ready.
  */
 export function portWaitOf(
-  { state }: StewardStep,
+  { state }: LeaderStep,
   { replica, templateHash }: PromiseRecord,
 ): Pick<PromiseTerms, "portWaitMs"> {
   const { rollout, replacements, promises, spec } = state;

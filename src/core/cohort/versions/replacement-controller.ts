@@ -4,14 +4,14 @@ import type { Pace } from "../leader/reconcile.ts";
 import { canStartFirst } from "../../../model/deployment/template.ts";
 import { replacementSteps } from "./replacements.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
-import type { StewardStep } from "../leader/steward-step.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
 
 export class ReplacementController {
   /** The template hash for which no node had capacity for an extra replica. */
   #noCapacityHash: string | undefined;
 
   /** Returns whether an outdated replica may keep serving until its successor does. */
-  canBegin({ state }: StewardStep, { templateHash }: PromiseRecord): boolean {
+  canBegin({ state }: LeaderStep, { templateHash }: PromiseRecord): boolean {
     const old = state.templates.get(templateHash);
     const order = state.spec.update?.order;
     return (
@@ -28,7 +28,7 @@ export class ReplacementController {
    * reasons.
    */
   advance(
-    step: StewardStep,
+    step: LeaderStep,
     pace: Pick<Pace, "isTried" | "isWatched">,
     { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, string> },
   ): void {

@@ -5,13 +5,13 @@
  */
 import type { NodeId } from "../../../model/ids.ts";
 import { stopsBeforeMoving, canOverlap } from "../../../model/deployment/template.ts";
-import type { StewardChange } from "../log/commands.ts";
+import type { LeaderChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Pace } from "../leader/reconcile.ts";
 import { closedAfter, isOwnSlot, isWantedSlot, type Slots } from "../slots.ts";
 import { isAvailable, isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 
-type Change<Kind extends StewardChange["kind"]> = Extract<StewardChange, { readonly kind: Kind }>;
+type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
 export interface ReplacementSteps {
   /** Serving replicas that must leave their nodes and need a successor first. */

@@ -15,7 +15,7 @@ import { isStopped } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
 import { isOwnSlot } from "../slots.ts";
 import { isAvailable, isServing, type PromiseRecord } from "../state.ts";
-import { earlier, type StewardStep } from "../leader/steward-step.ts";
+import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { outageLimitMs } from "./outage.ts";
 import type { Observations } from "./observations.ts";
 import { mayFail } from "./versions.ts";
@@ -24,7 +24,7 @@ import { mayFail } from "./versions.ts";
 const restartsMax = 3;
 
 /** Proposes the rollout's outcome once it is known, and returns the time of the next check. */
-export function watchVersion(step: StewardStep, observations: Observations): Instant | undefined {
+export function watchVersion(step: LeaderStep, observations: Observations): Instant | undefined {
   const { state, now, options } = step;
   if (state.rollout?.isUnderWay !== true || state.status !== "active") return undefined;
   const { templateHash, spec } = state;
@@ -46,7 +46,7 @@ export function watchVersion(step: StewardStep, observations: Observations): Ins
 }
 
 function failureOf(
-  step: StewardStep,
+  step: LeaderStep,
   fresh: readonly PromiseRecord[],
   observations: Observations,
 ): { readonly cause?: string; readonly dueAt?: Instant } {

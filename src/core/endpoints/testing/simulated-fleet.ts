@@ -37,9 +37,9 @@ export interface Cohort {
   index: number;
   isPublic: boolean;
   isOver: boolean;
-  steward: Node | undefined;
+  leader: Node | undefined;
   /** The node that the cohort's voters believe to be the leader. */
-  knownSteward: Node | undefined;
+  knownLeader: Node | undefined;
   readonly voters: readonly Node[];
   readonly replicas: Map<number, ReplicaEndpoint>;
   /** The removal time of each removed endpoint. */
@@ -137,45 +137,45 @@ export class SimulatedFleet {
   stop(node: Node): void {
     node.isUp = false;
     node.life += 1;
-    for (const cohort of this.cohorts) if (cohort.steward === node) this.elect(cohort);
+    for (const cohort of this.cohorts) if (cohort.leader === node) this.elect(cohort);
   }
 
   /** Runs an election, which the previous leader may win again. */
   elect(cohort: Cohort): void {
-    cohort.steward = undefined;
+    cohort.leader = undefined;
     this.after(200 + this.rng.int(800), () => {
-      if (cohort.steward !== undefined || !this.elects) return;
+      if (cohort.leader !== undefined || !this.elects) return;
       const able = cohort.voters.filter(({ isUp, isCut }) => isUp && !isCut);
       if (able.length === 0) return this.elect(cohort);
-      const steward = this.any(able);
-      cohort.steward = cohort.knownSteward = steward;
+      const leader = this.any(able);
+      cohort.leader = cohort.knownLeader = leader;
       cohort.index += 1;
-      for (const voter of cohort.voters) if (voter !== steward) this.#depose(voter, cohort);
+      for (const voter of cohort.voters) if (voter !== leader) this.#depose(voter, cohort);
       this.publish(cohort);
     });
   }
 
   /** Notifies a voter that it does not lead. A partitioned voter notices after a delay. */
   #depose(voter: Node, cohort: Cohort): void {
-    const { group, steward } = cohort;
+    const { group, leader } = cohort;
     this.after(voter.isCut ? this.rng.int(1_000) : 0, () => {
-      if (cohort.steward === voter && cohort.group === group) return;
-      const known = voter.isCut || steward === undefined ? {} : { steward: steward.id };
+      if (cohort.leader === voter && cohort.group === group) return;
+      const known = voter.isCut || leader === undefined ? {} : { steward: leader.id };
       this.feed(voter, { kind: "led", group, ...known });
     });
   }
 
   publish(cohort: Cohort): void {
     const listing = { ...listingOf(cohort), isNewlyCreated: cohort.index === 1 };
-    if (cohort.steward !== undefined) this.feed(cohort.steward, { kind: "leading", listings: [listing] });
+    if (cohort.leader !== undefined) this.feed(cohort.leader, { kind: "leading", listings: [listing] });
   }
 
   /**
    * Adds or removes a random replica. Like a real commit, this needs a leader that reaches the other voters.
    */
   change(cohort: Cohort): void {
-    const { steward, replicas } = cohort;
-    if (steward === undefined || steward.isCut || cohort.isOver) return;
+    const { leader, replicas } = cohort;
+    if (leader === undefined || leader.isCut || cohort.isOver) return;
     cohort.index += 1 + this.rng.int(3);
     const replica = this.rng.int(6);
     const before = replicas.get(replica);
@@ -190,7 +190,7 @@ export class SimulatedFleet {
 
   /** Deletes the deployment and creates it again after a delay. */
   renew(cohort: Cohort): void {
-    if (cohort.steward === undefined || cohort.steward.isCut || cohort.isOver) return;
+    if (cohort.leader === undefined || cohort.leader.isCut || cohort.isOver) return;
     cohort.index += 1;
     cohort.isOver = true;
     for (const endpoint of cohort.replicas.values()) cohort.gone.set(keyOf(endpoint), this.now);
@@ -212,9 +212,8 @@ export class SimulatedFleet {
    */
   settle(cohort: Cohort, timeoutMs: number): number {
     const wait = ++this.#waits;
-    const { steward, group } = cohort;
-    if (steward !== undefined)
-      this.feed(steward, { kind: "settle", wait, group, until: this.now + timeoutMs });
+    const { leader, group } = cohort;
+    if (leader !== undefined) this.feed(leader, { kind: "settle", wait, group, until: this.now + timeoutMs });
     return wait;
   }
 
@@ -236,8 +235,8 @@ export class SimulatedFleet {
       ...{
         isPublic: this.rng.int(2) === 0,
         isOver: false,
-        steward: voters[0],
-        knownSteward: voters[0],
+        leader: voters[0],
+        knownLeader: voters[0],
         voters,
       },
       ...{ replicas: new Map(), gone: new Map() },
@@ -316,13 +315,13 @@ export class SimulatedFleet {
    */
   #refer(node: Node, to: NodeId, group: GroupId): void {
     const cohort = this.#of(deploymentOf(group));
-    const steward = cohort.knownSteward?.id;
+    const leader = cohort.knownLeader?.id;
     const isMember = cohort.group === group && cohort.voters.includes(node);
     this.#send(node, to, {
       kind: "hearsay",
       group,
       ...(isMember ? { piece: fullUpdateOf(listingOf(cohort)) } : {}),
-      ...(isMember && steward !== undefined ? { steward } : {}),
+      ...(isMember && leader !== undefined ? { steward: leader } : {}),
     });
   }
 

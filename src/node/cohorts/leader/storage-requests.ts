@@ -14,7 +14,7 @@ export async function serveStorageRequest(
   change: StorageChange,
 ): Promise<StorageResponse | undefined> {
   const { state } = member;
-  if (state === undefined || !member.isCurrentSteward) return undefined;
+  if (state === undefined || !member.isCurrentLeader) return undefined;
   // A retry shares the entry of a request that is still being replicated.
   const isConfirmed = needsEntry(state, change)
     ? (await member.change(sha256Hex(JSON.stringify([state.group, state.index, change])), change)).ok

@@ -37,7 +37,7 @@ export interface PeerMonitorPorts {
   readonly groups: {
     all(): readonly {
       readonly peers: Pick<GroupPeers, "ids" | "watched">;
-      readonly steward?: NodeId | undefined;
+      readonly leader?: NodeId | undefined;
     }[];
   };
   readonly discovery?: { readonly isPartial: boolean };
@@ -110,8 +110,8 @@ export class PeerMonitor {
     const ids = new Set(
       groups
         .all()
-        .flatMap(({ peers, steward = this.#self }) =>
-          isPartial && steward !== this.#self ? steward : peers.ids,
+        .flatMap(({ peers, leader = this.#self }) =>
+          isPartial && leader !== this.#self ? leader : peers.ids,
         ),
     );
     if (isPartial)

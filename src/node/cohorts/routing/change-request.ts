@@ -9,7 +9,7 @@ import { TransportError } from "../../../ports/transport.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { StewardResponse } from "./steward-route.ts";
+import type { LeaderResponse } from "./leader-route.ts";
 
 export interface ChangeRequest {
   readonly group: GroupId;
@@ -27,7 +27,7 @@ export async function requestChange(
   node: NodeId,
   request: ChangeRequest,
   timeoutMs: number,
-): Promise<StewardResponse<Outcome<WriteResponse, Problem>>> {
+): Promise<LeaderResponse<Outcome<WriteResponse, Problem>>> {
   try {
     const response = await peers.call(node, methods.change, { ...request, isRelayed: false }, timeoutMs);
     switch (response.kind) {
@@ -43,7 +43,7 @@ export async function requestChange(
   }
 }
 
-export function failedCall(error: unknown): Extract<StewardResponse<never>, { readonly kind: "failed" }> {
+export function failedCall(error: unknown): Extract<LeaderResponse<never>, { readonly kind: "failed" }> {
   const mayBeDone = error instanceof TransportError && mayHaveArrived.has(error.info.code);
   return { kind: "failed", reason: errorMessage(error), mayBeDone };
 }

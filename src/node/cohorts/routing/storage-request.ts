@@ -5,7 +5,7 @@ import type { StorageRequest, StorageResponse } from "../../../model/storage/slo
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { failedCall } from "./change-request.ts";
-import { callSteward, type StewardRoutePorts } from "./steward-route.ts";
+import { callLeader, type LeaderRoutePorts } from "./leader-route.ts";
 
 const requestTimeoutMs = 2_000;
 
@@ -14,13 +14,13 @@ const requestTimeoutMs = 2_000;
  * and the request may then still be applied later. Never rejects.
  */
 export async function requestStorage(
-  ports: StewardRoutePorts & { readonly peers: Peers },
+  ports: LeaderRoutePorts & { readonly peers: Peers },
   cohort: Pick<CohortRef, "group" | "voters">,
   promise: PromiseId,
   request: StorageRequest,
 ): Promise<StorageResponse | undefined> {
   const deadline = ports.clock.now() + requestTimeoutMs;
-  const routed = await callSteward<StorageResponse>(ports, cohort, deadline, (node, timeoutMs) =>
+  const routed = await callLeader<StorageResponse>(ports, cohort, deadline, (node, timeoutMs) =>
     ports.peers
       .call(node, methods.storage, { group: cohort.group, promise, request }, timeoutMs)
       .catch(failedCall),

@@ -5,7 +5,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { cohortViewSchema, deploymentViewSchema } from "../../../wire/views/deployments.ts";
 import type { Peers } from "../../peers/peers.ts";
-import type { StewardResponse } from "./steward-route.ts";
+import type { LeaderResponse } from "./leader-route.ts";
 
 const schemas = { deployment: deploymentViewSchema, cohort: cohortViewSchema } as const;
 
@@ -15,7 +15,7 @@ export async function requestView<What extends keyof typeof schemas>(
   node: NodeId,
   request: { readonly group: GroupId; readonly what: What },
   timeoutMs: number,
-): Promise<StewardResponse<v.InferOutput<(typeof schemas)[What]>>> {
+): Promise<LeaderResponse<v.InferOutput<(typeof schemas)[What]>>> {
   const response = await peers.call(node, methods.view, request, timeoutMs);
   return response.kind === "view"
     ? { kind: "done", value: jsonAs(schemas[request.what], response.json) }

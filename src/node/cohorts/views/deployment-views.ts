@@ -203,7 +203,7 @@ function shownPromises(state: CohortState): readonly PromiseRecord[] {
 export function deploymentView(
   state: CohortState,
   fleet: FleetView,
-  steward: NodeId | undefined,
+  leader: NodeId | undefined,
   freshness: Freshness,
   loadPercent?: number,
 ): DeploymentView {
@@ -222,7 +222,7 @@ export function deploymentView(
         isRunning(promise) && !isOfLostNode(state, promise, fleet) && !isLosingLease(state, promise, fleet),
     ).length,
     desired: desiredOf(state),
-    ...omitUndefined({ steward }),
+    ...omitUndefined({ steward: leader }),
     voters: state.voters,
     tolerates: Math.max(0, voterMarginOf(state.voters, fleet, freshness).spare),
     epoch: state.epoch,

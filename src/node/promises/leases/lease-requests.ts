@@ -1,10 +1,10 @@
 /** Sends this node's lease renewal requests to the cohort's leader. */
 import { methods } from "../../../wire/rpc/methods.ts";
-import { callSteward, type StewardRoutePorts } from "../../cohorts/routing/steward-route.ts";
+import { callLeader, type LeaderRoutePorts } from "../../cohorts/routing/leader-route.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";
 
-export interface LeaseRequestPorts extends StewardRoutePorts {
+export interface LeaseRequestPorts extends LeaderRoutePorts {
   readonly peers: Peers;
   /**
    * Returns true if this machine may be a clone of another machine. A clone must not renew leases, because
@@ -21,7 +21,7 @@ export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["req
     if (ports.mayBeCopy()) return [];
     const deadline = ports.clock.now() + requestTimeoutMs;
     const request = { group, promises: [...promises] };
-    const response = await callSteward(ports, { group, voters }, deadline, async (node, timeoutMs) => {
+    const response = await callLeader(ports, { group, voters }, deadline, async (node, timeoutMs) => {
       try {
         const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
         return response.kind === "granted" ? { kind: "done", value: response.promises } : response;

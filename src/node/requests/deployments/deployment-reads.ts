@@ -11,8 +11,8 @@ import type { CohortView, DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { requestView } from "../../cohorts/routing/view-request.ts";
 import type { Groups } from "../../cohorts/groups.ts";
-import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-steward.ts";
-import { callSteward, callStewardForUser } from "../../cohorts/routing/steward-route.ts";
+import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-leader.ts";
+import { callLeader, callLeaderForUser } from "../../cohorts/routing/leader-route.ts";
 import { cohortView, deploymentView, mayRespond } from "../../cohorts/views/deployment-views.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { noLeader } from "./no-leader.ts";
@@ -38,13 +38,13 @@ export class DeploymentReads {
   /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
   async fromLeader<What extends Subject>(charter: Charter, what: What) {
     const deadline = this.#ports.clock.now() + readDeadlineMs;
-    const response = await callSteward(this.#ports, charter, deadline, this.#query(charter, what));
+    const response = await callLeader(this.#ports, charter, deadline, this.#query(charter, what));
     return response.ok ? response.value : undefined;
   }
 
   /** Waits for the leader's view as long as a write waits for the leader. */
   awaitLeader(charter: Charter) {
-    return callStewardForUser(this.#ports, charter, this.#query(charter, "deployment"));
+    return callLeaderForUser(this.#ports, charter, this.#query(charter, "deployment"));
   }
 
   async read(charter: Charter): Promise<ListedDeployment> {

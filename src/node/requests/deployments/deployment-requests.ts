@@ -50,7 +50,7 @@ import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
 import { KeyedMutex } from "../../turn/keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
-import { callStewardForUser } from "../../cohorts/routing/steward-route.ts";
+import { callLeaderForUser } from "../../cohorts/routing/leader-route.ts";
 import { pause } from "../../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
 import { resolveTags, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
@@ -471,7 +471,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const change = isConfined === true ? { ...input, isConfined } : input;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
     const request = { group: charter.group, requestId, change, ...byField(options.by) };
-    const response = await callStewardForUser(this.#ports, charter, (node, timeoutMs) =>
+    const response = await callLeaderForUser(this.#ports, charter, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (response.ok) return response.value;

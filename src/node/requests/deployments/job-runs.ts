@@ -10,14 +10,14 @@ import { workloadOf } from "../../../model/deployment/workload.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import { runsView } from "../../cohorts/views/run-views.ts";
-import { callSteward } from "../../cohorts/routing/steward-route.ts";
+import { callLeader } from "../../cohorts/routing/leader-route.ts";
 import { nodeNameOf } from "../../cohorts/views/deployment-views.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { noLeader } from "./no-leader.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
-type Ports = Omit<Parameters<typeof callSteward>[0], "groups"> &
+type Ports = Omit<Parameters<typeof callLeader>[0], "groups"> &
   LocatingPorts & {
     readonly peers: Peers;
     readonly groups: Pick<Groups, "get">;
@@ -35,7 +35,7 @@ export async function runsOf(
   const { peers, groups, seal, clock } = ports;
   if (!isKnown(known)) return refused(await noLeader(ports, charter));
   if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(charter)));
-  const response = await callSteward(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
+  const response = await callLeader(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
     peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
       (result) => (result.kind === "runs" ? { kind: "done" as const, value: result.job } : result),
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),

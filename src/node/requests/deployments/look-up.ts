@@ -33,7 +33,7 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   const group = ports.groups.of(deployment);
   // `isLiving` also checks the cohort's state, because a follower's copy of the record may not show a
   // deletion yet.
-  if (group?.steward !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
+  if (group?.leader !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
   const { charter } = published;
   if (charter !== undefined && !charter.deleted) return published;

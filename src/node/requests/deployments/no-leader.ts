@@ -2,8 +2,8 @@
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { isolatedNote } from "../../bootstrap/recovery-messages.ts";
-import type { RouteFailure } from "../../cohorts/routing/steward-route.ts";
-import { noSteward } from "../../cohorts/routing/no-steward.ts";
+import type { RouteFailure } from "../../cohorts/routing/leader-route.ts";
+import { noLeaderProblem } from "../../cohorts/routing/no-leader.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
 export async function noLeader(
@@ -12,7 +12,7 @@ export async function noLeader(
   tried: RouteFailure["tried"] = new Map(),
   failure?: RouteFailure,
 ): Promise<Problem> {
-  const problem = noSteward(charter, await locatedView(ports, charter.voters), tried, failure);
+  const problem = noLeaderProblem(charter, await locatedView(ports, charter.voters), tried, failure);
   return ports.discovery.isIsolated
     ? { ...problem, message: `${problem.message}; ${isolatedNote}` }
     : problem;

@@ -66,12 +66,12 @@ function installTableHandlers(ports: HandlerPorts): void {
   peers.handle(methods.call, async (_from, request) => offers.quote(request));
   peers.handle(methods.prepare, (_from, request) => offers.prepare(request));
   peers.handle(methods.award, async (from, { cohort, promises, makesRoom }) => {
-    reporter.learnSteward(cohort.group, from);
+    reporter.learnLeader(cohort.group, from);
     return promiseTable.awards.take(promises, cohort, makesRoom);
   });
   peers.handle(methods.release, async (from, { cohort: sent, promises, reason }) => {
     const cohort = await withInheritablePredecessors(ports, sent);
-    reporter.learnSteward(cohort.group, from);
+    reporter.learnLeader(cohort.group, from);
     const own = promises.filter((promise) => !isForeign(promiseTable, cohort, promise));
     return promiseTable.release(own, reason, cohort);
   });
@@ -81,7 +81,7 @@ function installTableHandlers(ports: HandlerPorts): void {
       if (declaredDeadMs !== undefined)
         promiseTable.outages.declaredDead(sent.group, declaredDeadMs, promiseTable.entries());
       const cohort = await withInheritablePredecessors(ports, sent);
-      reporter.learnSteward(cohort.group, from);
+      reporter.learnLeader(cohort.group, from);
       promiseTable.cohortChanged(cohort);
       // If the config contents in the request could not be applied, mark the response as partial. A partial
       // response makes the leader repeat the request, with the config contents.
@@ -98,7 +98,7 @@ function installTableHandlers(ports: HandlerPorts): void {
   );
   peers.handle(methods.acknowledge, async (from, { cohort: sent, acked, unknown }) => {
     const cohort = await withInheritablePredecessors(ports, sent);
-    reporter.learnSteward(cohort.group, from);
+    reporter.learnLeader(cohort.group, from);
     promiseTable.cohortChanged(cohort);
     const accepted = acked.filter(({ promise }) => promiseTable.hasAuthority(cohort, promise));
     if (accepted.length > 0) promiseTable.acknowledged(accepted);
@@ -121,33 +121,33 @@ function installCohortHandlers(ports: HandlerPorts): void {
   peers.handle(methods.report, async (from, { group, reports }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isSteward) return notSteward(member);
+    if (!member.isLeader) return notLeader(member);
     member.reported(from, reports);
     return { kind: "taken" } as const;
   });
   peers.handle(methods.lease, async (from, { group, promises }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isCurrentSteward) return notSteward(member);
+    if (!member.isCurrentLeader) return notLeader(member);
     return { kind: "granted", promises: [...(await member.leases.request(from, promises))] } as const;
   });
   peers.handle(methods.storage, async (node, { group, promise, request }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
-    return value === undefined ? notSteward(member) : ({ kind: "done", value } as const);
+    return value === undefined ? notLeader(member) : ({ kind: "done", value } as const);
   });
   peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isCurrentSteward) return notSteward(member);
-    return (await member.locks.request(claim, isWaiting)) ?? notSteward(member);
+    if (!member.isCurrentLeader) return notLeader(member);
+    return (await member.locks.request(claim, isWaiting)) ?? notLeader(member);
   });
   peers.handle(methods.leaveLock, async (_from, { group, leaving }) => {
     const member = await groups.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isCurrentSteward) return notSteward(member);
+    if (!member.isCurrentLeader) return notLeader(member);
     member.feed({ kind: "lock-left", leaving });
     return { kind: "left" } as const;
   });
@@ -158,14 +158,14 @@ function installCohortHandlers(ports: HandlerPorts): void {
     // discard them.
     if (member === undefined || member.standing.kind === "yielding")
       return { kind: "unknown-group" } as const;
-    if (!member.isSteward) return relayed(ports, member, request);
+    if (!member.isLeader) return relayed(ports, member, request);
     const outcome = await turn.unlessStoreFails(() => member.change(requestId, change, by));
     if (outcome.ok) {
       const isUp = (node: NodeId): boolean => ports.view.member(node)?.status === "alive";
       await waitForSecondCopy({ clock: ports.clock, isUp }, member, outcome.value.index);
       return { kind: "receipt", receipt: outcome.value } as const;
     }
-    if (outcome.error.code === "no-steward") return notSteward(member);
+    if (outcome.error.code === "no-steward") return notLeader(member);
     return { kind: "problem", problem: outcome.error } as const;
   });
   peers.handle(methods.found, async (_from, { charter, snapshot, lead }) => {
@@ -206,11 +206,11 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     const state = member?.state;
     // A cohort member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isCurrentSteward) return notSteward(member);
+    if (!member.isCurrentLeader) return notLeader(member);
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
     const response =
       what === "deployment"
-        ? deploymentView(state, view, member.steward, freshness, member.loadPercent)
+        ? deploymentView(state, view, member.leader, freshness, member.loadPercent)
         : cohortView(state, member.status(), view, freshness);
     return { kind: "view", json: JSON.stringify(response) } as const;
   });
@@ -222,7 +222,7 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     const member = await groups.joined(group);
     const job = member?.state?.job;
     if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
-    return member.isCurrentSteward ? ({ kind: "runs", job } as const) : notSteward(member);
+    return member.isCurrentLeader ? ({ kind: "runs", job } as const) : notLeader(member);
   });
   peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
   peers.handleStream(
@@ -270,18 +270,18 @@ async function relayed(
   member: Group,
   request: v.InferOutput<typeof methods.change.request>,
 ): Promise<ChangeResponse> {
-  const { steward } = member;
-  if (request.isRelayed || steward === undefined || steward === peers.self) return notSteward(member);
+  const { leader } = member;
+  if (request.isRelayed || leader === undefined || leader === peers.self) return notLeader(member);
   try {
-    return await peers.call(steward, methods.change, { ...request, isRelayed: true }, relayTimeoutMs);
+    return await peers.call(leader, methods.change, { ...request, isRelayed: true }, relayTimeoutMs);
   } catch (error) {
-    logger.debug("failed to forward a change to the leader", { steward, error: String(error) });
-    return notSteward(member);
+    logger.debug("failed to forward a change to the leader", { steward: leader, error: String(error) });
+    return notLeader(member);
   }
 }
 
-function notSteward(group: Group): { kind: "not-steward"; steward?: NodeId } {
-  return { kind: "not-steward", ...omitUndefined({ steward: group.steward }) };
+function notLeader(group: Group): { kind: "not-steward"; steward?: NodeId } {
+  return { kind: "not-steward", ...omitUndefined({ steward: group.leader }) };
 }
 
 /**

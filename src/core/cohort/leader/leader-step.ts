@@ -2,7 +2,7 @@
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
-import type { OwnChange, StewardChange } from "../log/commands.ts";
+import type { OwnChange, LeaderChange } from "../log/commands.ts";
 import type { KnownFleet } from "../fleet.ts";
 import type { CohortEffect } from "../messages.ts";
 import type { CohortOptions } from "../options.ts";
@@ -15,7 +15,7 @@ export interface GroupConfig {
   readonly joint: boolean;
 }
 
-export interface StewardStep {
+export interface LeaderStep {
   readonly now: Instant;
   readonly state: CohortState;
   readonly fleet: KnownFleet;
@@ -27,7 +27,7 @@ export interface StewardStep {
   readonly search: {
     readonly isPending: boolean;
     readonly coverage: number;
-    widen(step: StewardStep, request: PlacementRequest, refusals?: readonly Refusal[]): boolean;
+    widen(step: LeaderStep, request: PlacementRequest, refusals?: readonly Refusal[]): boolean;
   };
   /** Returns whether the node is dead, or has been unknown to the membership protocol for too long. */
   readonly isLost: (node: NodeId) => boolean;
@@ -39,12 +39,12 @@ export interface StewardStep {
   readonly emit: (effect: CohortEffect) => void;
   readonly propose: (change: OwnChange) => void;
   /** Returns whether a change of this kind is proposed but not yet committed or dropped. */
-  readonly isInFlight: (kind: StewardChange["kind"] | "met") => boolean;
+  readonly isInFlight: (kind: LeaderChange["kind"] | "met") => boolean;
 }
 
 /** One task of the leader. Each reconciliation pass advances all controllers in a fixed order. */
 export interface Controller {
-  advance(step: StewardStep): void;
+  advance(step: LeaderStep): void;
   /** Returns the time at which the controller must advance again. A controller without timers omits it. */
   deadline?(): Instant | undefined;
 }

@@ -2,7 +2,7 @@ import { expect, test } from "bun:test";
 import type { Charter } from "../../../model/cohort/charter.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import { callSteward, callStewardForUser, type StewardResponse } from "./steward-route.ts";
+import { callLeader, callLeaderForUser, type LeaderResponse } from "./leader-route.ts";
 
 const charter: Charter = {
   deployment: "d",
@@ -38,13 +38,13 @@ class QuickClock implements Clock {
 }
 
 async function route(
-  steward: NodeId | undefined,
-  responses: (node: NodeId, asked: number) => StewardResponse<string>,
-): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof callSteward<string>>> }> {
+  leader: NodeId | undefined,
+  responses: (node: NodeId, asked: number) => LeaderResponse<string>,
+): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof callLeader<string>>> }> {
   const clock = new QuickClock();
   const asked: NodeId[] = [];
-  const groups = { get: () => ({ steward }) };
-  const outcome = await callSteward(
+  const groups = { get: () => ({ leader }) };
+  const outcome = await callLeader(
     { clock, groups, peers: { leewayMs: 0 } },
     charter,
     1_000,
@@ -119,7 +119,7 @@ test.each([
       peers: { leewayMs: 0 },
       view: { member: () => undefined },
     };
-    const outcome = await callStewardForUser(ports, charter, async (node) =>
+    const outcome = await callLeaderForUser(ports, charter, async (node) =>
       answering.includes(node) ? { kind: "not-steward" } : { kind: "failed", reason: "refused" },
     );
     expect(outcome.ok).toBe(false);

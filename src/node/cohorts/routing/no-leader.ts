@@ -6,7 +6,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { UnknownDeployment } from "../../../model/deployment/listed-deployment.ts";
-import type { RouteFailure } from "./steward-route.ts";
+import type { RouteFailure } from "./leader-route.ts";
 import { nodeNameOf, type FleetView } from "../views/deployment-views.ts";
 
 /**
@@ -31,7 +31,7 @@ export function unknownDeployment(charter: Charter, self: NodeId, view: FleetVie
 }
 
 /** Returns the error that explains why no leader was reached. */
-export function noSteward(
+export function noLeaderProblem(
   charter: Charter,
   view: FleetView,
   tried: ReadonlyMap<NodeId, string>,

@@ -32,7 +32,7 @@ import { ReplicaController } from "./replica-controller.ts";
 import { ReportBatcher } from "./report-batcher.ts";
 import { ReturningNodes } from "./returning-nodes.ts";
 import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
-import { earlier, type Controller, type GroupConfig, type StewardStep } from "./steward-step.ts";
+import { earlier, type Controller, type GroupConfig, type LeaderStep } from "./leader-step.ts";
 import { VoterController } from "./voter-controller.ts";
 import { HeldUpdateController } from "../versions/held-update-controller.ts";
 import { Autoscaler } from "../load/autoscaler.ts";
@@ -46,7 +46,7 @@ import { FleetSearch } from "../scheduling/fleet-search.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
-export class Steward {
+export class CohortLeader {
   readonly self: NodeId;
   readonly term: number;
   readonly load = new Autoscaler();
@@ -161,7 +161,7 @@ export class Steward {
     this.#copies.handleOfferResponse(input.callId, input.node, input.response);
   }
 
-  handleAwardResponse(step: StewardStep, input: Input<"award-answer">): void {
+  handleAwardResponse(step: LeaderStep, input: Input<"award-answer">): void {
     const settling = this.#proposals.settling();
     const promised: PromiseId[] = [];
     const refused: { promise: PromiseId; refusal: Refusal }[] = [];
@@ -183,13 +183,13 @@ export class Steward {
     if (promised.length > 0 || refused.length > 0) step.propose({ kind: "answer", promised, refused });
   }
 
-  handleReleaseResponse(step: StewardStep, input: Input<"release-answer">): void {
+  handleReleaseResponse(step: LeaderStep, input: Input<"release-answer">): void {
     for (const id of input.accepted)
       this.#pendingCalls.releaseAccepted(id, step.now + this.#options.releaseCheckMs);
     this.#proposeReleased(step, input.node, input.unknown);
   }
 
-  report(step: StewardStep, input: Input<"report">): void {
+  report(step: LeaderStep, input: Input<"report">): void {
     // A node whose disk was restored to an older state reports the promise as absent, although the container
     // may still run. Ignore that report while the lease lasts. The node is queried again later.
     const isKnown = ({ promise, seq }: InstanceReport): boolean => seq < absentSeq || !step.isLeased(promise);
@@ -228,13 +228,13 @@ export class Steward {
     return this.#leases.isLeased(state, promise, now);
   }
 
-  handleLeaseRequest(step: StewardStep, { request, node, promises }: Input<"lease-asked">): void {
+  handleLeaseRequest(step: LeaderStep, { request, node, promises }: Input<"lease-asked">): void {
     this.#leases.begin(step, this.term);
     const granted = this.#leases.grant(step, { node, promises }, (id) => this.#proposals.isGivenUp(id));
     step.emit({ kind: "leases-granted", request, promises: granted });
   }
 
-  handleLockRequest(step: StewardStep, input: Input<"lock-claimed" | "lock-left">): void {
+  handleLockRequest(step: LeaderStep, input: Input<"lock-claimed" | "lock-left">): void {
     if (input.kind === "lock-left") this.#locks.leave(step, input.leaving);
     else
       step.emit({
@@ -248,13 +248,13 @@ export class Steward {
     return this.#scheduler.isSearching || this.balance.isWatching || this.#group.isWatching;
   }
 
-  fleetChanged(before: KnownFleet | undefined, step: StewardStep): void {
+  fleetChanged(before: KnownFleet | undefined, step: LeaderStep): void {
     this.#scheduler.fleetChanged(before, step);
     this.#copies.fleetChanged(before, step.fleet);
     for (const node of this.#returns.check(step.state, before, step.fleet)) this.#pendingCalls.inquire(node);
   }
 
-  searched(step: StewardStep, coverage: number): void {
+  searched(step: LeaderStep, coverage: number): void {
     this.search.finished(step, coverage);
     this.#scheduler.retryNow(step.now);
   }
@@ -275,7 +275,7 @@ export class Steward {
 
   /** Reacts to an applied entry. `isOwn` is true if this leader proposed it. */
   applied(
-    step: StewardStep,
+    step: LeaderStep,
     command: CohortCommand,
     entry: { readonly isOwn: boolean; readonly before: CohortState },
   ): void {
@@ -320,13 +320,13 @@ export class Steward {
    * Fast path for a report: only the report batch advances, because the desired state cannot change until the
    * report is committed.
    */
-  advanceReports(step: StewardStep): void {
+  advanceReports(step: LeaderStep): void {
     const isPaused = this.#pausedUntil !== undefined && step.now < this.#pausedUntil;
     if (this.#isSettled && !isPaused) this.#reports.advance(step);
   }
 
   /** Runs one reconciliation pass. */
-  advance(step: StewardStep): void {
+  advance(step: LeaderStep): void {
     this.#deadline = undefined;
     if (this.#pausedUntil !== undefined && step.now < this.#pausedUntil) {
       this.#deadline = this.#pausedUntil;
@@ -354,18 +354,18 @@ export class Steward {
   }
 
   /** Queries the nodes whose broken promises may be reinstated. */
-  #inquireReturned(step: StewardStep): void {
+  #inquireReturned(step: LeaderStep): void {
     this.#reinstatement.findCandidates(step);
     for (const node of this.#reinstatement.unreported())
       if (!this.#pendingCalls.isInquiring(node)) this.#pendingCalls.inquire(node);
   }
 
-  #proposeLocks(step: StewardStep): void {
+  #proposeLocks(step: LeaderStep): void {
     const change = this.#locks.advance(step, step.isInFlight("locks"));
     if (change !== undefined) step.propose(change);
   }
 
-  #sendCalls(step: StewardStep): void {
+  #sendCalls(step: LeaderStep): void {
     const settling = this.#proposals.settling();
     const { candidates } = this.#reinstatement;
     this.#pendingCalls.advance(step, {
@@ -375,7 +375,7 @@ export class Steward {
     if (!this.#pendingCalls.hasOpenInquiries && this.#reports.isIdle) this.#inquiriesEndAt = undefined;
   }
 
-  #proposeReleased(step: StewardStep, node: NodeId, ids: readonly PromiseId[]): void {
+  #proposeReleased(step: LeaderStep, node: NodeId, ids: readonly PromiseId[]): void {
     const settling = this.#proposals.settling();
     const promises = ids.filter((id) => {
       const promise = step.state.promises.get(id);
@@ -390,13 +390,13 @@ export class Steward {
       });
   }
 
-  #inquireAll(step: StewardStep): void {
+  #inquireAll(step: LeaderStep): void {
     const nodes = new Set<NodeId>();
     for (const promise of step.state.promises.values()) nodes.add(promise.node);
     for (const node of nodes) this.#pendingCalls.inquire(node);
   }
 
-  #publish(step: StewardStep): void {
+  #publish(step: LeaderStep): void {
     const version = versionWithDeclaration(step.state);
     if (version === this.#publishedVersion) return;
     this.#publishedVersion = version;

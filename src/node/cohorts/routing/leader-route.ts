@@ -8,18 +8,18 @@ import { type Clock, pause } from "../../../ports/clock.ts";
 import { mayRespond, type FleetView } from "../views/deployment-views.ts";
 
 /** A node's response to a request that is meant for the leader. */
-export type StewardResponse<T> =
+export type LeaderResponse<T> =
   | { readonly kind: "done"; readonly value: T }
   | { readonly kind: "not-steward"; readonly steward?: NodeId | undefined }
   | { readonly kind: "unknown-group" }
   /** `mayBeDone` is true if the node may have received the request but did not respond. */
   | { readonly kind: "failed"; readonly reason: string; readonly mayBeDone?: boolean };
 
-export interface StewardRoutePorts {
+export interface LeaderRoutePorts {
   readonly clock: Clock;
   readonly peers: { readonly leewayMs: number };
   /** Provides the leader according to the local member. */
-  readonly groups: { get(group: GroupId): { readonly steward: NodeId | undefined } | undefined };
+  readonly groups: { get(group: GroupId): { readonly leader: NodeId | undefined } | undefined };
 }
 
 export interface RouteFailure {
@@ -46,7 +46,7 @@ const userDeadlineMs = 1_950;
 const electionGraceMs = 3_000;
 
 type Route = Pick<Charter, "group" | "voters">;
-type Call<T> = (node: NodeId, timeoutMs: number) => Promise<StewardResponse<T>>;
+type Call<T> = (node: NodeId, timeoutMs: number) => Promise<LeaderResponse<T>>;
 type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
 
@@ -55,13 +55,13 @@ type Routed<T> =
  * most voters are up and electing a leader, or the only voter is alive and slow, for example because its disk
  * stalls.
  */
-export function callStewardForUser<T>(
-  ports: StewardRoutePorts & { readonly view: Pick<FleetView, "member"> },
+export function callLeaderForUser<T>(
+  ports: LeaderRoutePorts & { readonly view: Pick<FleetView, "member"> },
   charter: Route,
   send: Call<T>,
 ): Promise<Routed<T>> {
   const { voters } = charter;
-  return callSteward(ports, charter, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
+  return callLeader(ports, charter, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
     const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
     const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
     return isElecting || isSlow ? electionGraceMs : 0;
@@ -73,8 +73,8 @@ export function callStewardForUser<T>(
  * responses so far. `send` receives the timeout for its attempt and must be idempotent. The deadline and the
  * attempt timeout both grow by `leewayMs`, because the leader's voters may be on high-latency links.
  */
-export async function callSteward<T>(
-  ports: StewardRoutePorts,
+export async function callLeader<T>(
+  ports: LeaderRoutePorts,
   charter: Route,
   baseDeadline: number,
   send: Call<T>,
@@ -87,7 +87,7 @@ export async function callSteward<T>(
     baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
   for (;;) {
     const local = ports.groups.get(charter.group);
-    const queue = [...(local?.steward === undefined ? [] : [local.steward]), ...charter.voters];
+    const queue = [...(local?.leader === undefined ? [] : [local.leader]), ...charter.voters];
     const queried = new Set<NodeId>();
     let unknownGroupCount = 0;
     for (let node = queue.shift(); node !== undefined; node = queue.shift()) {
