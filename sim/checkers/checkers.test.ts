@@ -4,7 +4,7 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import type { Charter } from "../../src/model/cohort/charter.ts";
+import type { CohortRecord } from "../../src/model/cohort/cohort-record.ts";
 import type { ContainerRuntime } from "../../src/ports/container-runtime.ts";
 import type { Overlay, OverlayService } from "../../src/ports/overlay.ts";
 import type { Store } from "../../src/ports/store.ts";
@@ -171,7 +171,7 @@ test("X2 detects writes that are logged in a different order than their users ob
 });
 
 test("X4: a new cohort could have known of an existing one only if the fleet was fully connected", () => {
-  const charterOf = (group: string): Charter => ({
+  const cohortRecordOf = (group: string): CohortRecord => ({
     ...{ deployment: "d", namespace: "default", name: "web", group, epoch: 1, version: 1 },
     ...{ founder: "a", voters: ["a"], deleted: false },
   });
@@ -182,7 +182,7 @@ test("X4: a new cohort could have known of an existing one only if the fleet was
     { isConnected: true, status: "dead", couldHear: false },
   ] as const;
   for (const { isConnected, status, couldHear } of fleets) {
-    const led: { charter: Charter; isCurrentLeader: boolean }[] = [];
+    const led: { record: CohortRecord; isCurrentLeader: boolean }[] = [];
     const life = { isStopped: false };
     let now = 0;
     const agentOf = (self: string) => ({
@@ -199,7 +199,7 @@ test("X4: a new cohort could have known of an existing one only if the fleet was
     const beginnings = new CohortCreations(fleet);
     for (const group of ["d.1.00000001", "d.1.00000002"]) {
       now += 1_000;
-      led.push({ charter: charterOf(group), isCurrentLeader: true });
+      led.push({ record: cohortRecordOf(group), isCurrentLeader: true });
       beginnings.observe();
     }
     expect(beginnings.couldHaveKnown("d.1.00000002", "d.1.00000001")).toBe(couldHear);

@@ -3,7 +3,7 @@
  * another cohort. `writes.ts` uses this to tell an unavoidable duplicate cohort from a bug.
  */
 import type { GroupId, NodeId } from "../../src/model/ids.ts";
-import type { Charter } from "../../src/model/cohort/charter.ts";
+import type { CohortRecord } from "../../src/model/cohort/cohort-record.ts";
 import type { NodeView } from "../../src/model/views.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import { missingMember } from "./views.ts";
@@ -23,7 +23,7 @@ const observationGapMs = 500;
 const faultCheckMs = 100;
 
 interface Member {
-  readonly charter: Charter;
+  readonly record: CohortRecord;
   readonly isCurrentLeader: boolean;
 }
 
@@ -69,10 +69,8 @@ export class CohortCreations {
 
   observe(): void {
     const now = this.#fleet.clock.now();
-    for (const { charter, isCurrentLeader } of this.#fleet.live.flatMap(
-      ({ agent }) => agent?.cohorts() ?? [],
-    ))
-      if (isCurrentLeader) this.#leaders.set(charter.group, { deployment: charter.deployment, at: now });
+    for (const { record, isCurrentLeader } of this.#fleet.live.flatMap(({ agent }) => agent?.cohorts() ?? []))
+      if (isCurrentLeader) this.#leaders.set(record.group, { deployment: record.deployment, at: now });
     const hasNewCohort = this.#leaders.size > this.#knownAtCreation.size;
     if (!hasNewCohort && now < this.#checkedAt + faultCheckMs) return;
     this.#checkedAt = now;

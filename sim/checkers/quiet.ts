@@ -87,7 +87,7 @@ function holderTrafficOf({ live, options }: World, { id, agent }: SimulatedNode)
   const ring = live.map((node) => node.id).toSorted();
   for (const holder of live)
     for (const held of new Set(holder.agent?.promiseTableSummary().lines.map((line) => line.deployment))) {
-      if (agent?.cohorts().some(({ charter, isLeader }) => isLeader && charter.deployment === held)) {
+      if (agent?.cohorts().some(({ record, isLeader }) => isLeader && record.deployment === held)) {
         traffic.calls += 1;
         traffic.posts += 1;
       }

@@ -10,7 +10,7 @@ export function missingVoters(world: World): string | undefined {
     if (!member.isLeader || member.state?.status !== "active") continue;
     const { voters } = member.status();
     const live = world.live.filter(({ id }) => voters.includes(id)).length;
-    if (live < wanted) return `${formatCohortName(member.charter)} has ${live} of ${wanted} voters`;
+    if (live < wanted) return `${formatCohortName(member.record)} has ${live} of ${wanted} voters`;
   }
   return undefined;
 }

@@ -1,7 +1,11 @@
 /** Checks that the fleet keeps every write that it acknowledged. */
-import { charterWithDeclaration } from "../../src/core/cohort/charter.ts";
+import { recordWithDeclaration } from "../../src/core/cohort/cohort-record.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
-import { compareCharters, creationEpochOf, type Charter } from "../../src/model/cohort/charter.ts";
+import {
+  compareCohortRecords,
+  creationEpochOf,
+  type CohortRecord,
+} from "../../src/model/cohort/cohort-record.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { Group } from "../../src/node/cohorts/group.ts";
@@ -31,7 +35,7 @@ interface Read {
 
 /** The latest state of a cohort that was observed on any member. */
 interface Seen {
-  charter: Charter;
+  record: CohortRecord;
   state: CohortState;
   /** The log index of each successful request, by request ID. */
   readonly requests: Map<string, number>;
@@ -121,26 +125,24 @@ export class WriteLedger {
       (member) => !current.includes(member) && member.state?.status !== "active",
     );
     this.#members = current;
-    for (const { charter, state } of [...current, ...dropped]) {
+    for (const { record, state } of [...current, ...dropped]) {
       if (state === undefined) continue;
-      const seen = this.#seen.get(charter.group) ?? {
-        charter,
+      const seen = this.#seen.get(record.group) ?? {
+        record,
         state,
         requests: new Map(),
         versions: new Map(),
         stored: new Map(),
       };
-      this.#seen.set(charter.group, seen);
+      this.#seen.set(record.group, seen);
       if (seen.state.index >= state.index && seen.requests.size > 0) continue;
       seen.state = state;
-      seen.charter = charter;
+      seen.record = record;
       for (const [id, response] of state.requests) {
         if (!response.ok) continue;
         const known = seen.requests.get(id);
         if (known !== undefined && known !== response.value.index)
-          this.violations.push(
-            `X1: ${id} moved from ${known} to ${response.value.index} in ${charter.group}`,
-          );
+          this.violations.push(`X1: ${id} moved from ${known} to ${response.value.index} in ${record.group}`);
         seen.requests.set(id, response.value.index);
         if (response.value.index === state.index) seen.versions.set(id, state.specVersion);
       }
@@ -161,12 +163,12 @@ export class WriteLedger {
 
   /** Returns the state of a deployment's active cohort, or undefined if there is none. */
   activeCohort(name: string): CohortState | undefined {
-    const leading: { readonly charter: Charter; readonly state: CohortState }[] = [];
+    const leading: { readonly record: CohortRecord; readonly state: CohortState }[] = [];
     for (const node of this.#world.live)
-      for (const { charter, state, isLeader } of node.agent?.cohorts() ?? [])
+      for (const { record, state, isLeader } of node.agent?.cohorts() ?? [])
         if (isLeader && state?.spec.name === name && state.status === "active")
-          leading.push({ charter, state });
-    leading.sort((a, b) => compareCharters(b.charter, a.charter));
+          leading.push({ record, state });
+    leading.sort((a, b) => compareCohortRecords(b.record, a.record));
     return leading[0]?.state;
   }
 
@@ -224,10 +226,10 @@ export class WriteLedger {
     const matching = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
-    // Derive the directory record from the current state. `Seen.charter` dates from when the cohort member
+    // Derive the directory record from the current state. `Seen.record` dates from when the cohort member
     // joined, and is outdated if the cohort has since raised its epoch by winning a merge.
-    const charterOf = ({ state }: Seen): Charter => charterWithDeclaration(state);
-    return matching.toSorted((a, b) => compareCharters(charterOf(b), charterOf(a)))[0]?.state;
+    const cohortRecordOf = ({ state }: Seen): CohortRecord => recordWithDeclaration(state);
+    return matching.toSorted((a, b) => compareCohortRecords(cohortRecordOf(b), cohortRecordOf(a)))[0]?.state;
   }
 
   #checkSuccession({ requestId, what, name, group, epoch = 0 }: Write, last: CohortState): void {
@@ -313,8 +315,8 @@ export class WriteLedger {
     // Ignore cohorts from failed creations, which no user was told about.
     const isAcknowledged = (group: GroupId): boolean => acknowledged.some((write) => write.group === group);
     const groups = [...this.#seen.values()].filter(
-      ({ charter, state }) =>
-        state.spec.name === name && (state.status !== "active" || isAcknowledged(charter.group)),
+      ({ record, state }) =>
+        state.spec.name === name && (state.status !== "active" || isAcknowledged(record.group)),
     );
     // Group cohorts by the epoch at which a user created them, because deleting a lineage also deletes the
     // lineages that were recovered from that lineage.

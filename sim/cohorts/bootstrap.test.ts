@@ -192,11 +192,9 @@ test("a node that is leaving its fleet gets no vote in a new cohort", async () =
     );
     expect((await world.settle(declaring, 5_000))?.ok).toBe(true);
     const late = () =>
-      world.live
-        .flatMap(({ agent }) => agent?.cohorts() ?? [])
-        .find(({ charter }) => charter.name === "late");
+      world.live.flatMap(({ agent }) => agent?.cohorts() ?? []).find(({ record }) => record.name === "late");
     expect(await world.until(() => late() !== undefined, 1_000)).toBe(true);
     // The cohort has one voter, as in a fleet of two.
-    expect(late()?.charter.voters).toHaveLength(1);
+    expect(late()?.record.voters).toHaveLength(1);
   });
 });

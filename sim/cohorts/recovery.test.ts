@@ -353,7 +353,7 @@ test("the first node to boot after a power loss starts no recovery, and a replic
     );
     await world.startAgent(first);
     await world.run(60_000);
-    expect(first.agent?.cohorts().map(({ charter }) => charter.epoch)).toEqual([1]);
+    expect(first.agent?.cohorts().map(({ record }) => record.epoch)).toEqual([1]);
     for (const node of world.nodes) if (node !== first) await world.startAgent(node);
     await fleet.whole(1, 20_000);
     const others = world.nodes.filter((node) => node !== home);

@@ -3,7 +3,7 @@ import { afterEach, expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { nearestOnRing } from "../../src/model/fleet/ring.ts";
-import { indexRefOf } from "../../src/node/fleet/directory/charter-records.ts";
+import { indexRefOf } from "../../src/node/fleet/directory/cohort-records.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { isLong } from "../../test/rounds.ts";
 import { replicatedSpec } from "../storage/one-volume.ts";

@@ -2,7 +2,7 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { nearestOnRing } from "../../src/model/fleet/ring.ts";
-import { indexRefOf, namespacesRef } from "../../src/node/fleet/directory/charter-records.ts";
+import { indexRefOf, namespacesRef } from "../../src/node/fleet/directory/cohort-records.ts";
 import { firstEntryOf } from "../../src/core/directory/kinds/namespaces.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { Directory } from "../../src/node/fleet/directory/directory.ts";
@@ -151,7 +151,7 @@ test("directory nodes recover a cohort whose members all died outside their leaf
   expect(holdersOf("web")).toEqual([]);
   isIsolated = false;
   expect(await world.until(() => holdersOf("web").length === 1, 15_000)).toBe(true);
-  expect(groupOn(leaderOf("web"), "web")?.charter.epoch).toBe(2);
+  expect(groupOn(leaderOf("web"), "web")?.record.epoch).toBe(2);
 });
 
 test("grants, quotas and namespaces reach every node, also when the query misses some", async () => {

@@ -58,7 +58,7 @@ export function holdersOf(name: string, namespace = "default"): readonly Simulat
 }
 
 export const groupOn = (node: SimulatedNode, name: string, namespace = "default") =>
-  node.agent?.cohorts().find(({ charter }) => charter.namespace === namespace && charter.name === name);
+  node.agent?.cohorts().find(({ record }) => record.namespace === namespace && record.name === name);
 
 export const membersOf = (name: string, namespace = "default"): readonly SimulatedNode[] =>
   world.live.filter((node) => groupOn(node, name, namespace) !== undefined);

@@ -78,7 +78,7 @@ test.each([...seeds(1, 3), 21])(
       const leaderOf = (deployment: string): SimulatedNode =>
         defined(
           world.live.find(({ agent }) =>
-            agent?.cohorts().some((group) => group.isLeader && group.charter.deployment === deployment),
+            agent?.cohorts().some((group) => group.isLeader && group.record.deployment === deployment),
           ),
           "a leader",
         );

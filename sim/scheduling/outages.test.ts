@@ -38,7 +38,7 @@ test("a node with three outages gets a tenth of its share at most, and its full 
   expect(
     agentOf(flaky)
       .cohorts()
-      .filter(({ charter }) => charter.name.startsWith("new")),
+      .filter(({ record }) => record.name.startsWith("new")),
   ).toEqual([]);
   await deploy("new-large", 80);
   // Rebalancing would have begun within this time.

@@ -140,10 +140,7 @@ test("a cohort without a leader is counted from its directory record, and usage 
   await world.boot();
   await fleet.set(1, { replicas: 3 });
   expect(await fleet.ask(fleet.declare(1, "db", 2, { guarantee: "exclusive" }))).toBe("ok");
-  const { voters } = defined(
-    world.live.flatMap(({ agent }) => agent?.cohorts() ?? [])[0],
-    "a cohort",
-  ).charter;
+  const { voters } = defined(world.live.flatMap(({ agent }) => agent?.cohorts() ?? [])[0], "a cohort").record;
   const indexes = [1, 2, 3, 4, 5];
   const [a = 0, b = 0, c = 0] = indexes.filter((index) => voters.includes(world.node(index).id));
   const asked = defined(

@@ -5,7 +5,7 @@
 import { afterEach, expect, spyOn, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
 import { isStore, storesMax, type ValueConditions } from "../../src/model/storage/store.ts";
-import { indexRefOf, recordsOf } from "../../src/node/fleet/directory/charter-records.ts";
+import { indexRefOf, recordsOf } from "../../src/node/fleet/directory/cohort-records.ts";
 import { StoreRoute } from "../../src/node/stores/store-route.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { agentOf, bootWorld, closeWorld, codeOf, world } from "./harness.ts";
@@ -44,7 +44,7 @@ async function get(node: SimulatedNode, key: string, stale = false): Promise<str
 }
 
 function memberOn(node: SimulatedNode) {
-  return node.agent?.cohorts().find(({ charter, state }) => isStore(charter) && state?.status === "active");
+  return node.agent?.cohorts().find(({ record, state }) => isStore(record) && state?.status === "active");
 }
 
 function leader(): SimulatedNode {
@@ -183,8 +183,8 @@ test("a store with a name of 63 characters is listed, and stays out of the index
   await put(world.node(1), "k", "one");
   expect(codeOf(await settled(stores.put(long, value, {}, { requestId: "long" })))).toBe("ok");
   expect(await settled(stores.list("shop"))).toHaveLength(2);
-  const { charter } = defined(memberOn(leader()), "a member");
-  expect(recordsOf(charter).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
+  const { record } = defined(memberOn(leader()), "a member");
+  expect(recordsOf(record).map(({ key }) => key)).not.toContain(indexRefOf("shop").key);
 });
 
 test("a store without any remaining copy is recovered empty only if the user confirms it", async () => {

@@ -9,7 +9,7 @@ import { supervisorDefaults } from "../core/supervisor/options.ts";
 import { createSpreadPolicy } from "../core/placement/policy.ts";
 import { freeOf, smallBlockPromisesMax } from "../core/placement/promise-table.ts";
 import { createRng } from "../core/rng.ts";
-import type { Charter } from "../model/cohort/charter.ts";
+import type { CohortRecord } from "../model/cohort/cohort-record.ts";
 import type { Address } from "../ports/transport.ts";
 import { leaseRequests } from "./promises/leases/lease-requests.ts";
 import { PromiseTableDriver } from "./promises/promise-table-driver.ts";
@@ -17,7 +17,7 @@ import type { PromiseTableDriverPorts } from "./promises/promise-table-ports.ts"
 import { Access } from "./fleet/trust/access.ts";
 import type { Reachability } from "./fleet/reachability/reachability.ts";
 import type { RelayTransport } from "./peers/relay-transport.ts";
-import { indexRefOf } from "./fleet/directory/charter-records.ts";
+import { indexRefOf } from "./fleet/directory/cohort-records.ts";
 import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
 import { currentSnapshot } from "./fleet/membership/current-snapshot.ts";
@@ -151,15 +151,16 @@ export class Modules {
     this.enteredVolumes = data.volumes;
     const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
       this.network?.portsOfOthers(deployment, wanted) ?? [];
-    const charterOf = async (id: string): Promise<Charter | undefined> => directory.charterOf(id);
-    this.promiseTable = this.#createTable({ ...data, portsOfOthers, charterOf });
+    const cohortRecordOf = async (id: string): Promise<CohortRecord | undefined> =>
+      directory.cohortRecordOf(id);
+    this.promiseTable = this.#createTable({ ...data, portsOfOthers, cohortRecordOf });
     this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
     this.twins = this.#createTwins();
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
-    this.reporter = this.#createReporter(charterOf);
-    const recordPorts = { ...ports, groups, charterOf, membership: this.membership, peers, directory };
+    this.reporter = this.#createReporter(cohortRecordOf);
+    const recordPorts = { ...ports, groups, cohortRecordOf, membership: this.membership, peers, directory };
     this.following = new Following(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
@@ -239,7 +240,10 @@ export class Modules {
   }
 
   #createTable(
-    dependencies: Pick<PromiseTableDriverPorts, "volumes" | "volumeHomes" | "portsOfOthers" | "charterOf">,
+    dependencies: Pick<
+      PromiseTableDriverPorts,
+      "volumes" | "volumeHomes" | "portsOfOthers" | "cohortRecordOf"
+    >,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;
     const questions = {
@@ -298,7 +302,7 @@ export class Modules {
         pendingCall: (group, pendingCall) =>
           void runPendingCall({ peers, logger, settled }, group, pendingCall),
         search: (group, effect) => void this.#subscriptions.search(group, effect),
-        publishCharter: (charter) => directory.announce(charter),
+        publishRecord: (record) => directory.announce(record),
         retire: (group) => void this.groups.drop(group.id),
         overruled: (known) => this.recovery.overruled(known),
         stepped: (group) => {
@@ -313,11 +317,11 @@ export class Modules {
     );
   }
 
-  #createReporter(charterOf: (id: string) => Promise<Charter | undefined>): Reporter {
+  #createReporter(cohortRecordOf: (id: string) => Promise<CohortRecord | undefined>): Reporter {
     return new Reporter({
       peers: this.peers,
       logger: this.ports.logger,
-      charterOf,
+      cohortRecordOf,
       cohortChanged: (cohort) => this.promiseTable.cohortChanged(cohort),
       releaseGroup: (group, reason) => this.promiseTable.releaseGroup(group, reason),
       deposed: (group, holding) => this.recovery.deposed(group, holding),

@@ -7,14 +7,14 @@ import { bootstrapState } from "../../src/core/consensus/bootstrap.ts";
 import { createSpreadPolicy } from "../../src/core/placement/policy.ts";
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { Charter } from "../../src/model/cohort/charter.ts";
+import type { CohortRecord } from "../../src/model/cohort/cohort-record.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { Groups } from "../../src/node/cohorts/groups.ts";
 import { Turn } from "../../src/node/turn/turn.ts";
 
 const self = "a".repeat(32);
 const deployment = "d".repeat(32);
-const charter: Charter = {
+const record: CohortRecord = {
   deployment,
   namespace: "default",
   name: "web",
@@ -43,7 +43,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
       fleet: () => ({ alive: [], suspect: [], dead: [] }),
       send: () => {},
       pendingCall: () => {},
-      publishCharter: () => {},
+      publishRecord: () => {},
       retire: () => {},
       overruled: () => undefined,
       stepped: () => {},
@@ -53,11 +53,11 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
   );
   disk.isFull = true;
   const snapshot = defined(bootstrapState([self], new Uint8Array()).snapshot, "a snapshot");
-  const outcome = groups.bootstrap(charter, snapshot, self).then(
+  const outcome = groups.bootstrap(record, snapshot, self).then(
     () => "founded",
     (error: unknown) => String(error),
   );
-  await groups.abandon(charter.group, charter.founder);
+  await groups.abandon(record.group, record.founder);
   disk.isFull = false;
   expect(await outcome).toContain("was cancelled");
   expect(groups.all()).toEqual([]);

@@ -142,9 +142,9 @@ test("a wait continues after an identical write, and while only the directory re
   atFirstLook(() => deployments.scale(web, 5, { requestId: "other" }));
   expect((await muster("scale web 5 --wait")).out).toBe("default/web: running, 5 replicas\n");
   // A directory record has neither the replica count nor the template.
-  const charter = { source: "charter", node: "", index: 0 } as const;
+  const record = { source: "charter", node: "", index: 0 } as const;
   const polls = show(
-    () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: charter }),
+    () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: record }),
     () => ({}),
   );
   expect((await muster("scale web 4 --wait")).out).toBe("default/web: running, 4 replicas\n");

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/cohort/charter.ts";
-import { compareCharters } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
+import { compareCohortRecords } from "../../model/cohort/cohort-record.ts";
 import { BootstrapMachine } from "./machine.ts";
 import { bootstrapDefaults, type BootstrapEffect, type BootstrapInput } from "./protocol.ts";
 import type { WitnessResponse } from "./witnesses.ts";
@@ -26,7 +26,7 @@ const declared = {
 class Harness {
   readonly machine: BootstrapMachine;
   now = 1_000;
-  charter: Charter | undefined;
+  charter: CohortRecord | undefined;
 
   constructor(self = a) {
     this.machine = new BootstrapMachine(self);
@@ -52,11 +52,11 @@ class Harness {
 
   claimed(own = true, more: { isCertain?: boolean; alive?: string[]; suspect?: string[] } = {}) {
     const { isCertain = true, alive = [a, b, c], suspect = [] } = more;
-    const charter = own ? this.known() : { ...this.known(), group: `${deployment}.1.00000000` };
-    return this.feed({ kind: "claimed", claim: { charter, isCertain }, alive, suspect });
+    const record = own ? this.known() : { ...this.known(), group: `${deployment}.1.00000000` };
+    return this.feed({ kind: "claimed", claim: { charter: record, isCertain }, alive, suspect });
   }
 
-  known(): Charter {
+  known(): CohortRecord {
     if (this.charter === undefined) throw new Error("nothing was claimed");
     return this.charter;
   }
@@ -138,17 +138,17 @@ test("F2: the response precedes publishing only if every node is a voter and all
 });
 
 test("F3: the cohort that was created with more participating nodes wins", () => {
-  const charterOf = (nodes: readonly string[], random: string): Charter => {
+  const cohortRecordOf = (nodes: readonly string[], random: string): CohortRecord => {
     const bootstrapNode = new Harness();
     bootstrapNode.feed({ ...declared, random }, { kind: "fleet-met" });
     bootstrapNode.feed({ kind: "volunteers", nodes, votersMax: 1, isPlaceable: true }, { kind: "admitted" });
     return bootstrapNode.known();
   };
-  const many = charterOf([a, b, c], "ffffffff");
+  const many = cohortRecordOf([a, b, c], "ffffffff");
   expect(many.group).toBe(`${deployment}.1.cfffffff`);
-  expect(compareCharters(many, charterOf([a, b], "00000000"))).toBeGreaterThan(0);
+  expect(compareCohortRecords(many, cohortRecordOf([a, b], "00000000"))).toBeGreaterThan(0);
   const crowd = Array.from({ length: 40 }, (_, index) => index.toString(16).padStart(32, "0"));
-  expect(charterOf(crowd, "01234567").group).toBe(`${deployment}.1.01234567`);
+  expect(cohortRecordOf(crowd, "01234567").group).toBe(`${deployment}.1.01234567`);
 });
 
 test("F4: the bootstrap node repeats the request for offers once if no node responds", () => {
@@ -197,12 +197,11 @@ test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left
 test("F6: an elected leader claims and publishes before it leads, and retries until the directory responds", () => {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
-  const charter = bootstrapNode.known();
+  const record = bootstrapNode.known();
   const leader = new Harness();
-  expect(leader.feed({ kind: "elected", charter, isExclusive: false }, { kind: "fleet-met" })).toEqual([
-    "search",
-    "claim",
-  ]);
+  expect(
+    leader.feed({ kind: "elected", charter: record, isExclusive: false }, { kind: "fleet-met" }),
+  ).toEqual(["search", "claim"]);
   const silence = { kind: "claimed", claim: undefined, alive: [a], suspect: [] } as const;
   expect(leader.feed(silence)).toEqual([]);
   const requestedAt = leader.now;
@@ -212,7 +211,7 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   expect(leader.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
   expect(leader.wait()).toEqual(["claim"]);
   leader.claimed();
-  expect(leader.feed({ kind: "charter-seen", charter })).toEqual(["lead a", "accept"]);
+  expect(leader.feed({ kind: "charter-seen", charter: record })).toEqual(["lead a", "accept"]);
 });
 
 test("F6: an elected leader abandons its cohort if another cohort was first", () => {
@@ -279,35 +278,35 @@ test("F10: a recovery after quorum loss needs no witnesses", () => {
 test("F10: an elected leader waits for its witnesses, and abandons its cohort if they know another one", () => {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
-  const charter = bootstrapNode.known();
+  const record = bootstrapNode.known();
   const elected = (epoch = 1): Harness => {
     const leader = new Harness();
-    expect(leader.feed({ kind: "elected", charter: { ...charter, epoch }, isExclusive: true })).toEqual([
+    expect(leader.feed({ kind: "elected", charter: { ...record, epoch }, isExclusive: true })).toEqual([
       "ask-witnesses",
     ]);
     return leader;
   };
   const patient = elected();
-  expect(patient.feed(witnessed(charter.group, "silent", "silent"))).toEqual([]);
+  expect(patient.feed(witnessed(record.group, "silent", "silent"))).toEqual([]);
   expect(patient.wait()).toEqual(["ask-witnesses"]);
   expect(patient.feed(witnessed("none", "none", "silent"))).toEqual(["search"]);
   expect(elected().feed(witnessed(rival, "silent", "silent"))).toEqual(["abandon", "refuse rival"]);
   // The directory decides between two published cohorts, and rules against a cohort of an earlier epoch.
-  expect(elected().feed(witnessed(rival, charter.group, "silent"))).toEqual(["search"]);
+  expect(elected().feed(witnessed(rival, record.group, "silent"))).toEqual(["search"]);
   expect(elected(2).feed(witnessed(rival, "none", "silent"))).toEqual(["search"]);
 });
 
 test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness, and a recovered cohort waits for none", () => {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
-  const hears = (charter: Charter): readonly string[] => {
+  const hears = (record: CohortRecord): readonly string[] => {
     const leader = new Harness();
-    leader.feed({ kind: "elected", charter, isExclusive: true });
+    leader.feed({ kind: "elected", charter: record, isExclusive: true });
     return leader.feed(witnessed(rival, "silent", "silent"));
   };
   // One node has missed a deletion. On the other side of the partition, the deployment may have been created
   // again and be running.
-  const charter = { ...bootstrapNode.known(), epoch: 2 };
-  expect(hears(charter)).toEqual([]);
-  expect(hears({ ...charter, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);
+  const record = { ...bootstrapNode.known(), epoch: 2 };
+  expect(hears(record)).toEqual([]);
+  expect(hears({ ...record, ancestry: { line: [{ group: rival, specVersion: 1 }] } })).toEqual(["search"]);
 });

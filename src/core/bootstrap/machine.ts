@@ -8,7 +8,7 @@
  * F10.
  */
 import { assert, defined, unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { groupIdOf, type NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant, Machine } from "../machine.ts";
@@ -27,7 +27,7 @@ type InputOf<Kind extends BootstrapInput["kind"]> = Extract<BootstrapInput, { re
 
 /** A planned cohort that has not been persisted yet. */
 interface Draft {
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   readonly lead: NodeId;
 }
 
@@ -37,7 +37,7 @@ interface Draft {
  */
 interface Establishing {
   readonly kind: "establishing";
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   readonly lead: NodeId;
   readonly durable: Set<NodeId>;
   readonly failures: string[];
@@ -60,10 +60,10 @@ type Stage =
    */
   | {
       readonly kind: "hearing" | "claiming";
-      readonly charter: Charter;
+      readonly charter: CohortRecord;
       readonly againAt: Instant | undefined;
     }
-  | { readonly kind: "publishing"; readonly charter: Charter; readonly lead: NodeId }
+  | { readonly kind: "publishing"; readonly charter: CohortRecord; readonly lead: NodeId }
   /**
    * The client gets its response in this step. The cohort starts in the next step, so that the response is
    * sent first.
@@ -80,7 +80,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   /** Set on the bootstrap node. */
   #declared: Declared | undefined;
   /** Set on an elected leader. */
-  #elected: Charter | undefined;
+  #elected: CohortRecord | undefined;
   #effects: BootstrapEffect[] = [];
 
   constructor(self: NodeId, options: BootstrapOptions = bootstrapDefaults) {
@@ -158,9 +158,9 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       this.#stage = { kind: "over" };
       this.#begin(stage.lead);
     } else if (stage.kind === "establishing") {
-      const { charter, lead } = stage;
+      const { charter: record, lead } = stage;
       stage.ownAt = undefined;
-      this.#effects.push({ kind: "found", charter, lead, nodes: [this.#self] });
+      this.#effects.push({ kind: "found", charter: record, lead, nodes: [this.#self] });
       this.#decide(stage, now);
     }
   }
@@ -190,13 +190,13 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     // A bootstrap needs at least one voter and a node that can run a replica (rule F4).
     if (first === undefined || voters.length === 0) return this.#refuse({ kind: "nobody" });
     if (!isPlaceable) return this.#refuse({ kind: "unplaceable" });
-    const charter = this.#charterOf(voters, nodes.length);
+    const record = this.#cohortRecordOf(voters, nodes.length);
     const lead = voters.includes(this.#self) ? this.#self : first;
     const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
     // A recovery after quorum loss (`ancestry` is set) skips the witness check. The witnesses may be among
     // the lost nodes, and only a user can start the recovery of an exclusive deployment.
-    if (!isExclusive || ancestry !== undefined) return this.#admit({ charter, lead });
-    this.#stage = { kind: "witnessing", charter, lead };
+    if (!isExclusive || ancestry !== undefined) return this.#admit({ charter: record, lead });
+    this.#stage = { kind: "witnessing", charter: record, lead };
     this.#effects.push({ kind: "ask-witnesses", deployment });
   }
 
@@ -211,25 +211,24 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     else this.#admit(draft);
   }
 
-  #admit({ charter, lead }: Draft): void {
-    this.#stage = { kind: "admitting", charter, lead };
+  #admit({ charter: record, lead }: Draft): void {
+    this.#stage = { kind: "admitting", charter: record, lead };
     this.#effects.push({ kind: "admit" });
   }
 
-  #queryWitnesses(charter: Charter): void {
-    this.#stage = { kind: "hearing", charter, againAt: undefined };
-    this.#effects.push({ kind: "ask-witnesses", deployment: charter.deployment });
+  #queryWitnesses(record: CohortRecord): void {
+    this.#stage = { kind: "hearing", charter: record, againAt: undefined };
+    this.#effects.push({ kind: "ask-witnesses", deployment: record.deployment });
   }
 
   /**
    * Runs the witness check (rule F10) on an elected leader. The leader needs the same majority of witnesses
    * as the bootstrap node did, because the cohort has not started any replica yet.
    */
-  #onWitnessesAsLeader(charter: Charter, testimonies: readonly WitnessResponse[], now: Instant): void {
-    if (hasEarlierRival(charter, knownCohorts(testimonies)))
-      return this.#rollBack(charter, { kind: "rival" });
-    if (charter.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
-      this.#stage = { kind: "hearing", charter, againAt: now + this.#options.retryDelayMs };
+  #onWitnessesAsLeader(record: CohortRecord, testimonies: readonly WitnessResponse[], now: Instant): void {
+    if (hasEarlierRival(record, knownCohorts(testimonies))) return this.#rollBack(record, { kind: "rival" });
+    if (record.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
+      this.#stage = { kind: "hearing", charter: record, againAt: now + this.#options.retryDelayMs };
     else this.#search(undefined);
   }
 
@@ -237,7 +236,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * Builds the directory record. The first digit of the lineage ID encodes the number of participating nodes,
    * so that the larger side of a partition wins if both sides bootstrap the deployment (rule F3).
    */
-  #charterOf(voters: readonly NodeId[], participants: number): Charter {
+  #cohortRecordOf(voters: readonly NodeId[], participants: number): CohortRecord {
     const declared = defined(this.#declared, "a declaration");
     const { deployment, namespace, name, epoch, random, ancestry, declaration } = declared;
     const lineage =
@@ -267,21 +266,21 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * The claim is sent first, because the requests to the voters take longer. This node writes to its own disk
    * last, because a node receives no messages during its fsync.
    */
-  #establish({ charter, lead }: Draft, now: Instant): void {
-    const others = charter.voters.filter((node) => node !== this.#self);
-    const isVoter = others.length < charter.voters.length;
-    const nodes = others.length > 0 ? others : charter.voters;
+  #establish({ charter: record, lead }: Draft, now: Instant): void {
+    const others = record.voters.filter((node) => node !== this.#self);
+    const isVoter = others.length < record.voters.length;
+    const nodes = others.length > 0 ? others : record.voters;
     const ownAt = isVoter && others.length > 0 ? now : undefined;
     this.#stage = {
       kind: "establishing",
-      charter,
+      charter: record,
       lead,
       durable: new Set(),
       failures: [],
       ownAt,
       claimed: undefined,
     };
-    this.#effects.push({ kind: "claim", charter }, { kind: "found", charter, lead, nodes });
+    this.#effects.push({ kind: "claim", charter: record }, { kind: "found", charter: record, lead, nodes });
   }
 
   #count(stage: Establishing, input: InputOf<"durable" | "not-durable">, now: Instant): void {
@@ -303,63 +302,63 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * the cohort or all have responded.
    */
   #decide(stage: Establishing, now: Instant): void {
-    const { charter, lead, claimed, durable, failures, ownAt } = stage;
-    const voters = charter.voters.length;
+    const { charter: record, lead, claimed, durable, failures, ownAt } = stage;
+    const voters = record.voters.length;
     const isMajority = durable.size > voters / 2;
     if (claimed === undefined || ownAt !== undefined) return;
     if (!isMajority && durable.size + failures.length < voters) return;
     // Roll back unless a majority of the voters has persisted the cohort (rules F1 and F4).
     if (!isMajority) {
       const [reason] = failures;
-      return this.#rollBack(charter, { kind: "no-quorum", durable: durable.size, voters, reason });
+      return this.#rollBack(record, { kind: "no-quorum", durable: durable.size, voters, reason });
     }
     const { claim, alive, suspect } = claimed;
-    const isFirst = claim?.charter.group === charter.group;
-    const isKnownToAll = suspect.length === 0 && alive.every((node) => charter.voters.includes(node));
-    if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(charter, lead, claim, now);
+    const isFirst = claim?.charter.group === record.group;
+    const isKnownToAll = suspect.length === 0 && alive.every((node) => record.voters.includes(node));
+    if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(record, lead, claim, now);
     // Every directory node granted the claim, so no other record can win. Every live node is a voter, so none
     // needs the directory to find this cohort. The leader can therefore publish the record later (rule F2).
     this.#stage = { kind: "accepted", lead, at: now };
-    this.#effects.push({ kind: "accept", charter });
+    this.#effects.push({ kind: "accept", charter: record });
   }
 
   /**
    * F6: an elected leader repeats the bootstrap node's claim, because it does not know how far that node got.
    */
-  #claim(charter: Charter): void {
-    this.#stage = { kind: "claiming", charter, againAt: undefined };
-    this.#effects.push({ kind: "claim", charter });
+  #claim(record: CohortRecord): void {
+    this.#stage = { kind: "claiming", charter: record, againAt: undefined };
+    this.#effects.push({ kind: "claim", charter: record });
   }
 
   /** Publishes, rolls back or retries, depending on the result of the claim. */
-  #onClaimResult(charter: Charter, lead: NodeId, claim: Claim | undefined, now: Instant): void {
-    if (claim?.charter.group === charter.group) {
-      this.#stage = { kind: "publishing", charter, lead };
-      this.#effects.push({ kind: "publish", charter });
-    } else if (claim !== undefined) this.#rollBack(charter, { kind: "rival" });
-    else if (this.#elected === undefined) this.#rollBack(charter, { kind: "unanswered" });
-    else this.#scheduleRetry(charter, now);
+  #onClaimResult(record: CohortRecord, lead: NodeId, claim: Claim | undefined, now: Instant): void {
+    if (claim?.charter.group === record.group) {
+      this.#stage = { kind: "publishing", charter: record, lead };
+      this.#effects.push({ kind: "publish", charter: record });
+    } else if (claim !== undefined) this.#rollBack(record, { kind: "rival" });
+    else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
+    else this.#scheduleRetry(record, now);
   }
 
   #published(
-    { charter, lead }: Extract<Stage, { readonly kind: "publishing" }>,
-    seen: Charter | undefined,
+    { charter: record, lead }: Extract<Stage, { readonly kind: "publishing" }>,
+    seen: CohortRecord | undefined,
     now: Instant,
   ): void {
     if (seen === undefined) {
       // The directory nodes may have stored the record. The bootstrap node cannot know, and leaves the
       // decision to the leader that the voters elect.
       if (this.#elected === undefined) this.#refuse({ kind: "unanswered" });
-      else this.#scheduleRetry(charter, now);
-    } else if (seen.group === charter.group) {
+      else this.#scheduleRetry(record, now);
+    } else if (seen.group === record.group) {
       this.#stage = { kind: "over" };
       this.#begin(lead);
-      this.#effects.push({ kind: "accept", charter });
-    } else this.#rollBack(charter, { kind: "rival" });
+      this.#effects.push({ kind: "accept", charter: record });
+    } else this.#rollBack(record, { kind: "rival" });
   }
 
-  #scheduleRetry(charter: Charter, now: Instant): void {
-    this.#stage = { kind: "claiming", charter, againAt: now + this.#options.retryDelayMs };
+  #scheduleRetry(record: CohortRecord, now: Instant): void {
+    this.#stage = { kind: "claiming", charter: record, againAt: now + this.#options.retryDelayMs };
   }
 
   /**
@@ -371,8 +370,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     this.#effects.push({ kind: "lead", node: lead });
   }
 
-  #rollBack(charter: Charter, obstacle: BootstrapFailure): void {
-    this.#effects.push({ kind: "abandon", charter });
+  #rollBack(record: CohortRecord, obstacle: BootstrapFailure): void {
+    this.#effects.push({ kind: "abandon", charter: record });
     this.#refuse(obstacle);
   }
 

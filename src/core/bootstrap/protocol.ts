@@ -2,7 +2,7 @@
  * Inputs and effects of `BootstrapMachine`. The bootstrap rules (F1 and following) are in
  * docs/internals/protocols/bootstrap.md.
  */
-import type { Ancestry, Charter, CharterDeclaration } from "../../model/cohort/charter.ts";
+import type { Ancestry, CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import type { WitnessResponse } from "./witnesses.ts";
 
@@ -21,14 +21,14 @@ export interface Declared {
   /** Set when the deployment is recovered after quorum loss. */
   readonly ancestry?: Ancestry;
   /** The spec to store in the directory record, if all directory nodes support that. */
-  readonly declaration?: CharterDeclaration;
+  readonly declaration?: RecordDeclaration;
   /** True if the deployment has the `exclusive` guarantee, and so needs witnesses (F10). */
   readonly isExclusive: boolean;
 }
 
 /** The directory's response to a claim: the record that may be published. */
 export interface Claim {
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   /** True if every directory node agreed. */
   readonly isCertain: boolean;
 }
@@ -37,7 +37,7 @@ export type BootstrapInput =
   /** This node is the deployment's bootstrap node. */
   | ({ readonly kind: "declared" } & Declared)
   /** The voters elected this node while its log held only the initial snapshot. */
-  | { readonly kind: "elected"; readonly charter: Charter; readonly isExclusive: boolean }
+  | { readonly kind: "elected"; readonly charter: CohortRecord; readonly isExclusive: boolean }
   /** The response to `search`. */
   | { readonly kind: "fleet-met" }
   /** The response to `call`. */
@@ -69,7 +69,7 @@ export type BootstrapInput =
       readonly suspect: readonly NodeId[];
     }
   /** The response to `publish`: the directory's current record, or undefined if that is unknown. */
-  | { readonly kind: "charter-seen"; readonly charter: Charter | undefined }
+  | { readonly kind: "charter-seen"; readonly charter: CohortRecord | undefined }
   | { readonly kind: "timeout" };
 
 /** The reason why a bootstrap failed. */
@@ -109,24 +109,24 @@ export type BootstrapEffect =
    * passes.
    */
   | { readonly kind: "admit" }
-  | { readonly kind: "claim"; readonly charter: Charter }
+  | { readonly kind: "claim"; readonly charter: CohortRecord }
   /** Ask the voters in `nodes` to persist the initial snapshot, together with their vote for `lead`. */
   | {
       readonly kind: "found";
-      readonly charter: Charter;
+      readonly charter: CohortRecord;
       readonly lead: NodeId;
       readonly nodes: readonly NodeId[];
     }
-  | { readonly kind: "publish"; readonly charter: Charter }
+  | { readonly kind: "publish"; readonly charter: CohortRecord }
   /** Send the awards for the first replicas to their nodes. */
   | { readonly kind: "award" }
   /** A majority has persisted the cohort, so `node` may start to lead. */
   | { readonly kind: "lead"; readonly node: NodeId }
   /** Report success. The deployment survives the loss of any single node from this point. */
-  | { readonly kind: "accept"; readonly charter: Charter }
+  | { readonly kind: "accept"; readonly charter: CohortRecord }
   | { readonly kind: "refuse"; readonly obstacle: BootstrapFailure }
   /** Ask the voters to delete the cohort, and the directory nodes to drop the claim. */
-  | { readonly kind: "abandon"; readonly charter: Charter };
+  | { readonly kind: "abandon"; readonly charter: CohortRecord };
 
 export interface BootstrapOptions {
   /** Time within which a newly started node reaches its fleet, if any other node is up. */

@@ -6,7 +6,7 @@
  * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
  * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
  */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
 export type WitnessResponse =
@@ -38,6 +38,6 @@ export function missingWitnesses(testimonies: readonly WitnessResponse[], count:
  * - A witness also knows the given cohort, so a user may have been told that the creation succeeded.
  * - The rival has an earlier epoch, so the rival was deleted or is the given cohort's ancestor.
  */
-export function hasEarlierRival({ group, epoch }: Charter, known: readonly GroupId[]): boolean {
+export function hasEarlierRival({ group, epoch }: CohortRecord, known: readonly GroupId[]): boolean {
   return !known.includes(group) && known.some((other) => epochOf(other) >= epoch);
 }

@@ -102,7 +102,7 @@ test("new dependencies do not affect a running deployment, and a waiting deploym
   const change = { kind: "declare", spec, templateHash: "web:1", createOnly: false } as const;
   begun.feed({ kind: "request", requestId: "r", change });
   expect(stateOf(begun)).toMatchObject({ awaits: {}, spec: { after } });
-  expect(begun.effects.map(({ kind }) => kind)).toEqual(["propose", "event", "reply", "publish-charter"]);
+  expect(begun.effects.map(({ kind }) => kind)).toEqual(["propose", "event", "reply", "publish-record"]);
   const harness = waiting().feed({ kind: "request", requestId: "d", change: { kind: "delete" } });
   expect(stateOf(harness)).toMatchObject({ status: "deleted", awaits: {} });
 });

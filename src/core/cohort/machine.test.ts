@@ -42,7 +42,7 @@ describe("a new leader", () => {
     harness.effects = [];
     harness.lead();
     const kinds = harness.effects.filter((effect) => effect.kind !== "event").map((effect) => effect.kind);
-    expect(kinds).toEqual(["propose", "inquire", "inquire", "award", "award", "publish-charter"]);
+    expect(kinds).toEqual(["propose", "inquire", "inquire", "award", "award", "publish-record"]);
   });
 
   test("H17: demotes a voter that lost its log before this member took over", () => {
@@ -449,10 +449,8 @@ describe("requests", () => {
     const kinds = harness.effects
       .map((effect) => effect.kind)
       .filter((kind) => kind !== "event" && kind !== "propose");
-    expect(kinds).toEqual(["reply", "publish-charter", "release", "release"]);
-    expect(harness.takeEffects("publish-charter")).toMatchObject([
-      { charter: { version: 3, deleted: true } },
-    ]);
+    expect(kinds).toEqual(["reply", "publish-record", "release", "release"]);
+    expect(harness.takeEffects("publish-record")).toMatchObject([{ record: { version: 3, deleted: true } }]);
     harness.report("b", "g/1", 5, "stopped").members({ dead: ["c"] });
     expect(harness.machine.state?.status).toBe("deleted");
     expect(harness.pass(options.lingerMs - 1).takeEffects("retire")).toEqual([]);

@@ -1,6 +1,6 @@
 /** The inputs and effects of a cohort's state machine. */
 import type { Claim, ClaimResponse, Leaving } from "../../model/storage/lock.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
@@ -365,7 +365,7 @@ export type CohortEffect =
    * Emitted by the leader only. The driver writes the directory record to the directory nodes, and retries
    * until the write succeeds.
    */
-  | { readonly kind: "publish-charter"; readonly charter: Charter }
+  | { readonly kind: "publish-record"; readonly record: CohortRecord }
   /** Emitted on every Raft member, once for each history event, as entries are applied. */
   | { readonly kind: "event"; readonly event: HistoryEvent }
   /** The deployment is deleted, so the driver should drop this Raft group. */

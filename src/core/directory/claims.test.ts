@@ -2,14 +2,14 @@ import { expect, test } from "bun:test";
 import { Claims } from "./claims.ts";
 import type { DirectoryRecord } from "./record.ts";
 
-function charterOf(founder: string): DirectoryRecord {
+function cohortRecordOf(founder: string): DirectoryRecord {
   const names = { deployment: "d", namespace: "default", name: "web", group: `d.1.${founder}` };
-  const charter = { ...names, epoch: 1, version: 1, founder, voters: ["a", "b", "c"], deleted: false };
-  return { kind: "charter", key: "d", entries: [charter] };
+  const cohortRecord = { ...names, epoch: 1, version: 1, founder, voters: ["a", "b", "c"], deleted: false };
+  return { kind: "charter", key: "d", entries: [cohortRecord] };
 }
 
-const own = { record: charterOf("a"), isPublished: false };
-const other = { record: charterOf("b"), isPublished: false };
+const own = { record: cohortRecordOf("a"), isPublished: false };
+const other = { record: cohortRecordOf("b"), isPublished: false };
 
 const nothing = () => undefined;
 

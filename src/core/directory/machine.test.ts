@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { createRng } from "../rng.ts";
 import { DirectoryMachine } from "./machine.ts";
 import { directoryDefaults, type DirectoryEffect, type DirectoryInput } from "./protocol.ts";
 
-const charter: Charter = {
+const cohortRecord: CohortRecord = {
   deployment: "d".repeat(32),
   namespace: "shop",
   name: "web",
@@ -15,7 +15,7 @@ const charter: Charter = {
   voters: [],
   deleted: false,
 };
-const ref = { kind: "charter", key: charter.deployment } as const;
+const ref = { kind: "charter", key: cohortRecord.deployment } as const;
 
 /** Returns a machine without records that requested a deployment's record from another node at time 0. */
 function pending() {
@@ -32,7 +32,7 @@ function pending() {
   const found = {
     kind: "found",
     sequence,
-    copy: { record: { kind: "charter", key: charter.deployment, entries: [charter] }, gone: [] },
+    copy: { record: { kind: "charter", key: cohortRecord.deployment, entries: [cohortRecord] }, gone: [] },
   } as const;
   return { replies, answer: { kind: "message", from: "n2", message: found } as const };
 }
@@ -47,7 +47,7 @@ test("a get completes at its timeout when a node does not respond", () => {
 test("a response that arrived during a process pause counts, even if the timer fires first", () => {
   const { replies, answer } = pending();
   expect(replies({ kind: "timeout" }, 60_000)).toEqual([]);
-  expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { entries: [charter] } }]);
+  expect(replies(answer, 60_001)).toMatchObject([{ requestId: 7, record: { entries: [cohortRecord] } }]);
 });
 
 test("after a pause, a get waits only one more timeout", () => {

@@ -1,5 +1,5 @@
 /** Messages, inputs, effects and options of the directory state machine. */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { ClaimOutcome } from "./claims.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
@@ -141,7 +141,7 @@ export type DirectoryEvent =
    * Directory records of two lineages of one deployment met in a merge, and the losing lineage must shut
    * down.
    */
-  | { readonly kind: "charter-deposed"; readonly loser: Charter; readonly winner: Charter }
+  | { readonly kind: "charter-deposed"; readonly loser: CohortRecord; readonly winner: CohortRecord }
   | { readonly kind: "message-rejected"; readonly from: NodeId; readonly reason: string };
 
 /** All times are milliseconds. */

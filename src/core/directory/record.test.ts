@@ -42,7 +42,7 @@ for (const kind of recordKinds) {
 }
 
 test("of two creations in one epoch, the one that saw more nodes wins, then the lower node ID, regardless of version", () => {
-  const charter = {
+  const cohortRecord = {
     deployment: key,
     namespace: "shop",
     name: "web",
@@ -54,12 +54,14 @@ test("of two creations in one epoch, the one that saw more nodes wins, then the 
   const low = {
     kind: "charter",
     key,
-    entries: [{ ...charter, group: `${key}.1.c0000001`, founder: "a".repeat(32) }],
+    entries: [{ ...cohortRecord, group: `${key}.1.c0000001`, founder: "a".repeat(32) }],
   } as const;
   const high = {
     kind: "charter",
     key,
-    entries: [{ ...charter, group: `${key}.1.c0000000`, founder: "b".repeat(32), version: 9, deleted: true }],
+    entries: [
+      { ...cohortRecord, group: `${key}.1.c0000000`, founder: "b".repeat(32), version: 9, deleted: true },
+    ],
   } as const;
   expect(mergeRecords(high, low)).toEqual(low);
   expect(mergeRecords(low, high)).toEqual(low);

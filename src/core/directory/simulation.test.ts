@@ -183,7 +183,7 @@ class World {
   }
 }
 
-function charter(
+function cohortRecord(
   key: string,
   version: number,
   changes: { founder?: string; deleted?: boolean; epoch?: number } = {},
@@ -211,10 +211,10 @@ describe("puts and gets", () => {
     const world = new World(1, count);
     world.run(10);
     const key = world.hex();
-    expect(world.put(world.anyUp(), charter(key, 1)).acks).toBe(count);
+    expect(world.put(world.anyUp(), cohortRecord(key, 1)).acks).toBe(count);
     for (const node of world.nodes) {
-      expect(node.machine.held({ kind: "charter", key })).toEqual(charter(key, 1));
-      expect(world.get(node, { kind: "charter", key })).toEqual(charter(key, 1));
+      expect(node.machine.held({ kind: "charter", key })).toEqual(cohortRecord(key, 1));
+      expect(world.get(node, { kind: "charter", key })).toEqual(cohortRecord(key, 1));
     }
   });
 
@@ -227,7 +227,7 @@ describe("puts and gets", () => {
         world.nodes.find(({ id, machine }) => !machine.directoryNodesOf(key).includes(id)),
         "a node that is no guardian",
       );
-      expect(world.put(writer, charter(key, 1)).acks).toBe(6);
+      expect(world.put(writer, cohortRecord(key, 1)).acks).toBe(6);
       world.run(3_000);
       const directoryNodes = writer.machine.directoryNodesOf(key).toSorted();
       expect(
@@ -237,7 +237,7 @@ describe("puts and gets", () => {
           .toSorted(),
       ).toEqual(directoryNodes);
       expect(writer.disk.size).toBe(0);
-      expect(world.get(world.anyUp(), { kind: "charter", key })).toEqual(charter(key, 1));
+      expect(world.get(world.anyUp(), { kind: "charter", key })).toEqual(cohortRecord(key, 1));
     }
   });
 
@@ -246,8 +246,8 @@ describe("puts and gets", () => {
     world.run(10);
     const key = world.hex();
     const [low, high] = [
-      charter(key, 1, { founder: "1".repeat(32) }),
-      charter(key, 1, { founder: "2".repeat(32) }),
+      cohortRecord(key, 1, { founder: "1".repeat(32) }),
+      cohortRecord(key, 1, { founder: "2".repeat(32) }),
     ];
     const [first, second] = [defined(world.nodes[0], "first"), defined(world.nodes[1], "second")];
     world.put(first, low);
@@ -266,7 +266,7 @@ describe("puts and gets", () => {
       const published: DirectoryRecord[] = [];
       for (const node of world.nodes)
         world.at(world.rng.next() * 12, () => {
-          const record = charter(key, 1, { founder: node.id });
+          const record = cohortRecord(key, 1, { founder: node.id });
           const requestId = world.claim(node, record);
           const response = (): void => {
             const reply = node.log.find(
@@ -295,8 +295,8 @@ describe("puts and gets", () => {
     world.run(10);
     const [first, second] = [defined(world.nodes[0], "first"), defined(world.nodes[1], "second")];
     const key = world.hex();
-    const ofFirst = charter(key, 1, { founder: first.id });
-    const ofSecond = charter(key, 1, { founder: second.id });
+    const ofFirst = cohortRecord(key, 1, { founder: first.id });
+    const ofSecond = cohortRecord(key, 1, { founder: second.id });
     expect(world.claimed(first, ofFirst)).toMatchObject({
       record: { entries: [{ founder: first.id }] },
       isCertain: true,
@@ -310,7 +310,7 @@ describe("puts and gets", () => {
     });
 
     world.stop(second);
-    const another = charter(world.hex(), 1, { founder: first.id });
+    const another = cohortRecord(world.hex(), 1, { founder: first.id });
     expect(world.claimed(first, another)).toMatchObject({
       record: { entries: [{ founder: first.id }] },
       isCertain: false,
@@ -335,11 +335,11 @@ describe("puts and gets", () => {
     const world = new World(5, 5);
     world.run(10);
     const key = world.hex();
-    world.put(world.anyUp(), charter(key, 1));
+    world.put(world.anyUp(), cohortRecord(key, 1));
     world.stop(defined(world.nodes[4], "the last"));
     const reader = defined(world.nodes[0], "the first");
     const startedAt = world.now;
-    expect(world.get(reader, { kind: "charter", key })).toEqual(charter(key, 1));
+    expect(world.get(reader, { kind: "charter", key })).toEqual(cohortRecord(key, 1));
     expect(world.now - startedAt).toBeLessThanOrEqual(301);
     expect(world.get(reader, { kind: "charter", key: world.hex() })).toBeUndefined();
   });
@@ -349,14 +349,16 @@ describe("puts and gets", () => {
     world.run(10);
     const key = world.hex();
     const [writer, stale] = [defined(world.nodes[0], "writer"), defined(world.nodes[1], "stale")];
-    world.put(writer, charter(key, 1));
+    world.put(writer, cohortRecord(key, 1));
     world.stop(stale);
-    world.put(writer, charter(key, 2));
+    world.put(writer, cohortRecord(key, 2));
     world.restart(stale, true);
     world.feed(stale, { kind: "members-changed", live: world.nodes.map(({ id }) => id) });
-    expect(world.get(defined(world.nodes[2], "reader"), { kind: "charter", key })).toEqual(charter(key, 2));
+    expect(world.get(defined(world.nodes[2], "reader"), { kind: "charter", key })).toEqual(
+      cohortRecord(key, 2),
+    );
     world.run(100);
-    expect(stale.machine.held({ kind: "charter", key })).toEqual(charter(key, 2));
+    expect(stale.machine.held({ kind: "charter", key })).toEqual(cohortRecord(key, 2));
   });
 });
 
@@ -370,7 +372,7 @@ describe("churn", () => {
       for (let round = 0; round < 15; round++) {
         const key =
           round % 3 === 0 ? world.hex() : ([...written.keys()][world.rng.int(written.size)] ?? world.hex());
-        const record = charter(key, round + 1);
+        const record = cohortRecord(key, round + 1);
         const known = written.get(key);
         world.put(world.anyUp(), record);
         written.set(key, known === undefined ? record : mergeRecords(known, record));
@@ -411,7 +413,7 @@ describe("churn", () => {
       world.run(10);
       const key = world.hex();
       const ref = { kind: "charter", key } as const;
-      world.put(world.anyUp(), charter(key, 1));
+      world.put(world.anyUp(), cohortRecord(key, 1));
       world.run(3_000);
       for (const node of world.holders(ref).slice(1)) world.stop(node);
       world.announce(500);
@@ -425,7 +427,7 @@ describe("churn", () => {
     world.run(10);
     const writer = defined(world.nodes[0], "writer");
     const emptied = defined(world.nodes[3], "emptied");
-    for (let i = 0; i < 100; i++) world.put(writer, charter(world.hex(), 1));
+    for (let i = 0; i < 100; i++) world.put(writer, cohortRecord(world.hex(), 1));
     world.stop(emptied);
     world.restart(emptied, false);
     world.feed(emptied, { kind: "members-changed", live: world.nodes.map(({ id }) => id) });
@@ -437,7 +439,7 @@ describe("churn", () => {
   test("a fleet in sync sends few messages", () => {
     const world = new World(9, 5);
     world.run(10);
-    for (let i = 0; i < 50; i++) world.put(world.anyUp(), charter(world.hex(), 1));
+    for (let i = 0; i < 50; i++) world.put(world.anyUp(), cohortRecord(world.hex(), 1));
     world.run(30_000);
     const before = world.messages;
     world.run(100_000);
@@ -461,19 +463,19 @@ describe("tombstones", () => {
     const [key, indexKey] = [world.hex(), world.hex()];
     const [writer, away] = [defined(world.nodes[0], "writer"), defined(world.nodes[3], "away")];
     const refs = [{ kind: "charter", key } as const, { kind: "index", key: indexKey } as const];
-    world.put(writer, charter(key, 1));
+    world.put(writer, cohortRecord(key, 1));
     world.put(writer, index(indexKey, "web", 1));
     world.put(writer, index(indexKey, "db", 1));
     world.stop(away);
     world.announce(0);
-    world.put(writer, charter(key, 2, { deleted: true }));
+    world.put(writer, cohortRecord(key, 2, { deleted: true }));
     world.put(writer, index(indexKey, "web", 2, false));
     world.run(20 * hour);
     world.restart(away, true);
     world.announce(0);
     world.run(5_000);
     for (const node of world.nodes) {
-      expect(node.machine.held({ kind: "charter", key })).toEqual(charter(key, 2, { deleted: true }));
+      expect(node.machine.held({ kind: "charter", key })).toEqual(cohortRecord(key, 2, { deleted: true }));
     }
     world.run(4 * hour + 10 * 60_000);
     for (const node of world.nodes) {
@@ -513,7 +515,7 @@ test("the trace is the same for the same seed and differs for another", () => {
     const world = new World(seed, 7);
     world.lossShare = 0.2;
     world.run(10);
-    for (let i = 0; i < 10; i++) world.put(world.anyUp(), charter(world.hex(), 1));
+    for (let i = 0; i < 10; i++) world.put(world.anyUp(), cohortRecord(world.hex(), 1));
     world.stop(world.anyUp());
     world.announce(300);
     world.run(20_000);

@@ -2,7 +2,7 @@
  * The search for a deployment's leader by a node that subscribes to the deployment's endpoints. The search
  * first queries nodes that are reported to be the leader, then each voter in the directory record.
  */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { Rng } from "../rng.ts";
@@ -106,14 +106,14 @@ export class LeaderSearches {
     this.#all.delete(deployment);
   }
 
-  /** Handles the result of `find`. `charter` is undefined if no such deployment is known. */
-  found(deployment: DeploymentId, charter: Charter | undefined, now: Instant): void {
+  /** Handles the result of `find`. `record` is undefined if no such deployment is known. */
+  found(deployment: DeploymentId, record: CohortRecord | undefined, now: Instant): void {
     const search = this.#all.get(deployment);
     if (search === undefined) return;
     search.isLookupPending = false;
     search.queried.clear();
-    search.group = charter?.group;
-    const voters = charter?.voters ?? [];
+    search.group = record?.group;
+    const voters = record?.voters ?? [];
     const first = voters.length === 0 ? 0 : this.#rng.int(voters.length);
     search.queue = [...voters.slice(first), ...voters.slice(0, first)];
     search.dueAt = now;

@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { createRng } from "../rng.ts";
 import { EndpointChangeLog } from "./change-log.ts";
@@ -16,7 +16,7 @@ import {
 const self = "a".repeat(32);
 const deployment = "d".repeat(32);
 const group = `${deployment}.1.00000000`;
-const charter: Charter = {
+const record: CohortRecord = {
   ...{ deployment, namespace: "shop", name: "db", group, epoch: 1, version: 1 },
   ...{ founder: self, voters: [self], deleted: false },
 };
@@ -33,7 +33,7 @@ test("a node that got the first listing from a voter receives later changes from
     for (const effect of machine.step(input, now)) {
       if (effect.kind === "send" && effect.to.includes(self))
         feed({ kind: "message", from: self, message: effect.message });
-      else if (effect.kind === "find") feed({ kind: "found", deployment, charter });
+      else if (effect.kind === "find") feed({ kind: "found", deployment, record });
       else if (effect.kind === "changed" && effect.debt !== undefined)
         feed({ kind: "taken", debt: effect.debt });
       else if (effect.kind === "refer" && machine.current(deployment)?.isFresh === false)
@@ -74,11 +74,11 @@ test("a recovered cohort's endpoints are removed when the directory reports a de
     ...{ founder: other, first: { group, epoch: 1, founder: self }, isOver: false },
     endpoints: { ...listing.endpoints, group: recovered, epoch: 2 },
   });
-  let known: Charter = { ...charter, group: recovered, epoch: 2, founder: other, voters: [other] };
+  let known: CohortRecord = { ...record, group: recovered, epoch: 2, founder: other, voters: [other] };
   let now = 0;
   const feed = (input: EndpointsInput): void => {
     for (const effect of machine.step(input, now)) {
-      if (effect.kind === "find") feed({ kind: "found", deployment, charter: known });
+      if (effect.kind === "find") feed({ kind: "found", deployment, record: known });
       else if (effect.kind === "send" && effect.message.kind === "ask" && !known.deleted)
         feed({ kind: "message", from: other, message: { kind: "hearsay", group: recovered, piece } });
     }
@@ -89,7 +89,7 @@ test("a recovered cohort's endpoints are removed when the directory reports a de
   });
   feed({ kind: "follow", deployment });
   expect(machine.current(deployment)?.endpoints).toMatchObject({ group: recovered, index: 9 });
-  known = { ...charter, deleted: true, version: 2 };
+  known = { ...record, deleted: true, version: 2 };
   for (let next = machine.deadline(); next !== undefined && next <= 60_000; next = machine.deadline()) {
     now = Math.max(now, next);
     feed({ kind: "timeout" });

@@ -93,7 +93,7 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
         this.#follower.unfollow(input.deployment);
         return [];
       case "found":
-        this.#follower.found(input.deployment, input.charter, now);
+        this.#follower.found(input.deployment, input.record, now);
         return [];
       case "taken":
         this.#follower.taken(input.debt);

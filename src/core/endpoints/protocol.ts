@@ -2,8 +2,8 @@
  * Inputs, effects and wire messages of the state machine that distributes replica endpoints to nodes. The
  * invariants are in docs/internals/protocols/endpoints.md.
  */
-import type { Lineage } from "../../model/cohort/charter.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { Lineage } from "../../model/cohort/cohort-record.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import { anyPort } from "../../model/deployment/spec.ts";
@@ -105,7 +105,7 @@ export type EndpointsInput =
   | {
       readonly kind: "found";
       readonly deployment: DeploymentId;
-      readonly charter: Charter | undefined | "unknown";
+      readonly record: CohortRecord | undefined | "unknown";
     }
   /** Confirms a `changed` effect with the same `debt`: this node routes connections by the new listing. */
   | { readonly kind: "taken"; readonly debt: PendingAck }

@@ -3,7 +3,7 @@
  * deployment that this node needs. Also tracks whether each listing is fresh, that is, confirmed by the
  * deployment's leader.
  */
-import { isDeposedBy, type Charter } from "../../model/cohort/charter.ts";
+import { isDeposedBy, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentOf, type DeploymentId, type GroupId, type NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { Instant } from "../machine.ts";
@@ -177,18 +177,18 @@ export class Subscriber {
     else this.#searches.hint(deployment, { group, node: leader, isItsOwn: false }, now);
   }
 
-  found(deployment: DeploymentId, charter: Charter | undefined | "unknown", now: Instant): void {
+  found(deployment: DeploymentId, record: CohortRecord | undefined | "unknown", now: Instant): void {
     const watch = this.#watches.get(deployment);
     // A leader may have announced itself during the lookup.
     if (watch === undefined || !this.#searches.has(deployment)) return;
-    if (charter === "unknown") return this.#searches.found(deployment, undefined, now);
-    const living = charter?.deleted === true ? undefined : charter;
+    if (record === "unknown") return this.#searches.found(deployment, undefined, now);
+    const living = record?.deleted === true ? undefined : record;
     this.#searches.found(deployment, living, now);
     const { listing } = watch;
     const isEnded =
       listing === undefined ||
       listing.isOver ||
-      (charter?.deleted === true && isDeposedBy(charter, rankOfListing(listing)));
+      (record?.deleted === true && isDeposedBy(record, rankOfListing(listing)));
     if (living !== undefined && isEnded && watch.isFresh) this.#markStale(watch);
     // Keep the cached listing if no record was found, because the directory nodes may be unreachable.
     if (living !== undefined || !isEnded) return;

@@ -2,7 +2,7 @@
  * A subscriber's state for one deployment, and the logic that merges a leader's update into the cached
  * endpoint list (the listing).
  */
-import { compareRanks, type Rank } from "../../model/cohort/charter.ts";
+import { compareRanks, type Rank } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
 import type { ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import type { EndpointsOptions } from "./options.ts";

@@ -37,16 +37,11 @@ function statusUpdate({ lineage = a, status, ...given }: Given = {}): StatusUpda
   };
 }
 
-function charter(
-  lineage: string,
-  firstEpoch: number,
-  isDeleted: boolean,
-  isMajority = true,
-): DirectoryLookup {
-  return { charter: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority };
+function record(lineage: string, firstEpoch: number, isDeleted: boolean, isMajority = true): DirectoryLookup {
+  return { record: { lineage, firstEpoch, epoch: firstEpoch, isDeleted }, isMajority };
 }
 
-const unknown: DirectoryLookup = { charter: undefined, isMajority: true };
+const unknown: DirectoryLookup = { record: undefined, isMajority: true };
 
 /**
  * A watch machine with one reader, a directory that responds immediately, and members that serve the
@@ -57,7 +52,7 @@ class Harness {
   #now = 0;
   #lines: WatchLine[] = [];
   isSlow = false;
-  finding: DirectoryLookup = { charter: undefined, isMajority: false };
+  finding: DirectoryLookup = { record: undefined, isMajority: false };
   readonly histories = new Map<string, KeptHistory>();
   readonly reads: HistoryRead[] = [];
   readonly asked: string[] = [];
@@ -130,24 +125,24 @@ describe("states", () => {
 
   test("W2: an earlier lineage is sent only if a majority of directory nodes confirms it", () => {
     const harness = having(`1.2.3-${b}-d3`).tell("n1", statusUpdate());
-    harness.finding = charter(a, 1, false, false);
+    harness.finding = record(a, 1, false, false);
     expect(harness.run(5_000)).toEqual([`synced ${name}`]);
-    harness.finding = charter(a, 1, false);
+    harness.finding = record(a, 1, false);
     expect(harness.run(20_000)).toEqual([`1.1.5-${a}-d5`, "synced"]);
   });
 
   test.each([
     [
       "a missing directory record does not end a deployment",
-      { ...charter(a, 2, true), charter: undefined },
+      { ...record(a, 2, true), record: undefined },
       false,
     ],
-    ["an active directory record does not end a deployment", charter(a, 2, false), false],
-    ["the tombstone of an earlier deployment is ignored", charter(b, 1, true), false],
-    ["a rival's tombstone from a minority is ignored", charter(b, 2, true, false), false],
-    ["a rival's tombstone from a majority ends a deployment", charter(b, 2, true), true],
-    ["a deployment's own tombstone ends it without a majority", charter(a, 2, true, false), true],
-    ["the tombstone of a later deployment ends an earlier one", charter(b, 3, true, false), true],
+    ["an active directory record does not end a deployment", record(a, 2, false), false],
+    ["the tombstone of an earlier deployment is ignored", record(b, 1, true), false],
+    ["a rival's tombstone from a minority is ignored", record(b, 2, true, false), false],
+    ["a rival's tombstone from a majority ends a deployment", record(b, 2, true), true],
+    ["a deployment's own tombstone ends it without a majority", record(a, 2, true, false), true],
+    ["the tombstone of a later deployment ends an earlier one", record(b, 3, true, false), true],
   ])("W3: %s", (_what, finding, isGone) => {
     const harness = having(`2.2.5-${a}-d5`);
     harness.finding = finding;
@@ -158,7 +153,7 @@ describe("states", () => {
     const harness = new Harness().tell("n1", statusUpdate());
     harness.run();
     expect(harness.tell("n1", statusUpdate({ index: 8, status: "deleted" })).run()).toEqual([]);
-    harness.finding = charter(a, 1, true);
+    harness.finding = record(a, 1, true);
     expect(harness.run(1_500)).toEqual(["gone"]);
     expect(harness.tell("n2", statusUpdate()).run(5_000)).toEqual([]);
     expect(harness.tell("n1", statusUpdate({ lineage: b, epoch: 2, firstEpoch: 2 })).run()).toEqual([
@@ -170,7 +165,7 @@ describe("states", () => {
     const claimed = Array.from({ length: 2_000 }, (_, at) => [`other/d${at}`, ""]);
     const harness = new Harness({ have: { deployment: Object.fromEntries(claimed) } });
     harness.tell("n1", statusUpdate()).run(50);
-    harness.finding = charter(a, 1, true);
+    harness.finding = record(a, 1, true);
     harness.tell("n1", statusUpdate({ index: 8, status: "deleted" }));
     harness.feed({ kind: "source-lost", node: "n1" });
     expect(harness.run(50)).toEqual(["gone"]);
@@ -182,7 +177,7 @@ describe("states", () => {
 
   test("W4: a deployment that only the directory knows is marked as unsure", () => {
     const harness = new Harness();
-    harness.finding = charter(a, 1, false);
+    harness.finding = record(a, 1, false);
     harness.feed({ kind: "census", names: [name] });
     expect(harness.run()).toEqual([`synced ${name}`]);
   });
@@ -307,7 +302,7 @@ describe("W5: histories", () => {
     [`${a}.1`, ["missed", "gone"]],
   ])("the bookmark %s of a deleted deployment is closed once no member can remain", (version, expected) => {
     const harness = new Harness({ kinds: ["event"], have: { event: { [name]: version } } });
-    harness.finding = charter(a, 1, true);
+    harness.finding = record(a, 1, true);
     expect([harness.run(watchTimes.forgetMs - 1_000), harness.run(3_000)]).toEqual([["synced"], expected]);
   });
 

@@ -2,7 +2,7 @@
  * Positions that order a deployment's states, and their encoding as version strings. A version string is a
  * watch client's resume token, not a version of the deployment's template.
  */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId } from "../../model/ids.ts";
 
 /** Identifies one lineage (Raft group) of a deployment. */
@@ -34,7 +34,7 @@ export function lineageIn(group: GroupId): string {
 }
 
 export function originOf(
-  { group, epoch }: Pick<Charter, "group" | "epoch">,
+  { group, epoch }: Pick<CohortRecord, "group" | "epoch">,
   first: { readonly epoch: number } | undefined,
 ): Origin {
   return { firstEpoch: first?.epoch ?? epoch, epoch, lineage: lineageIn(group) };

@@ -60,7 +60,7 @@ export interface MemberUpdate {
 
 /** The result of a directory lookup for one name. */
 export interface DirectoryLookup {
-  readonly charter: (Origin & { readonly isDeleted: boolean }) | undefined;
+  readonly record: (Origin & { readonly isDeleted: boolean }) | undefined;
   /** True if at least half of the directory nodes responded. */
   readonly isMajority: boolean;
   /** True if a directory node did not respond, or a member of this node's view is suspect or dead. */

@@ -180,23 +180,23 @@ export class WatchedDeployment {
     return true;
   }
 
-  found({ charter, isMajority, mayBePartitioned = false, voters }: DirectoryLookup, now: Instant): void {
+  found({ record, isMajority, mayBePartitioned = false, voters }: DirectoryLookup, now: Instant): void {
     this.#listedVoters = voters ?? this.#listedVoters;
     const requestedAt = this.#requestedAt ?? -Infinity;
     this.#requestedAt = undefined;
     this.#wasRequested = true;
     this.#requestAt = now + this.#retryDelayMs;
     this.#retryDelayMs = Math.min(2 * this.#retryDelayMs, watchTimes.maxRetryDelayMs);
-    if (charter !== undefined || isMajority) this.#isListed = charter?.isDeleted === false;
-    const isLiving = charter?.isDeleted === false;
+    if (record !== undefined || isMajority) this.#isListed = record?.isDeleted === false;
+    const isLiving = record?.isDeleted === false;
     this.#named =
-      isLiving && isMajority ? { lineage: charter.lineage, requestedAt, mayBePartitioned } : undefined;
+      isLiving && isMajority ? { lineage: record.lineage, requestedAt, mayBePartitioned } : undefined;
     const old = this.#tombstone;
-    if (isLiving && old !== undefined && charter.lineage !== old.lineage)
-      if (isMajority || !isCoveredByTombstone(charter, old)) this.#tombstone = undefined;
+    if (isLiving && old !== undefined && record.lineage !== old.lineage)
+      if (isMajority || !isCoveredByTombstone(record, old)) this.#tombstone = undefined;
     this.#decide(now);
-    if (charter?.isDeleted === true) this.#applyTombstone({ ...charter, isMajority }, now);
-    if (charter !== undefined || !isMajority || this.updates.length > 0) return;
+    if (record?.isDeleted === true) this.#applyTombstone({ ...record, isMajority }, now);
+    if (record !== undefined || !isMajority || this.updates.length > 0) return;
     // No cohort member and no directory node knows the deployment. Clients that already have the deployment
     // keep it, marked as possibly stale (`unsure`). The deployment is not sent to other clients.
     this.#shown = undefined;

@@ -3,7 +3,7 @@
  * not reset by a recovery. Comparing two lineages with their last common spec version therefore shows which
  * of them changed the spec.
  */
-import { creationEpochOf, type Ancestor, type Ancestry, type Charter } from "./charter.ts";
+import { creationEpochOf, type Ancestor, type Ancestry, type CohortRecord } from "./cohort-record.ts";
 import type { GroupId } from "../ids.ts";
 import type { InstanceReport } from "./promise.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -47,7 +47,7 @@ export interface BranchState {
  */
 export function lacksDeclared(
   { status, specVersion }: BranchState,
-  { deleted, declaration }: Charter,
+  { deleted, declaration }: CohortRecord,
 ): boolean {
   return status === "active" && (deleted || (declaration?.specVersion ?? 0) > specVersion);
 }
@@ -85,7 +85,7 @@ export function groupsBefore(relations: Relations | undefined): readonly GroupId
   return relations === undefined ? [] : [...relations.line, ...relations.met].map(({ group }) => group);
 }
 
-type Descent = Pick<Charter, "group" | "ancestry">;
+type Descent = Pick<CohortRecord, "group" | "ancestry">;
 
 /**
  * Returns whether the lineage `one` belongs to the same deployment as the winning lineage `holding`. Returns

@@ -1,6 +1,6 @@
 /** A promise: a node's durable commitment to run one replica of one template. */
 import type { RunTerms } from "../jobs/job.ts";
-import type { Lineage } from "./charter.ts";
+import type { Lineage } from "./cohort-record.ts";
 import type { ReplicaNetwork } from "../network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../ids.ts";
 import type { LimitHits } from "../problems/limit-hits.ts";

@@ -10,7 +10,7 @@
 import type { Members } from "../../core/cohort/messages.ts";
 import { BootstrapMachine } from "../../core/bootstrap/machine.ts";
 import type { BootstrapEffect, BootstrapInput } from "../../core/bootstrap/protocol.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -139,15 +139,15 @@ export class BootstrapDriver {
     this.#advance({ kind: "fleet-met" });
   }
 
-  async #claim(charter: Charter): Promise<void> {
-    const claim = await this.#orUndefined(this.#ports.directory.claim(charter));
+  async #claim(record: CohortRecord): Promise<void> {
+    const claim = await this.#orUndefined(this.#ports.directory.claim(record));
     const { alive, suspect } = this.#ports.fleet();
     const idsOf = (members: readonly { readonly id: NodeId }[]) => members.map(({ id }) => id);
     this.feed({ kind: "claimed", claim, alive: idsOf(alive), suspect: idsOf(suspect) });
   }
 
-  async #publish(charter: Charter): Promise<void> {
-    const seen = await this.#orUndefined(this.#ports.directory.publish(charter));
+  async #publish(record: CohortRecord): Promise<void> {
+    const seen = await this.#orUndefined(this.#ports.directory.publish(record));
     this.feed({ kind: "charter-seen", charter: seen });
   }
 
@@ -162,11 +162,11 @@ export class BootstrapDriver {
     }
   }
 
-  #abandon(charter: Charter): void {
+  #abandon(record: CohortRecord): void {
     const { peers, directory, logger } = this.#ports;
-    if (this.#options.isElected?.(charter.group) === true) return;
-    directory.unclaim(charter);
-    const { group, voters } = charter;
+    if (this.#options.isElected?.(record.group) === true) return;
+    directory.unclaim(record);
+    const { group, voters } = record;
     for (const node of voters)
       peers.call(node, methods.abandon, { group }, abandonTimeoutMs).catch((error: unknown) => {
         logger.debug("failed to remove an abandoned group from a voter", { node, error: String(error) });

@@ -7,12 +7,12 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { fleetOf, isUnknown } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
-import { declarationIn, declarationOf } from "../../core/cohort/charter.ts";
+import { declarationIn, declarationOf } from "../../core/cohort/cohort-record.ts";
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter, CharterDeclaration } from "../../model/cohort/charter.ts";
+import type { CohortRecord, RecordDeclaration } from "../../model/cohort/cohort-record.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -142,7 +142,7 @@ class BootstrapNode {
    * Returns the spec to store in the directory record. If the cohort has only one voter and loses it, the
    * deployment can be recovered from that record.
    */
-  #declaration(): { readonly declaration?: CharterDeclaration } {
+  #declaration(): { readonly declaration?: RecordDeclaration } {
     const { spec, templateHash, left, pins = [] } = this.#request;
     const { clock } = this.#ports;
     const declaration =
@@ -243,11 +243,11 @@ class BootstrapNode {
   }
 
   /** Sends the same initial state to all voters: first to the others, then to this node. */
-  #bootstrapCohort({ charter, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
+  #bootstrapCohort({ charter: record, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the initial placement");
-    this.#initialState ??= initialState(charter, this.#request, first, { lead, atMs: clock.wallMs() });
-    const request = { charter, snapshot: this.#initialState.snapshot, lead };
+    this.#initialState ??= initialState(record, this.#request, first, { lead, atMs: clock.wallMs() });
+    const request = { charter: record, snapshot: this.#initialState.snapshot, lead };
     const timeoutMs = bootstrapTimeoutMs + documentTransferMs(this.#request.spec.template);
     const calls = peers.callEach(nodes, methods.found, request, timeoutMs);
     for (const [at, node] of nodes.entries())
@@ -266,8 +266,8 @@ class BootstrapNode {
     const { peers, logger } = this.#ports;
     // In a recovery, the new leader takes care of the existing promises.
     if (this.#request.left !== undefined) return;
-    const { state, charter } = defined(this.#initialState, "the initial state");
-    const { group, deployment, epoch, founder, voters } = charter;
+    const { state, record } = defined(this.#initialState, "the initial state");
+    const { group, deployment, epoch, founder, voters } = record;
     const { place, sleep } = state.spec;
     const cohort = {
       group,
@@ -286,8 +286,8 @@ class BootstrapNode {
 
   #lead(node: NodeId): void {
     const { peers, groups, logger } = this.#ports;
-    const { state, charter } = defined(this.#initialState, "the initial state");
-    const { group } = charter;
+    const { state, record } = defined(this.#initialState, "the initial state");
+    const { group } = record;
     if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
     peers.call(node, methods.lead, { group }, bootstrapTimeoutMs).catch((error: unknown) => {
       // If this call is lost, the voters elect a leader themselves shortly afterwards.
@@ -295,7 +295,7 @@ class BootstrapNode {
     });
   }
 
-  #accepted({ voters }: Charter): WriteResponse {
+  #accepted({ voters }: CohortRecord): WriteResponse {
     const { deployment, spec, templateHash, epoch } = this.#request;
     const { placeable, isWaiting } = defined(this.#first, "the initial placement");
     const known = this.#ports.fleet();

@@ -6,15 +6,15 @@ import type { OfferResults } from "./request-offers.ts";
 
 /** Queries the directory, so call this only for a deployment that would otherwise be refused. */
 export async function mayWaitForMachine(
-  directory: Pick<Directory, "deploymentsOf" | "charterOf">,
+  directory: Pick<Directory, "deploymentsOf" | "cohortRecordOf">,
   { template }: DeploymentSpec,
   { refusals }: OfferResults,
 ): Promise<boolean> {
   const isCurable = refusals.some(({ reason }) => ["cpu", "memory", "disk", "place"].includes(reason));
   if (!isCurable || (template.oneOff ?? template.floatingIp) !== undefined) return false;
   const ids = await directory.deploymentsOf(systemNamespace).catch(() => []);
-  const charters = await Promise.all(ids.map((id) => directory.charterOf(id).catch(() => undefined)));
-  return charters.some(
+  const records = await Promise.all(ids.map((id) => directory.cohortRecordOf(id).catch(() => undefined)));
+  return records.some(
     (one) => one?.deleted === false && one.declaration !== undefined && createsMachines(one.declaration.spec),
   );
 }

@@ -11,7 +11,7 @@ import { bootstrapState } from "../../core/consensus/bootstrap.ts";
 import type { Snapshot } from "../../core/consensus/entry.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { pinsField, type Pin } from "../../model/images/pin.ts";
@@ -155,14 +155,14 @@ function withHomes(state: CohortState, homes: Homes): CohortState {
 }
 
 export interface InitialState {
-  readonly charter: Charter;
+  readonly record: CohortRecord;
   readonly state: CohortState;
   /** The encoded state that each voter receives. */
   readonly snapshot: Snapshot;
 }
 
 export function initialState(
-  charter: Charter,
+  record: CohortRecord,
   {
     deployment,
     spec,
@@ -179,7 +179,7 @@ export function initialState(
   { places, homes, hadCopies }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
 ): InitialState {
-  const { group, epoch, founder, voters } = charter;
+  const { group, epoch, founder, voters } = record;
   const base =
     left === undefined
       ? initialCohortState({
@@ -210,7 +210,7 @@ export function initialState(
         });
   const state = chained(hadCopies ? { ...base, hadCopies } : base, omitUndefined({ left, hasBegun }));
   const { snapshot } = bootstrapState(voters, encode(encodeState(state)));
-  return { charter, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
+  return { record, state, snapshot: defined(snapshot, "a bootstrap snapshot") };
 }
 
 /** Continues the hash chain of the surviving state, or else starts a chain. */

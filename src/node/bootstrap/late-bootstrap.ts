@@ -19,7 +19,7 @@ export interface LateBootstrapPorts extends BootstrapDriverPorts {
  * leadership first. Never rejects.
  */
 export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
-  const { charter, state } = group;
+  const { record, state } = group;
   return new Promise((resolve) => {
     const driver = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
@@ -29,13 +29,13 @@ export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): 
           ports.logger.info(
             "discarding a cohort whose creation was interrupted: another cohort of the deployment takes precedence",
             {
-              group: charter.group,
+              group: record.group,
             },
           );
         if (kind === "accept" || kind === "refuse") resolve(kind === "accept");
       },
       failed: () => resolve(false),
     });
-    driver.feed({ kind: "elected", charter, isExclusive: state?.spec.guarantee === "exclusive" });
+    driver.feed({ kind: "elected", charter: record, isExclusive: state?.spec.guarantee === "exclusive" });
   });
 }

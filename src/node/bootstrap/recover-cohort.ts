@@ -5,7 +5,7 @@
 import { formatCause } from "../../format/event-cause.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { applyCommand } from "../../core/cohort/log/apply.ts";
-import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import { declaredState, restoreChangeOf } from "../../core/cohort/lineages/declared-state.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type {
@@ -16,7 +16,7 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { lacksDeclared } from "../../model/cohort/ancestry.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { type Outcome, ok } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -74,23 +74,23 @@ export async function gatherSurvivingState(
 }
 
 export function readNewest({
-  charter,
+  charter: record,
   newest,
 }: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
   const state = stateIn(newest.state);
-  const isExclusive = usesLeases(withDeclared(state, charter, newest.node));
-  return { kind: "read", known: charterWithDeclaration(state), isExclusive };
+  const isExclusive = usesLeases(withDeclared(state, record, newest.node));
+  return { kind: "read", known: recordWithDeclaration(state), isExclusive };
 }
 
 export async function recoverCohort(
   ports: RecoverCohortPorts,
   left: SurvivingState,
 ): Promise<Outcome<WriteResponse, Problem>> {
-  const { charter, newest, remains } = left;
+  const { charter: record, newest, remains } = left;
   const known =
     newest === undefined
-      ? defined(declaredState(charter), "the spec in the directory record")
-      : withRuns(stateIn(newest.state), charter, newest.node);
+      ? defined(declaredState(record), "the spec in the directory record")
+      : withRuns(stateIn(newest.state), record, newest.node);
   const named = {
     ...ports,
     view: await locatedView(ports, [...left.voters, ...remains.map(({ node }) => node)]),
@@ -114,26 +114,26 @@ export async function recoverCohort(
   });
   if (outcome.ok)
     ports.logger.info("recovered after quorum loss", {
-      deployment: deploymentName(charter),
+      deployment: deploymentName(record),
       cause: formatCause({ kind: "founded", cause }),
     });
   return outcome.ok ? ok({ ...outcome.value, notes: [...notes, ...outcome.value.notes] }) : outcome;
 }
 
 /** Returns the state, updated with any newer spec from the directory record. */
-function withDeclared(state: CohortState, charter: Charter, node: NodeId): CohortState {
-  if (!lacksDeclared(state, charter)) return state;
+function withDeclared(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
+  if (!lacksDeclared(state, record)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
   // Only this node applies the command, so `comparesSettings` can be set even if other nodes run a release
   // without that field.
-  const restoreCommand = { ...restoreChangeOf(charter, node), ...stamp, comparesSettings: true } as const;
+  const restoreCommand = { ...restoreChangeOf(record, node), ...stamp, comparesSettings: true } as const;
   return applyCommand(state, restoreCommand, state.index + 1, sha256Hex).state;
 }
 
 /** Like `withDeclared`, and also adds the job runs that only the directory record has. */
-function withRuns(state: CohortState, charter: Charter, node: NodeId): CohortState {
-  const job = charter.group === state.group ? charter.declaration?.job : undefined;
-  const declared = withDeclared(state, charter, node);
+function withRuns(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
+  const job = record.group === state.group ? record.declaration?.job : undefined;
+  const declared = withDeclared(state, record, node);
   return job !== undefined && job.revision > (state.job?.revision ?? 0) ? { ...declared, job } : declared;
 }
 

@@ -2,7 +2,7 @@
  * Inputs for the state machine that recovers cohorts after quorum loss. They are built from this node's
  * cohort members, promises and directory records.
  */
-import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type {
@@ -53,17 +53,17 @@ export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead
     .filter(({ state }) => state?.status === "active")
     .map((member) => {
       const { voters, votersOutgoing, learners } = member.status();
-      return { deployment: member.charter.deployment, group: member.id, voters, votersOutgoing, learners };
+      return { deployment: member.record.deployment, group: member.id, voters, votersOutgoing, learners };
     });
   const guarded = directory
     .guarded()
-    .map((charter) => ({ charter, directoryNodes: directory.directoryNodesOf(charter.deployment) }));
+    .map((record) => ({ charter: record, directoryNodes: directory.directoryNodesOf(record.deployment) }));
   return { ...fleet, members, guarded };
 }
 
 function memberSummaryOf({
   serial,
-  charter,
+  record,
   standing,
   isLeader,
   isCurrentLeader,
@@ -71,7 +71,7 @@ function memberSummaryOf({
 }: Group): Survey["members"][number] {
   return {
     serial,
-    charter,
+    record,
     isLeader,
     isCurrentLeader,
     isHeadless: isLeaderless,
@@ -107,5 +107,5 @@ function newestOf(member: Group): CohortState | undefined {
 function lineageOf(state: CohortState | undefined): LineageState | undefined {
   if (state === undefined) return undefined;
   const { group, specVersion, status, relations, spec } = state;
-  return { group, specVersion, status, relations, spec, charter: charterWithDeclaration(state) };
+  return { group, specVersion, status, relations, spec, charter: recordWithDeclaration(state) };
 }

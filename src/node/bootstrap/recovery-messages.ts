@@ -7,7 +7,7 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
@@ -25,9 +25,9 @@ export interface NamingPorts {
 
 export function refusalProblem(
   ports: NamingPorts,
-  { charter, refusal }: { readonly charter: Charter; readonly refusal: RecoveryRefusal },
+  { charter: record, refusal }: { readonly charter: CohortRecord; readonly refusal: RecoveryRefusal },
 ): Problem {
-  const name = formatCohortName(charter);
+  const name = formatCohortName(record);
   switch (refusal.kind) {
     case "led":
       return {
@@ -44,18 +44,18 @@ export function refusalProblem(
       return {
         code: "unreachable",
         message: `${name} was not recovered: no running machine has its spec`,
-        ...advise`start one of its voters (${deadVoters(ports, charter).join(", ")}); if they are lost permanently, run ${brieflyForEach("forget-node", deadVoters(ports, charter))} for each, then delete the deployment and apply it again`,
+        ...advise`start one of its voters (${deadVoters(ports, record).join(", ")}); if they are lost permanently, run ${brieflyForEach("forget-node", deadVoters(ports, record))} for each, then delete the deployment and apply it again`,
       };
     case "exclusive":
-      if (isStore(charter))
+      if (isStore(record))
         return {
           code: "conflict",
-          message: `${name} may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}`,
-          ...advise`make sure that these machines are off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store: storeName(storeKeyOf(charter)) }}`,
+          message: `${name} may still be running on unreachable machines: ${deadVoters(ports, record).join(", ")}`,
+          ...advise`make sure that these machines are off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store: storeName(storeKeyOf(record)) }}`,
         };
       return {
         code: "conflict",
-        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, charter).join(", ")}${copiesWarning(ports, charter)}`,
+        message: `${name} is exclusive, and may still be running on unreachable machines: ${deadVoters(ports, record).join(", ")}${copiesWarning(ports, record)}`,
         ...advise`make sure that these machines are off, then: ${{ kind: "recover-exclusive", deployment: name }}`,
       };
     case "failed":
@@ -97,7 +97,7 @@ export function formatLastContact({ fleet, view }: NamingPorts, node: NodeId): s
   return `${nodeNameOf(view, node)} was last heard at ${when}`;
 }
 
-function copiesWarning(ports: NamingPorts, { declaration, voters }: Charter): string {
+function copiesWarning(ports: NamingPorts, { declaration, voters }: CohortRecord): string {
   if (declaration?.spec.template.copies === undefined) return "";
   const contacts = voters
     .filter((node) => !mayRespond(ports.view, node))
@@ -105,7 +105,7 @@ function copiesWarning(ports: NamingPorts, { declaration, voters }: Charter): st
   return `${contacts.join("")}. A recovery continues from the surviving copy of its volumes, and loses any later writes`;
 }
 
-function deadVoters({ view }: NamingPorts, { voters }: Charter): readonly string[] {
+function deadVoters({ view }: NamingPorts, { voters }: CohortRecord): readonly string[] {
   return voters.filter((node) => !mayRespond(view, node)).map((node) => nodeNameOf(view, node));
 }
 

@@ -58,7 +58,7 @@ export async function runRecoveryQuery(
       return { kind };
     case "look-up": {
       const own = request.mayBeOwnCopy === true ? directory.held(request.deployment) : undefined;
-      return { kind, charter: own ?? (await directory.charterOf(request.deployment)) };
+      return { kind, charter: own ?? (await directory.cohortRecordOf(request.deployment)) };
     }
     case "publish":
       await directory.publish(request.charter);
@@ -75,10 +75,10 @@ export async function runRecoveryQuery(
     case "hand-over":
       return { kind, reply: await handOver(ports, group, request.to) };
     case "remind": {
-      const { charter, requestId } = request;
+      const { charter: record, requestId } = request;
       return {
         kind,
-        reply: await proposeTo(ports, charter, { requestId, change: restoreChangeOf(charter, peers.self) }),
+        reply: await proposeTo(ports, record, { requestId, change: restoreChangeOf(record, peers.self) }),
       };
     }
     case "ask-steward":

@@ -16,7 +16,7 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { unreachable } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import { refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -68,7 +68,7 @@ export class Recovery {
     this.#feed(fleetInputOf(this.#ports, fleet));
   }
 
-  deposed(group: GroupId, holding: Charter): void {
+  deposed(group: GroupId, holding: CohortRecord): void {
     this.#feed({ kind: "deposed", group, holding });
   }
 
@@ -94,12 +94,12 @@ export class Recovery {
     });
   }
 
-  async recoverManually(charter: Charter, mayRunTwice: boolean): Promise<Recovered> {
+  async recoverManually(record: CohortRecord, mayRunTwice: boolean): Promise<Recovered> {
     if (this.#isClosed) return shuttingDown;
     return new Promise((resolve) => {
       const request = ++this.#requests;
       this.#userRequests.set(request, resolve);
-      this.#feed({ kind: "recover", request, charter, mayRunTwice });
+      this.#feed({ kind: "recover", request, charter: record, mayRunTwice });
     });
   }
 

@@ -1,6 +1,6 @@
 /** The settings of this node's member of one cohort. */
 import type { Members } from "../../core/cohort/messages.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { LogOptions } from "../log-options.ts";
 
@@ -9,7 +9,7 @@ export interface GroupOptions {
   readonly seed: number;
   /** Sequence number of this cohort member among all members that the agent has created since it started. */
   readonly serial: number;
-  readonly charter: Charter;
+  readonly record: CohortRecord;
   readonly fleet: Members;
   readonly log: LogOptions;
   /**

@@ -6,7 +6,7 @@ import type { Message } from "../../core/consensus/message.ts";
 import type { StoredState } from "../../core/consensus/entry-log.ts";
 import { createSpreadPolicy } from "../../core/placement/policy.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
@@ -23,7 +23,7 @@ const [self, candidate, third] = [hex("a"), hex("b"), hex("c")];
 const voters = [self, candidate, third];
 const deployment = hex("d");
 const group = `${deployment}.1.0000000a`;
-const charter: Charter = {
+const record: CohortRecord = {
   deployment,
   namespace: "default",
   name: "web",
@@ -85,7 +85,7 @@ function started(
       policy: createSpreadPolicy(createRng(1)),
       send: (_group, messages) => sent.push(...messages),
       pendingCall: () => {},
-      publishCharter: () => {},
+      publishRecord: () => {},
       retire: () => {},
       stepped: () => {},
       resetMember: () => {},
@@ -95,7 +95,7 @@ function started(
       self,
       seed: 1,
       serial: 1,
-      charter,
+      record,
       fleet: { alive: [], suspect: [], dead: [] },
       log: logDefaults,
       isBootstrapping,
@@ -207,7 +207,7 @@ describe("data written by a newer release", () => {
     const { snapshot } = initialState([self]);
     const writes: StoreWrite[] = [];
     const records = [
-      { key: group, value: encode({ charter, snapshot: { ...snapshot, conf: "of another shape" } }) },
+      { key: group, value: encode({ charter: record, snapshot: { ...snapshot, conf: "of another shape" } }) },
       { key: `${hex("e")}.1.0000000a`, value: encode({ charter: "of another shape" }) },
     ];
     const disk: Store = {
@@ -219,7 +219,7 @@ describe("data written by a newer release", () => {
     const groups = new Groups(
       {
         ...{ turn, clock, logger, store: disk, policy: createSpreadPolicy(createRng(1)) },
-        ...{ send: () => {}, pendingCall: () => {}, publishCharter: () => {}, retire: () => {} },
+        ...{ send: () => {}, pendingCall: () => {}, publishRecord: () => {}, retire: () => {} },
         overruled: () => undefined,
         stepped: () => {},
         confirm: async () => true,
@@ -231,7 +231,7 @@ describe("data written by a newer release", () => {
     await groups.load();
     await turn.idle();
     expect(groups.all().map(({ id, standing }) => [id, standing.kind])).toEqual([[group, "set-aside"]]);
-    expect(groups.addLearner({ ...charter, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
+    expect(groups.addLearner({ ...record, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
       "must not be recreated",
     );
     expect(writes).toEqual([]);

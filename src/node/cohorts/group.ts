@@ -24,7 +24,7 @@ import { isFromLeader, type Message } from "../../core/consensus/message.ts";
 import { firstStanding, standingAfter } from "../../core/bootstrap/standing.ts";
 import type { Standing, StandingEvent } from "../../core/bootstrap/standing.ts";
 import { createRng } from "../../core/rng.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { GroupId, NodeId } from "../../model/ids.ts";
 import type { Outcome } from "../../model/outcome.ts";
@@ -63,7 +63,7 @@ export interface GroupPorts {
   readonly logger: Logger;
   readonly send: (group: GroupId, messages: readonly Message[]) => void;
   readonly pendingCall: (group: Group, pendingCall: PendingCall) => void;
-  readonly publishCharter: (charter: Charter) => void;
+  readonly publishRecord: (record: CohortRecord) => void;
   readonly retire: (group: Group) => void;
   /** Called when the group's state or role may have changed. */
   readonly stepped: (group: Group) => void;
@@ -94,7 +94,7 @@ export class Group {
   readonly events = new EventHub();
   isClosed = false;
   #standing: Standing;
-  #charter: Charter;
+  #cohortRecord: CohortRecord;
   readonly #isResumed: boolean;
   readonly #role: MemberRole;
   readonly #snapshots: Snapshots;
@@ -105,7 +105,7 @@ export class Group {
   constructor(ports: GroupPorts, options: GroupOptions, stored: StoredState) {
     this.#ports = ports;
     this.#options = options;
-    this.#charter = options.charter;
+    this.#cohortRecord = options.record;
     this.#standing = firstStanding({
       isBootstrapping: options.isBootstrapping,
       isWritten: isPastBootstrap(stored),
@@ -169,15 +169,15 @@ export class Group {
   }
 
   get id(): GroupId {
-    return this.#charter.group;
+    return this.#cohortRecord.group;
   }
 
   get serial(): number {
     return this.#options.serial;
   }
 
-  get charter(): Charter {
-    return this.#charter;
+  get record(): CohortRecord {
+    return this.#cohortRecord;
   }
 
   /** The leader according to this member. */
@@ -355,7 +355,7 @@ export class Group {
       if (isPastBootstrap(effect)) this.learn("written");
       return {
         kind: "write",
-        writes: persistWrites(this.#charter, effect),
+        writes: persistWrites(this.#cohortRecord, effect),
         done: () => this.#consensusLane.feed({ kind: "persisted", upTo: effect.sequence }),
       };
     }
@@ -399,7 +399,7 @@ export class Group {
   }
 
   #handleEvent(event: ConsensusEvent): void {
-    logConsensus(this.#ports.logger, this.#charter, event, this.#isResumed);
+    logConsensus(this.#ports.logger, this.#cohortRecord, event, this.#isResumed);
     if (event.kind === "conf-changed") this.#configChanged(event.conf);
     else if (event.kind === "voter-forgot") this.feed({ kind: "peer-forgot", node: event.member });
     else if (event.kind === "self-forgot" || event.kind === "self-overruled")
@@ -444,12 +444,12 @@ export class Group {
         return this.leases.granted(effect);
       case "lock-answered":
         return this.locks.handleResponse(effect);
-      case "publish-charter":
-        this.#charter = effect.charter;
-        this.#ports.publishCharter(effect.charter);
+      case "publish-record":
+        this.#cohortRecord = effect.record;
+        this.#ports.publishRecord(effect.record);
         return;
       case "event":
-        logConflict(this.#ports.logger, effect.event, this.#charter);
+        logConflict(this.#ports.logger, effect.event, this.#cohortRecord);
         return this.events.publish(effect.event);
       case "search":
       case "end-search":

@@ -3,7 +3,7 @@ import type { Members } from "../../core/cohort/messages.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import * as v from "valibot";
 import { assert, defined } from "../../model/assert.ts";
-import { compareCharters, type Charter } from "../../model/cohort/charter.ts";
+import { compareCohortRecords, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import { acceptsRollback } from "../../core/bootstrap/voter.ts";
@@ -15,7 +15,7 @@ import type { Entropy } from "../../ports/entropy.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
 import { decodeAs, encode } from "../../wire/encoding/codec.ts";
 import { entrySchema, hardStateSchema, snapshotSchema } from "../../wire/cohort/consensus.ts";
-import { charterSchema } from "../../wire/schemas/domain.ts";
+import { cohortRecordSchema } from "../../wire/schemas/domain.ts";
 import { ByDeployment } from "./by-deployment.ts";
 import { FleetUpdates } from "./fleet-updates.ts";
 import { Group, type GroupPorts } from "./group.ts";
@@ -30,7 +30,7 @@ export interface GroupsPorts extends Omit<GroupPorts, "resetMember"> {
   readonly overruled: (known: CohortState) => void;
 }
 
-const storedCharterSchema = v.object({ charter: charterSchema });
+const storedCohortRecordSchema = v.object({ charter: cohortRecordSchema });
 /** A learner has no snapshot yet, only the directory record of the group that it is joining. */
 const storedSnapshotSchema = v.object({ snapshot: v.optional(snapshotSchema) });
 
@@ -57,12 +57,12 @@ export class Groups {
   /** Opens every group that is on disk. */
   async load(): Promise<void> {
     for (const { key, value } of await this.#ports.store.scan("snapshots")) {
-      let charter: Charter | undefined;
+      let record: CohortRecord | undefined;
       try {
-        ({ charter } = decodeAs(storedCharterSchema, value));
-        this.#open(charter, await this.#read(key, value), false);
+        ({ charter: record } = decodeAs(storedCohortRecordSchema, value));
+        this.#open(record, await this.#read(key, value), false);
       } catch (error) {
-        if (charter !== undefined) this.#create(charter, joiningState(), false).setAside(error);
+        if (record !== undefined) this.#create(record, joiningState(), false).setAside(error);
         else {
           this.#unreadable.add(key);
           this.#ports.logger.error(
@@ -135,7 +135,7 @@ export class Groups {
   of(deployment: DeploymentId): Group | undefined {
     let newest: Group | undefined;
     for (const group of this.#groups.of(deployment))
-      if (newest === undefined || compareCharters(group.charter, newest.charter) > 0) newest = group;
+      if (newest === undefined || compareCohortRecords(group.record, newest.record) > 0) newest = group;
     return newest;
   }
 
@@ -147,22 +147,22 @@ export class Groups {
   }
 
   /** Creates this node's voter of a new cohort, and resolves once it is on disk. Idempotent. */
-  async bootstrap(charter: Charter, snapshot: Snapshot, lead: NodeId): Promise<void> {
+  async bootstrap(record: CohortRecord, snapshot: Snapshot, lead: NodeId): Promise<void> {
     const hardState = { term: snapshot.term, vote: lead, commit: snapshot.index };
     const writes: StoreWrite[] = [
-      { kind: "put", table: "snapshots", key: charter.group, value: encode({ charter, snapshot }) },
-      { kind: "put", table: "hard-states", key: charter.group, value: encode(hardState) },
+      { kind: "put", table: "snapshots", key: record.group, value: encode({ charter: record, snapshot }) },
+      { kind: "put", table: "hard-states", key: record.group, value: encode(hardState) },
     ];
     const stored = { hardState, snapshot, entries: [], applied: snapshot.index };
-    await this.#join(charter, writes, stored, true)?.acknowledged;
+    await this.#join(record, writes, stored, true)?.acknowledged;
   }
 
   /** Creates a learner, which stays empty until the leader sends it the log. */
-  async addLearner(charter: Charter): Promise<Group> {
-    const value = encode({ charter });
-    const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: charter.group, value }];
-    const joining = this.#join(charter, writes, joiningState(), false);
-    return joining?.created ?? defined(this.#groups.get(charter.group), "the created member");
+  async addLearner(record: CohortRecord): Promise<Group> {
+    const value = encode({ charter: record });
+    const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: record.group, value }];
+    const joining = this.#join(record, writes, joiningState(), false);
+    return joining?.created ?? defined(this.#groups.get(record.group), "the created member");
   }
 
   /**
@@ -184,15 +184,15 @@ export class Groups {
    * old state is deleted and the learner is written in one commit, because a crash between the two could make
    * the node look like a voter again.
    */
-  #resetMember({ id, charter, state }: Group, isOverruled: boolean): void {
+  #resetMember({ id, record, state }: Group, isOverruled: boolean): void {
     const group = this.#groups.get(id);
     if (group === undefined) return;
     if (isOverruled && state !== undefined) this.#ports.overruled(state);
     group.close();
     this.#groups.delete(id);
-    const value = encode({ charter });
+    const value = encode({ charter: record });
     const writes = [...deletionWrites(id), { kind: "put", table: "snapshots", key: id, value } as const];
-    this.#join(charter, writes, joiningState(), false)?.created.catch((error: unknown) =>
+    this.#join(record, writes, joiningState(), false)?.created.catch((error: unknown) =>
       this.#ports.logger.debug("failed to reset the local group member", { group: id, error: String(error) }),
     );
   }
@@ -227,19 +227,19 @@ export class Groups {
    * Returns undefined if the group already exists.
    */
   #join(
-    charter: Charter,
+    record: CohortRecord,
     writes: readonly StoreWrite[],
     stored: StoredState,
     isBootstrapping: boolean,
   ): Joining | undefined {
-    const { group } = charter;
+    const { group } = record;
     assert(!this.#unreadable.has(group), "an unreadable group must not be recreated");
     if (this.#groups.has(group)) return undefined;
     const existing = this.#joining.get(group);
     if (existing !== undefined) return existing;
     const create = async (isToLead: boolean): Promise<Group> => {
       if (this.#isClosed) throw new Error("the agent is shutting down");
-      const opened = this.#open(charter, stored, isBootstrapping);
+      const opened = this.#open(record, stored, isBootstrapping);
       if (isToLead) await opened.lead();
       return opened;
     };
@@ -267,14 +267,14 @@ export class Groups {
     });
   }
 
-  #open(charter: Charter, stored: StoredState, isBootstrapping: boolean): Group {
-    const group = this.#create(charter, stored, isBootstrapping);
+  #open(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): Group {
+    const group = this.#create(record, stored, isBootstrapping);
     group.start();
     return group;
   }
 
-  #create(charter: Charter, stored: StoredState, isBootstrapping: boolean): Group {
-    assert(!this.#groups.has(charter.group), "a group is opened once");
+  #create(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): Group {
+    assert(!this.#groups.has(record.group), "a group is opened once");
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
     const group = new Group(
       { ...this.#ports, resetMember: (...of) => this.#resetMember(...of) },
@@ -282,13 +282,13 @@ export class Groups {
         ...this.#options,
         seed,
         serial: ++this.#createdCount,
-        charter,
+        record,
         fleet: this.#ports.fleet(),
         isBootstrapping,
       },
       stored,
     );
-    this.#groups.set(charter.group, group);
+    this.#groups.set(record.group, group);
     return group;
   }
 }

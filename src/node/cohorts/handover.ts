@@ -59,11 +59,11 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     );
     remaining = remaining.filter((_, at) => isOver[at] !== true);
   }
-  for (const { charter } of remaining)
+  for (const { record } of remaining)
     logger.warn("handover timed out: no other node took over the deployment's log", {
-      deployment: deploymentName(charter),
+      deployment: deploymentName(record),
     });
-  return remaining.filter((group) => needed.has(group)).map(({ charter }) => formatCohortName(charter));
+  return remaining.filter((group) => needed.has(group)).map(({ record }) => formatCohortName(record));
 }
 
 /** Returns the error for a node that cannot leave because deployments need its vote. */

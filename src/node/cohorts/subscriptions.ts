@@ -37,11 +37,11 @@ export class CohortSubscriptions {
     if (this.#searching.has(group) && !group.isLeader) this.#keep(group, []);
     const owner = `cohort/${group.serial}`;
     if (group.isClosed) return this.#ports.discovery.subscribe(owner, []);
-    const { state, peers, charter } = group;
+    const { state, peers, record } = group;
     const inputs = [peers.ids, state?.promises, state?.homes, state?.copies];
     if (this.#inputs.get(group)?.every((input, at) => input === inputs[at]) === true) return;
     this.#inputs.set(group, inputs);
-    const nodes = state === undefined ? charter.voters : nodesOf(state);
+    const nodes = state === undefined ? record.voters : nodesOf(state);
     this.#ports.discovery.subscribe(owner, [...peers.ids, ...nodes]);
   }
 
@@ -59,7 +59,7 @@ export class CohortSubscriptions {
     if (ids.length >= holdersMax)
       logger.warn(
         `everywhere has reached the limit of ${holdersMax} machines; further machines get no replica`,
-        { deployment: deploymentName(group.charter) },
+        { deployment: deploymentName(group.record) },
       );
     if (coverage > 0) this.#keep(group, ids);
     const hasArrived = (): boolean =>

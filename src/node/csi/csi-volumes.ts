@@ -38,7 +38,7 @@ export class CsiVolumes {
       return cohort !== undefined && (await leaseRequests(ports)(cohort, [id])).includes(id);
     };
     const namespacesInUse = async (namespace?: string): Promise<readonly string[]> =>
-      (await ports.stores.route.charters(namespace, csiStoreName)).map((one) => one.namespace);
+      (await ports.stores.route.records(namespace, csiStoreName)).map((one) => one.namespace);
     this.#mounter = new CsiMounter({ ...ports, confirmLease, nodeName: name, fleetPrefix });
     this.requests = new CsiRequests({ ...ports, namespacesInUse });
     mounts.register(this.#mounter);

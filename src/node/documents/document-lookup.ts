@@ -1,5 +1,5 @@
 /** Lookup of a document's cohort in the directory. */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -8,7 +8,7 @@ import { deploymentIdOf, documentCohortName } from "../../wire/encoding/digest.t
 import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
-import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
+import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
 import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
@@ -23,7 +23,10 @@ export function documentIdOf({ namespace, name }: DocumentKey): DeploymentId {
   return deploymentIdOf(namespace, documentCohortName(name));
 }
 
-export async function voterNamesOf(ports: DocumentsPorts, { voters }: Charter): Promise<readonly string[]> {
+export async function voterNamesOf(
+  ports: DocumentsPorts,
+  { voters }: CohortRecord,
+): Promise<readonly string[]> {
   const view = await locatedView(ports, voters);
   return voters.map((node) => nodeNameOf(view, node)).toSorted();
 }
@@ -38,11 +41,11 @@ export async function voterNamesOf(ports: DocumentsPorts, { voters }: Charter): 
 export async function lookUpDocument(
   ports: DocumentsPorts,
   key: DocumentKey,
-): Promise<Outcome<Charter | undefined, Problem>> {
+): Promise<Outcome<CohortRecord | undefined, Problem>> {
   const { discovery, directory } = ports;
   const id = documentIdOf(key);
-  const { charter, ...read } = await lookUp(ports, id);
-  if (charter !== undefined) return ok(charter);
+  const { record, ...read } = await lookUp(ports, id);
+  if (record !== undefined) return ok(record);
   const silent = missingDirectoryNodes(discovery, id, read);
   if (silent.length === 0) return ok(undefined);
   const ref = documentIndexRefOf(key.namespace);

@@ -1,7 +1,7 @@
 /** Reading of documents from the members of a cohort: both sides of the RPC `cohort.documents`. */
 import type * as v from "valibot";
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { VersionDocument } from "../../model/deployment/template-document.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -62,27 +62,27 @@ function versionDocumentsOf(state: CohortState): VersionDocument[] {
 /** Reads from the leader, or else from the newest member. Returns undefined if no member responds. */
 export async function readFromCohort(
   ports: DocumentMembersPorts,
-  charter: Charter,
+  record: CohortRecord,
   part: Part,
 ): Promise<MemberRead | undefined> {
   const { peers } = ports;
-  const view = await locatedView(ports, charter.voters);
+  const view = await locatedView(ports, record.voters);
   const call = async (node: NodeId, timeoutMs: number, isStale = false) => {
-    const request = { group: charter.group, part, isStale };
+    const request = { group: record.group, part, isStale };
     const response = await peers.call(node, methods.readDocuments, request, timeoutMs).catch(failedCall);
     return response.kind === "read" ? ({ kind: "done", value: { ...response, isStale } } as const) : response;
   };
-  const voters = ports.groups.get(charter.group)?.state?.voters ?? charter.voters;
+  const voters = ports.groups.get(record.group)?.state?.voters ?? record.voters;
   const live = voters.filter((node) => mayRespond(view, node));
   if (2 * live.length > voters.length) {
     // A directory record omits the spec only if the spec is large.
-    const isLarge = part !== "metadata" && charter.declaration === undefined;
-    const response = await callLeaderForUser(ports, { ...charter, voters: live }, (node, timeoutMs) =>
+    const isLarge = part !== "metadata" && record.declaration === undefined;
+    const response = await callLeaderForUser(ports, { ...record, voters: live }, (node, timeoutMs) =>
       call(node, isLarge ? transferTimeoutMs : timeoutMs),
     );
     if (response.ok) return response.value;
   }
-  const members = new Set([peers.self, ...live, ...charter.voters.filter((node) => mayRespond(view, node))]);
+  const members = new Set([peers.self, ...live, ...record.voters.filter((node) => mayRespond(view, node))]);
   const responses = await Promise.all([...members].map((node) => call(node, transferTimeoutMs, true)));
   return responses
     .flatMap((response) => (response.kind === "done" ? [response.value] : []))

@@ -3,7 +3,7 @@ import type { DocumentsApi, DocumentWriteOptions } from "../../api/documents.ts"
 import type { WriteResponse } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
 import { defined } from "../../model/assert.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -25,7 +25,7 @@ import { documentCohortName } from "../../wire/encoding/digest.ts";
 import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
-import { documentIndexRefOf } from "../fleet/directory/charter-records.ts";
+import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort } from "./document-members.ts";
@@ -57,11 +57,11 @@ export class DocumentWrites {
     const documentDigest = digestIn(ifMatch);
     const basis = documentDigest === undefined ? undefined : { templateHash, replicas: 0, documentDigest };
     const change = { kind: "declare", spec, templateHash, createOnly, ...omitUndefined({ basis }) } as const;
-    const written = await this.#retried(stored, options, async (charter) => {
-      if (charter?.deleted === false) return this.#change(stored, charter, change, options);
+    const written = await this.#retried(stored, options, async (record) => {
+      if (record?.deleted === false) return this.#change(stored, record, change, options);
       if (ifMatch !== undefined) return refused(documentChanged(stored));
       if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
-      return this.#create(stored, spec, (charter?.epoch ?? 0) + 1, options);
+      return this.#create(stored, spec, (record?.epoch ?? 0) + 1, options);
     });
     if (!written.ok) return written;
     return ok({ etag: defined(storedDocumentOf(spec), "the document").etag, changed: written.value.changed });
@@ -73,13 +73,13 @@ export class DocumentWrites {
       ...omitUndefined({ documentDigest: digestIn(options.ifMatch) }),
     } as const;
     const absent = options.ifMatch === undefined ? ok({ changed: false }) : refused(documentChanged(key));
-    return this.#retried(key, options, async (charter) => {
-      if (charter?.deleted !== false) return absent;
-      if (options.ifMatch === undefined && (await this.#isLost(charter))) {
-        await this.#ports.directory.publish({ ...charter, version: charter.version + 1, deleted: true });
+    return this.#retried(key, options, async (record) => {
+      if (record?.deleted !== false) return absent;
+      if (options.ifMatch === undefined && (await this.#isLost(record))) {
+        await this.#ports.directory.publish({ ...record, version: record.version + 1, deleted: true });
         return ok({ changed: true });
       }
-      const written = await this.#change(key, charter, change, options);
+      const written = await this.#change(key, record, change, options);
       return written.ok ? ok({ changed: written.value.changed }) : written;
     });
   }
@@ -88,21 +88,21 @@ export class DocumentWrites {
   restore(saved: SavedDocument): Promise<Written> {
     const id = documentIdOf(saved);
     return this.#writes.run(id, async () => {
-      const { charter } = await lookUp(this.#ports, id);
-      if ((charter?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
+      const { record } = await lookUp(this.#ports, id);
+      if ((record?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
       const spec = cohortSpecOf(saved, documentCohortName(saved.name));
       return this.#create(saved, spec, saved.epoch + 1, { requestId: "restore" });
     });
   }
 
   /** Returns whether no live node has the content, so that the cohort cannot be recovered. */
-  async #isLost(charter: Charter): Promise<boolean> {
-    if (charter.declaration !== undefined) return false;
-    const view = await locatedView(this.#ports, charter.voters);
+  async #isLost(record: CohortRecord): Promise<boolean> {
+    if (record.declaration !== undefined) return false;
+    const view = await locatedView(this.#ports, record.voters);
     return (
       view.failed.length === 0 &&
-      !charter.voters.some((node) => mayRespond(view, node)) &&
-      (await readFromCohort(this.#ports, charter, "metadata")) === undefined
+      !record.voters.some((node) => mayRespond(view, node)) &&
+      (await readFromCohort(this.#ports, record, "metadata")) === undefined
     );
   }
 
@@ -110,7 +110,7 @@ export class DocumentWrites {
   #retried(
     key: DocumentKey,
     { isGivenUp }: DocumentWriteOptions,
-    write: (charter: Charter | undefined) => Promise<Written>,
+    write: (record: CohortRecord | undefined) => Promise<Written>,
   ): Promise<Written> {
     const { clock } = this.#ports;
     const deadline = clock.now() + retryTimeoutMs;
@@ -145,22 +145,22 @@ export class DocumentWrites {
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
     const member = created.ok ? await this.#ports.groups.createdOf(request.deployment) : undefined;
-    if (member?.charter.epoch === epoch) await this.#ports.directory.confirm(member.charter);
+    if (member?.record.epoch === epoch) await this.#ports.directory.confirm(member.record);
     return created;
   }
 
   async #change(
     key: DocumentKey,
-    charter: Charter,
+    record: CohortRecord,
     change: UserChange,
     { requestId, by }: DocumentWriteOptions,
   ): Promise<Written> {
-    const request = { group: charter.group, requestId, change, ...byField(by) };
+    const request = { group: record.group, requestId, change, ...byField(by) };
     const transferMs = change.kind === "declare" ? documentTransferMs(change.spec.template) : 0;
-    const response = await callLeaderForUser(this.#ports, charter, (node, timeoutMs) =>
+    const response = await callLeaderForUser(this.#ports, record, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
-    if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, charter)));
+    if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, record)));
     const written = response.value;
     if (written.ok) return written;
     const { code } = written.error;

@@ -1,7 +1,7 @@
 /** The documents module, which serves requests for documents on any node. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { DocumentsApi, DocumentWriteOptions } from "../../api/documents.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { type Outcome, ok, refused } from "../../model/outcome.ts";
 import { documentViewOf } from "../../model/storage/document-cohort.ts";
@@ -13,13 +13,13 @@ import {
   type DocumentSpec,
   type DocumentView,
 } from "../../model/storage/document.ts";
-import { livingCharter, lookUp } from "../requests/deployments/look-up.ts";
+import { liveRecord, lookUp } from "../requests/deployments/look-up.ts";
 import { lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort, serveDocumentReads, type MemberRead, type Part } from "./document-members.ts";
 import { damagedDocument, noDocument, unavailableDocument } from "./document-messages.ts";
 import { DocumentWrites } from "./document-writes.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import { indexCheck, listedCharter } from "../requests/deployments/complete-list.ts";
+import { indexCheck, listedRecord } from "../requests/deployments/complete-list.ts";
 import { noLeader } from "../requests/deployments/no-leader.ts";
 
 /** Each lookup can return a record of 128 KiB, and the transport drops messages when its queue is full. */
@@ -42,17 +42,17 @@ export class Documents implements DocumentsApi {
     const ids = new Set(
       await directory.documentsOf(namespace, isComplete ? indexCheck(this.#ports) : undefined),
     );
-    for (const { charter } of await groups.allCreated())
-      if (isDocument(charter) && (namespace ?? charter.namespace) === charter.namespace)
-        ids.add(charter.deployment);
+    for (const { record } of await groups.allCreated())
+      if (isDocument(record) && (namespace ?? record.namespace) === record.namespace)
+        ids.add(record.deployment);
     const views: DocumentView[] = [];
     const rest = ids.values();
     const work = async (): Promise<void> => {
       for (const id of rest) {
-        const charter = isComplete
-          ? await listedCharter(this.#ports, id)
-          : (await lookUp(this.#ports, id)).charter;
-        const view = await this.#viewOf(charter);
+        const record = isComplete
+          ? await listedRecord(this.#ports, id)
+          : (await lookUp(this.#ports, id)).record;
+        const view = await this.#viewOf(record);
         if (view !== undefined) views.push(view);
       }
     };
@@ -92,7 +92,7 @@ export class Documents implements DocumentsApi {
   }
 
   async ofVersions(key: DeploymentKey): ReturnType<DocumentsApi["ofVersions"]> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
     const read = await this.#read(living.value, "versions");
     return read === undefined ? refused(await noLeader(this.#ports, living.value)) : ok(read.versions ?? []);
@@ -101,30 +101,29 @@ export class Documents implements DocumentsApi {
   async #stored(key: DocumentKey): Promise<Outcome<MemberRead & { readonly document: Document }, Problem>> {
     const found = await lookUpDocument(this.#ports, key);
     if (!found.ok) return found;
-    const charter = found.value;
-    if (charter?.deleted !== false) return refused(noDocument(key));
-    const read = await this.#read(charter, "content");
-    if (read === undefined)
-      return refused(unavailableDocument(key, await voterNamesOf(this.#ports, charter)));
+    const record = found.value;
+    if (record?.deleted !== false) return refused(noDocument(key));
+    const read = await this.#read(record, "content");
+    if (read === undefined) return refused(unavailableDocument(key, await voterNamesOf(this.#ports, record)));
     if (read.isDeleted) return refused(noDocument(key));
     const { document } = read;
     return document === undefined ? refused(damagedDocument(key)) : ok({ ...read, document });
   }
 
-  async #viewOf(charter: Charter | undefined): Promise<DocumentView | undefined> {
-    if (charter?.deleted !== false) return undefined;
-    const read = await this.#read(charter, "metadata");
+  async #viewOf(record: CohortRecord | undefined): Promise<DocumentView | undefined> {
+    if (record?.deleted !== false) return undefined;
+    const read = await this.#read(record, "metadata");
     if (read?.isDeleted === true) return undefined;
     if (read?.document !== undefined) return documentViewOf(read.document);
-    return { namespace: charter.namespace, name: charter.documentName ?? charter.name };
+    return { namespace: record.namespace, name: record.documentName ?? record.name };
   }
 
   /** Reads from the cohort, or from its successor if the cohort was just deleted or recovered. */
-  async #read(charter: Charter, part: Part): Promise<MemberRead | undefined> {
-    const read = await readFromCohort(this.#ports, charter, part);
+  async #read(record: CohortRecord, part: Part): Promise<MemberRead | undefined> {
+    const read = await readFromCohort(this.#ports, record, part);
     if (read?.isDeleted === false) return read;
-    const next = await this.#ports.directory.charterOf(charter.deployment);
-    return next?.deleted === false && next.group !== charter.group
+    const next = await this.#ports.directory.cohortRecordOf(record.deployment);
+    return next?.deleted === false && next.group !== record.group
       ? readFromCohort(this.#ports, next, part)
       : read;
   }

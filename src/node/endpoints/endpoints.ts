@@ -267,18 +267,18 @@ export class Following {
 
   async #find(deployment: DeploymentId): Promise<void> {
     const { directory, groups, membership } = this.#ports;
-    const failed = { charter: "unknown", respondents: [] } as const;
-    const { charter: published, ...read } = await directory.lookUp(deployment).catch(() => failed);
+    const failed = { record: "unknown", respondents: [] } as const;
+    const { record: published, ...read } = await directory.lookUp(deployment).catch(() => failed);
     // In a fleet of two, the nodes that had the directory record and the voters may all be dead. If the
     // deployment has routes for programs such as the ingress, fall back to the copy of the record in this
     // node's cohort member.
     const own = groups.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
-    const charter = typeof published === "object" ? published : (named?.charter ?? published);
-    const isCertain = charter !== undefined || (membership.isSettled && !this.#isDoubted(deployment, read));
-    this.#lane.feed({ kind: "found", deployment, charter: isCertain ? charter : "unknown" });
-    if (typeof charter !== "object" || charter.deleted || charter.group !== named?.id) return;
-    if (this.current(deployment)?.endpoints === undefined) this.#refer(this.#self, charter.group);
+    const record = typeof published === "object" ? published : (named?.record ?? published);
+    const isCertain = record !== undefined || (membership.isSettled && !this.#isDoubted(deployment, read));
+    this.#lane.feed({ kind: "found", deployment, record: isCertain ? record : "unknown" });
+    if (typeof record !== "object" || record.deleted || record.group !== named?.id) return;
+    if (this.current(deployment)?.endpoints === undefined) this.#refer(this.#self, record.group);
   }
 
   #refer(to: NodeId, id: GroupId): void {

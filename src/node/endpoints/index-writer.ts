@@ -1,10 +1,10 @@
 /** The directory indexes through which nodes with a partial view find aliases and a program's routes. */
 import type { RecordRef } from "../../core/directory/record.ts";
-import { lineageOf, type Charter } from "../../model/cohort/charter.ts";
+import { lineageOf, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Group } from "../cohorts/group.ts";
-import { indexRefOf } from "../fleet/directory/charter-records.ts";
+import { indexRefOf } from "../fleet/directory/cohort-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 
 export const indexPollMs = 2_000;
@@ -27,10 +27,13 @@ export async function fullIndexProblem(
 }
 
 /** Removes a deployment whose cohort is lost from the indexes. */
-export async function removeFromIndexes(directory: Pick<Directory, "put">, charter: Charter): Promise<void> {
-  const { deployment: id, epoch, namespace, programNames = [] } = charter;
+export async function removeFromIndexes(
+  directory: Pick<Directory, "put">,
+  record: CohortRecord,
+): Promise<void> {
+  const { deployment: id, epoch, namespace, programNames = [] } = record;
   // The last log index is lost too, so the tombstone supersedes every version of the lineage.
-  const order = { epoch, lineage: lineageOf(charter), version: Number.MAX_SAFE_INTEGER };
+  const order = { epoch, lineage: lineageOf(record), version: Number.MAX_SAFE_INTEGER };
   const refs = [aliasIndexOf(namespace), ...programNames.map(programIndexOf)];
   await Promise.all(refs.map((ref) => directory.put(ref, { name: id, id, ...order, isPresent: false })));
 }

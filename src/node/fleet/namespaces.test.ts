@@ -2,13 +2,13 @@ import { expect, test } from "bun:test";
 import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import type { RecordKind } from "../../core/directory/kinds/table.ts";
 import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { groupIdOf } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { namespaceKeyOf, namespaceNumberOf } from "../../wire/encoding/digest.ts";
-import { indexEntryOf, namespacesRef } from "./directory/charter-records.ts";
+import { indexEntryOf, namespacesRef } from "./directory/cohort-records.ts";
 import { propagationMs, Namespaces } from "./namespaces.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
 
@@ -32,7 +32,7 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
  */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
-  const state = { index, shop: [web], cohorts: new Array<Charter>() };
+  const state = { index, shop: [web], cohorts: new Array<CohortRecord>() };
   const known = (): readonly NamespaceEntry[] => namespacesIn([...(state.index ?? [])]);
   const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
     entriesIn(
@@ -46,7 +46,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     ...{ clock, store, logger },
     peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
     membership: { isSettled: true },
-    groups: { allCreated: async () => state.cohorts.map((charter) => ({ charter })) },
+    groups: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,
@@ -141,7 +141,7 @@ test("a namespace is in use while the directory has names of it", async () => {
 
 test("a local cohort is counted before the directory lists it, and not after the directory has its tombstone", async () => {
   const { namespaces, state } = fleet(new Map([["shop", 0]]));
-  const created = (epoch: number): Charter => ({
+  const created = (epoch: number): CohortRecord => ({
     ...{ deployment: self, namespace: "shop", name: "web", group: groupIdOf(self, epoch, "0aaaaaaa") },
     ...{ epoch, version: 1, founder: self, voters: [self], deleted: false },
   });

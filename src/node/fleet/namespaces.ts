@@ -12,7 +12,7 @@ import type { IndexEntry } from "../../core/directory/kinds/deployment-index.ts"
 import { firstEntryOf, toggled, type NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../core/directory/kinds/table.ts";
 import { advise } from "../../model/problems/advice-text.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { NamespaceChange, NamespaceView } from "../../model/network/network-views.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -23,7 +23,7 @@ import { knownNamespacesSchema, type KnownNamespaces } from "../../wire/cohort/d
 import type { Peers } from "../peers/peers.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 import type { Directory } from "./directory/directory.ts";
-import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/charter-records.ts";
+import { indexEntryOf, indexRefOf, namespacesRef } from "./directory/cohort-records.ts";
 import { KnownEntries } from "./directory/known-entries.ts";
 import type { Membership } from "./membership/membership.ts";
 import { namespacesIn } from "./directory/legacy/records.ts";
@@ -53,7 +53,7 @@ export interface NamespacesPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "directoryNodesOf">;
   /** The cohorts that this node is a member of. */
-  readonly groups: { allCreated(): Promise<readonly { readonly charter: Charter }[]> };
+  readonly groups: { allCreated(): Promise<readonly { readonly record: CohortRecord }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
@@ -195,7 +195,7 @@ export class Namespaces implements NamespacesApi {
   async list(): Promise<readonly NamespaceView[]> {
     await this.#read();
     const { directory, groups } = this.#ports;
-    const own = (await groups.allCreated()).map(({ charter }) => charter);
+    const own = (await groups.allCreated()).map(({ record }) => record);
     const views = await inBatches(
       { isPartial: this.#fleetRecord !== undefined },
       this.#known?.all ?? [],

@@ -21,7 +21,7 @@ export interface AgentParts {
 
 /** The parts of a cohort that metrics need. */
 interface Cohort {
-  readonly charter: { readonly namespace: string; readonly name: string };
+  readonly record: { readonly namespace: string; readonly name: string };
   readonly isLeader: boolean;
   status(): GroupStatus;
 }
@@ -141,9 +141,9 @@ function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
   const leaderCount = all.filter(({ isLeader }) => isLeader).length;
   const each = (value: (status: GroupStatus) => number): readonly MetricSample[] =>
     all
-      .filter(({ charter }) => !isDocument(charter))
+      .filter(({ record }) => !isDocument(record))
       .map((cohort) => ({
-        labels: { namespace: cohort.charter.namespace, deployment: cohort.charter.name },
+        labels: { namespace: cohort.record.namespace, deployment: cohort.record.name },
         value: value(cohort.status()),
       }));
   return [

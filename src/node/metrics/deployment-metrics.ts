@@ -3,7 +3,7 @@
  * member of the cohort does.
  */
 import type { CohortState } from "../../core/cohort/state.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { hasFailed } from "../../model/jobs/job-problems.ts";
 import type { Run } from "../../model/jobs/job.ts";
@@ -166,18 +166,18 @@ function copiesMetrics(views: readonly DiagnosedDeployment[]): readonly MetricFa
  * Returns the metric `muster_deployment_declared`. Directory nodes export it even when the deployment's
  * cohort is unresponsive, so that alerts can distinguish an outage from a deletion.
  */
-export function declaredDeployments(charters: readonly Charter[]): MetricFamily {
+export function declaredDeployments(records: readonly CohortRecord[]): MetricFamily {
   return {
     type: "gauge",
     name: "muster_deployment_declared",
     help: "1 for each deployment whose directory record this node stores.",
-    samples: charters.filter(({ deleted }) => !deleted).map((one) => ({ labels: labelsOf(one), value: 1 })),
+    samples: records.filter(({ deleted }) => !deleted).map((one) => ({ labels: labelsOf(one), value: 1 })),
   };
 }
 
 function labelsOf({
   namespace,
   name,
-}: Pick<Charter, "namespace" | "name">): Readonly<Record<string, string>> {
+}: Pick<CohortRecord, "namespace" | "name">): Readonly<Record<string, string>> {
   return { namespace, deployment: name };
 }

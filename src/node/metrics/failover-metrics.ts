@@ -7,7 +7,7 @@ import type { MetricFamily } from "../../model/usage/metric.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
 
 interface Cohort {
-  readonly charter: { readonly namespace: string; readonly name: string };
+  readonly record: { readonly namespace: string; readonly name: string };
   readonly isLeader: boolean;
   readonly state: { readonly history: readonly HistoryEvent[] } | undefined;
 }
@@ -24,7 +24,7 @@ export class FailoverMetrics {
   readonly #last = new WeakMap<readonly HistoryEvent[], Failover | undefined>();
 
   families(cohorts: readonly Cohort[]): readonly MetricFamily[] {
-    const all = cohorts.flatMap(({ charter: { namespace, name }, isLeader, state }) => {
+    const all = cohorts.flatMap(({ record: { namespace, name }, isLeader, state }) => {
       const last = isLeader && state !== undefined ? this.#lastOf(state.history) : undefined;
       return last === undefined ? [] : { labels: { namespace, deployment: name }, ...last };
     });

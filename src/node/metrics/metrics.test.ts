@@ -143,7 +143,7 @@ test("commit durations and failures are recorded", async () => {
 
 test("agent metrics cover members, promises, reservations and cohorts", () => {
   const group = (name: string, isLeader: boolean) => ({
-    charter: { namespace: "shop", name },
+    record: { namespace: "shop", name },
     isLeader,
     status: () => ({
       term: 4,

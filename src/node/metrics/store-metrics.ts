@@ -1,6 +1,6 @@
 /** The availability of key-value stores and documents, as metrics. */
 import { countMissingVoters } from "../../core/cohort/voters.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isStore, storeKeyOf, storeName } from "../../model/storage/store.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
@@ -9,7 +9,7 @@ import { isDocument } from "../../model/storage/document.ts";
 import { isUp } from "../../model/fleet/member.ts";
 
 interface Cohort {
-  readonly charter: Charter;
+  readonly record: CohortRecord;
   readonly state: { readonly status: string; readonly voters: readonly NodeId[] } | undefined;
   readonly isLeader: boolean;
   readonly leader: NodeId | undefined;
@@ -21,19 +21,19 @@ interface Cohort {
  */
 export function storeLeaders(
   cohorts: readonly Cohort[],
-  directoryRecords: readonly Charter[],
+  directoryRecords: readonly CohortRecord[],
   nodes: readonly NodeView[],
 ): MetricFamily {
   // Check that the leader is up, because a Raft learner never starts an election and so keeps naming a dead
   // leader.
   const up = idsOfLive(nodes);
   const samples = [
-    ...directoryRecords.filter(({ deleted }) => !deleted).map((charter) => ({ charter, leader: undefined })),
+    ...directoryRecords.filter(({ deleted }) => !deleted).map((record) => ({ record, leader: undefined })),
     ...cohorts.filter(({ state }) => state?.status === "active"),
   ]
-    .filter(({ charter }) => isStore(charter))
-    .map(({ charter, leader }) => {
-      const key = storeKeyOf(charter);
+    .filter(({ record }) => isStore(record))
+    .map(({ record, leader }) => {
+      const key = storeKeyOf(record);
       const labels = { namespace: key.namespace, store: key.name };
       return [storeName(key), { labels, value: Number(leader !== undefined && up.has(leader)) }] as const;
     });
@@ -53,9 +53,9 @@ export function missingStoreVoters(cohorts: readonly Cohort[], nodes: readonly N
     type: "gauge",
     name: "muster_value_store_missing_voters",
     help: "Number of further live voters that a key-value store should have. Exported by the store's leader.",
-    samples: cohorts.flatMap(({ charter, state, isLeader }) => {
-      if (!isLeader || !isStore(charter) || state?.status !== "active") return [];
-      const { namespace, name } = storeKeyOf(charter);
+    samples: cohorts.flatMap(({ record, state, isLeader }) => {
+      if (!isLeader || !isStore(record) || state?.status !== "active") return [];
+      const { namespace, name } = storeKeyOf(record);
       const value = countMissingVoters(state.voters, (node) => up.has(node), aliveCount);
       return [{ labels: { namespace, store: name }, value }];
     }),
@@ -65,7 +65,7 @@ export function missingStoreVoters(cohorts: readonly Cohort[], nodes: readonly N
 /** Returns the metric `muster_documents_without_leader`, which has one sample for each namespace. */
 export function leaderlessDocuments(
   cohorts: readonly Cohort[],
-  directoryRecords: readonly Charter[],
+  directoryRecords: readonly CohortRecord[],
   nodes: readonly NodeView[],
 ): MetricFamily {
   const up = idsOfLive(nodes);
@@ -74,10 +74,10 @@ export function leaderlessDocuments(
     const hasLeader = 2 * voters.filter((node) => up.has(node)).length > voters.length;
     if (!deleted) documents.set(deployment, { namespace, hasLeader });
   }
-  for (const { charter, state, leader } of cohorts) {
-    if (!isDocument(charter) || state?.status !== "active") continue;
+  for (const { record, state, leader } of cohorts) {
+    if (!isDocument(record) || state?.status !== "active") continue;
     const hasLeader = leader !== undefined && up.has(leader);
-    documents.set(charter.deployment, { namespace: charter.namespace, hasLeader });
+    documents.set(record.deployment, { namespace: record.namespace, hasLeader });
   }
   return {
     type: "gauge",

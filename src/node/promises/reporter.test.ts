@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -42,7 +42,7 @@ class Rig {
   readonly asked: { readonly node: NodeId; readonly seqs: readonly number[] }[] = [];
   readonly released: string[] = [];
   readonly changed: CohortRef[] = [];
-  charter: Charter | undefined;
+  record: CohortRecord | undefined;
   readonly reporter: Reporter;
 
   constructor(response: (node: NodeId) => Reply | Promise<Reply>) {
@@ -75,7 +75,7 @@ class Rig {
     this.reporter = new Reporter({
       peers: new Peers({ transport, clock, fleet: { peer: locate, leewayMs: () => 0 } }, { self }),
       logger,
-      charterOf: async () => this.charter,
+      cohortRecordOf: async () => this.record,
       cohortChanged: (changed) => this.changed.push(changed),
       deposed: (id, { epoch }) => this.released.push(`${id} to epoch ${epoch}`),
       releaseGroup: (id, reason) => this.released.push(`${id} ${reason}`),
@@ -120,7 +120,7 @@ test("if no voter accepts a report, the supervisor's next retry starts over", as
   expect(rig.released).toEqual([]);
 });
 
-const charter: Charter = {
+const record: CohortRecord = {
   deployment: cohort.deployment,
   namespace: "default",
   name: "web",
@@ -134,16 +134,16 @@ const charter: Charter = {
 
 test.each([
   ["is missing", undefined, 0, 0],
-  ["has the same voters", charter, 0, 0],
-  ["has other voters", { ...charter, voters: [b, c] }, 0, 1],
-  ["is deleted", { ...charter, deleted: true }, 1, 0],
-  ["was deleted in an earlier epoch", { ...charter, epoch: 0, deleted: true }, 0, 0],
-  ["names a newer lineage", { ...charter, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
+  ["has the same voters", record, 0, 0],
+  ["has other voters", { ...record, voters: [b, c] }, 0, 1],
+  ["is deleted", { ...record, deleted: true }, 1, 0],
+  ["was deleted in an earlier epoch", { ...record, epoch: 0, deleted: true }, 0, 0],
+  ["names a newer lineage", { ...record, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
 ] as const)(
   "handles a cohort unknown to its voters whose directory record %s",
   async (_what, known, releases, changes) => {
     const rig = new Rig(() => ({ kind: "unknown-group" }));
-    rig.charter = known;
+    rig.record = known;
     rig.reporter.submit(report(1), cohort);
     await rig.settled();
     expect([rig.released.length, rig.changed.length]).toEqual([releases, changes]);

@@ -3,7 +3,7 @@
  * because the supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports
  * that arrive during a call are batched, and only the latest report for each promise is kept.
  */
-import { isDeposedBy, isOtherThan, type Charter } from "../../model/cohort/charter.ts";
+import { isDeposedBy, isOtherThan, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -14,14 +14,14 @@ export interface ReporterPorts {
   readonly peers: Peers;
   readonly logger: Logger;
   /** Looks up a deployment's directory record. */
-  readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
+  readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
   /** Called when the directory record lists other voters than this node knew for the cohort. */
   readonly cohortChanged: (cohort: CohortRef) => void;
   /**
    * Called when the lineage in the directory record `holding` has replaced `group`. The promises of `group`
    * transfer to the new lineage.
    */
-  readonly deposed: (group: GroupId, holding: Charter) => void;
+  readonly deposed: (group: GroupId, holding: CohortRecord) => void;
   /** Called when the deployment has been deleted. Releases all promises of the Raft group. */
   readonly releaseGroup: (group: GroupId, reason: string) => void;
 }
@@ -115,16 +115,16 @@ export class Reporter {
    * suggests that the cohort has new voters or was deleted.
    */
   async #lookUp(cohort: CohortRef): Promise<void> {
-    const charter = await this.#ports.charterOf(cohort.deployment);
-    if (charter === undefined) return;
-    if (!isOtherThan(charter, cohort)) {
-      if (charter.voters.join() === cohort.voters.join()) return;
+    const record = await this.#ports.cohortRecordOf(cohort.deployment);
+    if (record === undefined) return;
+    if (!isOtherThan(record, cohort)) {
+      if (record.voters.join() === cohort.voters.join()) return;
       // The known voters led to no leader, so the directory's voters must replace them. Drop `asOf`, which
       // says how recent the known voters are and could make them take precedence.
       const { asOf: _asOf, ...known } = cohort;
-      this.#ports.cohortChanged({ ...known, voters: charter.voters });
-    } else if (!isDeposedBy(charter, cohort)) return;
-    else if (charter.deleted) this.#ports.releaseGroup(cohort.group, "the deployment is deleted");
-    else this.#ports.deposed(cohort.group, charter);
+      this.#ports.cohortChanged({ ...known, voters: record.voters });
+    } else if (!isDeposedBy(record, cohort)) return;
+    else if (record.deleted) this.#ports.releaseGroup(cohort.group, "the deployment is deleted");
+    else this.#ports.deposed(cohort.group, record);
   }
 }

@@ -1,5 +1,5 @@
 /** The dependencies of the replication module. */
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { copyChecksSince } from "../../model/fleet/protocol.ts";
@@ -39,7 +39,7 @@ export interface ReplicationPorts extends MounterHost {
   /** Returns this node's promises whose containers may run. */
   readonly activePromises: () => readonly PromiseTerms[];
   readonly deploymentsOf: (namespace: string) => Promise<readonly ListedDeployment[]>;
-  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+  readonly cohortRecordOf: (deployment: DeploymentId) => Promise<CohortRecord | undefined>;
   readonly nameOf: (node: NodeId) => string;
   /** Returns this machine's address in the overlay, if it has one, and the host of its peer address. */
   readonly addresses: () => { readonly overlay: string | undefined; readonly peer: string };

@@ -138,7 +138,7 @@ export class Secondary {
     from: NodeId,
     call: Request<"openResync">,
   ): Promise<{ readonly session: string; readonly checkpoint?: string }> {
-    const { disks, volumes: store, charterOf } = this.#ports;
+    const { disks, volumes: store, cohortRecordOf } = this.#ports;
     const copies = this.#copies;
     const { deployment, namespace, name, replica, volumes, generation, sizeBytes } = call;
     if (call.token !== copies.token(id)) throw new Error("the copy has changed since the resync began");
@@ -163,7 +163,7 @@ export class Secondary {
     if (call.hasDifference === true && hasData && fault === undefined && checkpoint === undefined)
       throw new Error("its copy differs from the primary's, and is kept until you choose one");
     // The leader of a cohort that a recovery has replaced still confirms its primary.
-    if (plan.kind === "set-aside" && (await charterOf(deployment))?.group !== call.group)
+    if (plan.kind === "set-aside" && (await cohortRecordOf(deployment))?.group !== call.group)
       throw new Error("the copy belongs to another lineage of the deployment");
     copies.revokeToken(id);
     await disks.stopServing(id);

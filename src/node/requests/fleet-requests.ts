@@ -154,11 +154,11 @@ export class FleetRequests implements FleetApi {
     const usage = await ownUsage(this.#ports, this.#options);
     // A failing disk must not hide the other metrics.
     const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
-    const ofDeployments = groups.all().filter(({ charter }) => isDeployment(charter));
+    const ofDeployments = groups.all().filter(({ record }) => isDeployment(record));
     return [
       ...agentMetrics({ status: this.status(), left: discovery.census().counts.left, promiseTable, groups }),
       deadMembers(this.nodes()),
-      declaredDeployments(directory.guarded().filter((charter) => isDeployment(charter))),
+      declaredDeployments(directory.guarded().filter((record) => isDeployment(record))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(groups.all(), directory.guarded(), this.nodes()),
       missingStoreVoters(groups.all(), this.nodes()),

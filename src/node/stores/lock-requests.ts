@@ -3,7 +3,7 @@
  * to grant or renew the lock (a claim), and streams the results to the client.
  */
 import type { LockRequest } from "../../api/stores.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { leaseMs } from "../../model/cohort/lease.ts";
 import {
@@ -29,7 +29,7 @@ import type { Peers } from "../peers/peers.ts";
 export interface LockRequestsPorts extends LeaderRoutePorts {
   readonly peers: Peers;
   readonly entropy: Entropy;
-  readonly route: Pick<StoreRoute, "charterOf" | "getOrCreate">;
+  readonly route: Pick<StoreRoute, "cohortRecordOf" | "getOrCreate">;
 }
 
 /** Time allowed for finding the store's leader among the voters. */
@@ -60,8 +60,8 @@ export class LockRequests {
       return refused(
         tooMany(`this node has reached its limit of ${lockReadersMax} lock holders and waiters`),
       );
-    const charter = await this.#ports.route.getOrCreate(store);
-    return charter.ok ? ok(this.#lines(store, charter.value, request, openedAt)) : charter;
+    const record = await this.#ports.route.getOrCreate(store);
+    return record.ok ? ok(this.#lines(store, record.value, request, openedAt)) : record;
   }
 
   /**
@@ -92,9 +92,9 @@ export class LockRequests {
   }
 
   async unlock(store: StoreKey, holding: Holding): Promise<Outcome<object, Problem>> {
-    const charter = await this.#ports.route.charterOf(store);
-    if (!charter.ok) return charter;
-    if (await this.#leave(charter.value, holding)) return ok({});
+    const record = await this.#ports.route.cohortRecordOf(store);
+    if (!record.ok) return record;
+    if (await this.#leave(record.value, holding)) return ok({});
     return refused({
       code: "no-quorum",
       message: `cannot release the lock: no leader of the store ${store.namespace}/${store.name} responds`,
@@ -104,7 +104,7 @@ export class LockRequests {
 
   async *#lines(
     store: StoreKey,
-    first: Charter,
+    first: CohortRecord,
     { lock, by, keep, confirm = false, signal }: LockRequest,
     openedAt: number,
   ): AsyncGenerator<LockLine> {
@@ -115,7 +115,7 @@ export class LockRequests {
     const holder = confirm ? { holder: `${claim.id}.${peers.self}` } : {};
     const isUnconfirmed = (): boolean =>
       clock.now() - (this.#confirmedAt.get(key) ?? Infinity) >= lockConfirmMs;
-    let charter = first;
+    let record = first;
     let until = -Infinity;
     let isWaiting = false;
     this.#readers += 1;
@@ -128,7 +128,7 @@ export class LockRequests {
           await pause(clock, retryMs, signal);
           continue;
         }
-        const result = await this.#claim(charter, claim, isWaiting, signal);
+        const result = await this.#claim(record, claim, isWaiting, signal);
         if (signal.aborted) return;
         const response = result?.response;
         const isFirst = !isWaiting && until === -Infinity;
@@ -151,8 +151,8 @@ export class LockRequests {
         } else {
           if (clock.now() >= until) yield { held: false, afterMs: afterMs() };
           // A failed lookup must not end the stream, because that would release the lock.
-          const found = await route.charterOf(store).catch(() => undefined);
-          if (found?.ok === true) charter = found.value;
+          const found = await route.cohortRecordOf(store).catch(() => undefined);
+          if (found?.ok === true) record = found.value;
           else if (found?.error.code === "not-found") throw new ProblemError(found.error);
           await pause(clock, retryMs, signal);
         }
@@ -162,25 +162,25 @@ export class LockRequests {
       // Do not release the lock of a holder that has stopped sending keepalives. The holder may still be
       // running, so its lease must expire first.
       if ((!keep && !isUnconfirmed()) || until === -Infinity)
-        void this.#leave(charter, { lock, id: claim.id });
+        void this.#leave(record, { lock, id: claim.id });
       this.#confirmedAt.delete(key);
     }
   }
 
   /** Returns undefined if no leader responded or the client has disconnected. */
-  async #claim(charter: Charter, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
+  async #claim(record: CohortRecord, claim: Claim, isWaiting: boolean, signal: AbortSignal) {
     const { clock, peers } = this.#ports;
     const waitMs = isWaiting ? lockBeatMs : 0;
     type ClaimResult = { readonly response: ClaimResponse; readonly requestedAt: number };
     const call = async (node: NodeId, timeoutMs: number): Promise<LeaderResponse<ClaimResult>> => {
       const requestedAt = clock.now();
       if (signal.aborted) return { kind: "done", value: { response: { kind: "over" }, requestedAt } };
-      const request = { group: charter.group, claim, isWaiting };
+      const request = { group: record.group, claim, isWaiting };
       const response = await peers.call(node, methods.claimLock, request, timeoutMs + waitMs);
       if (response.kind === "not-steward" || response.kind === "unknown-group") return response;
       return { kind: "done", value: { response, requestedAt } };
     };
-    const pending = callLeader(this.#ports, charter, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
+    const pending = callLeader(this.#ports, record, clock.now() + roundMs + waitMs, (node, timeoutMs) =>
       call(node, timeoutMs).catch(failedCall),
     );
     const left = Promise.withResolvers<undefined>();
@@ -191,19 +191,14 @@ export class LockRequests {
     return result?.ok === true ? result.value : undefined;
   }
 
-  async #leave(charter: Charter, leaving: Leaving): Promise<boolean> {
+  async #leave(record: CohortRecord, leaving: Leaving): Promise<boolean> {
     const { clock, peers } = this.#ports;
     const call = async (node: NodeId, timeoutMs: number): Promise<LeaderResponse<true>> => {
-      const response = await peers.call(
-        node,
-        methods.leaveLock,
-        { group: charter.group, leaving },
-        timeoutMs,
-      );
+      const response = await peers.call(node, methods.leaveLock, { group: record.group, leaving }, timeoutMs);
       return response.kind === "left" ? { kind: "done", value: true } : response;
     };
     const deadline = clock.now() + roundMs;
-    return (await callLeader(this.#ports, charter, deadline, (node, ms) => call(node, ms).catch(failedCall)))
+    return (await callLeader(this.#ports, record, deadline, (node, ms) => call(node, ms).catch(failedCall)))
       .ok;
   }
 }

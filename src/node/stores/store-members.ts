@@ -81,7 +81,7 @@ export class StoreMembers {
       return { kind: "problem", problem };
     }
     if (!member.hasRequest(requestId) && !leaderState.rate.admits(clock.now()))
-      return { kind: "problem", problem: tooManyWrites(storeKeyOf(member.charter)) };
+      return { kind: "problem", problem: tooManyWrites(storeKeyOf(member.record)) };
     const outcome = await turn.unlessStoreFails(() => member.change(requestId, { kind: "store", change }));
     if (!outcome.ok)
       return outcome.error.code === "no-steward"

@@ -1,6 +1,6 @@
 /** User-facing errors of stores. */
 import { advise, brieflyForEach } from "../../model/problems/advice-text.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import {
   recoveryLoss,
@@ -57,16 +57,16 @@ export function unsealable(store: StoreKey, key: string): Problem {
   };
 }
 
-export function noCopy(charter: Charter, view: FleetView): Problem {
-  const voters = charter.voters.map((id) => nodeNameOf(view, id)).join(", ");
+export function noCopy(record: CohortRecord, view: FleetView): Problem {
+  const voters = record.voters.map((id) => nodeNameOf(view, id)).join(", ");
   return {
     code: "conflict",
-    message: `the store ${storeName(storeKeyOf(charter))} was not recovered: no responding machine has a copy, so all its values would be lost`,
+    message: `the store ${storeName(storeKeyOf(record))} was not recovered: no responding machine has a copy, so all its values would be lost`,
     next: `bring back a voter (${voters}), or discard the values with --even-empty`,
   };
 }
 
-export function hasMajority({ voters }: Charter, view: FleetView): boolean {
+export function hasMajority({ voters }: CohortRecord, view: FleetView): boolean {
   return 2 * voters.filter((id) => view.member(id)?.status === "alive").length > voters.length;
 }
 
@@ -75,26 +75,26 @@ export function hasMajority({ voters }: Charter, view: FleetView): boolean {
  * the leader.
  */
 export function noResponseProblem(
-  charter: Charter,
+  record: CohortRecord,
   view: FleetView,
   what: "read" | "write",
   mayBeDone = false,
 ): Problem {
-  const store = storeName(storeKeyOf(charter));
+  const store = storeName(storeKeyOf(record));
   const unsure = mayBeDone ? "; the write may still take effect" : "";
-  if (hasMajority(charter, view))
+  if (hasMajority(record, view))
     return {
       code: "no-steward",
       message: `the machines of the store ${store} did not respond in time${unsure}`,
       next: "try again in a moment",
     };
-  const voters = charter.voters.map(
+  const voters = record.voters.map(
     (id) => `${nodeNameOf(view, id)} is ${view.member(id)?.status ?? "unknown"}`,
   );
   const stale = what === "read" ? "use a stale read to get a member's last known state; or " : "";
   return {
     code: "no-quorum",
     message: `the store ${store} has no quorum: too few of its Raft voters respond (${voters.join(", ")})${unsure}`,
-    ...advise`${stale}bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(charter)}: ${{ kind: "recover-store", store }}`,
+    ...advise`${stale}bring a voter back; or make sure that the unreachable voters are powered off, then give up ${recoveryLoss(record)}: ${{ kind: "recover-store", store }}`,
   };
 }

@@ -3,11 +3,11 @@
  * store is created on its first write.
  */
 import type { WriteOptions } from "../../api/writes.ts";
-import { charterWithDeclaration } from "../../core/cohort/charter.ts";
+import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import type { StoreChange, StoreState } from "../../core/cohort/store/state.ts";
 import { changeStore } from "../../core/cohort/store/change.ts";
 import { emptyStore } from "../../core/cohort/store/state.ts";
-import { compareCharters, type Charter } from "../../model/cohort/charter.ts";
+import { compareCohortRecords, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
@@ -73,17 +73,17 @@ export class StoreRoute {
    * Returns the directory records of the stores in a namespace, or in all namespaces, sorted by name. With `name`,
    * no other store is looked up.
    */
-  async charters(namespace: string | undefined, name?: string): Promise<readonly Charter[]> {
+  async records(namespace: string | undefined, name?: string): Promise<readonly CohortRecord[]> {
     const { directory, groups } = this.#ports;
     const isWanted = (cohort: { readonly name: string }): boolean =>
       name === undefined || cohort.name === storePrefix + name;
     const ids = new Set(await directory.storesOf(namespace, (entry) => entry.name === (name ?? entry.name)));
-    for (const { charter } of await groups.allCreated())
-      if (isStore(charter) && isWanted(charter) && (namespace ?? charter.namespace) === charter.namespace)
-        ids.add(charter.deployment);
+    for (const { record } of await groups.allCreated())
+      if (isStore(record) && isWanted(record) && (namespace ?? record.namespace) === record.namespace)
+        ids.add(record.deployment);
     const lookups = await inBatches(this.#ports.discovery, [...ids], async (id) => this.#lookUp(id));
     return lookups
-      .flatMap(({ charter }) => (charter === undefined || charter.deleted ? [] : [charter]))
+      .flatMap(({ record }) => (record === undefined || record.deleted ? [] : [record]))
       .sort((a, b) => (`${a.namespace}/${a.name}` < `${b.namespace}/${b.name}` ? -1 : 1));
   }
 
@@ -92,30 +92,30 @@ export class StoreRoute {
    * it joined the cohort. The record is therefore rebuilt from the cohort's state, if that state is newer.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
-    const { charter, ...read } = await lookUp(this.#ports, id);
-    const state = charter?.deleted === false ? this.#ports.groups.get(charter.group)?.state : undefined;
-    const own = state?.status === "active" ? charterWithDeclaration(state) : undefined;
-    return { charter: own && charter && own.version > charter.version ? own : charter, ...read };
+    const { record, ...read } = await lookUp(this.#ports, id);
+    const state = record?.deleted === false ? this.#ports.groups.get(record.group)?.state : undefined;
+    const own = state?.status === "active" ? recordWithDeclaration(state) : undefined;
+    return { record: own && record && own.version > record.version ? own : record, ...read };
   }
 
   /**
    * Returns the store's directory record. Fails with `not-found` only if the store certainly does not exist,
    * because a client that finds no store assumes that it is running for the first time.
    */
-  async charterOf(store: StoreKey): Promise<Outcome<Charter, Problem>> {
+  async cohortRecordOf(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
     const id = storeIdOf(store);
     // Wait for pending creations: just after a recovery, this node has its member of the old cohort and may
     // still be creating its member of the new cohort.
-    const own = (await this.#ports.groups.createdOf(id))?.charter;
-    const { charter: published, ...read } = await this.#lookUp(id);
+    const own = (await this.#ports.groups.createdOf(id))?.record;
+    const { record: published, ...read } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
     const isNewer =
       own !== undefined &&
       published !== undefined &&
       own.epoch > published.epoch &&
-      compareCharters(own, published) > 0;
-    const charter = isNewer ? own : published;
-    if (charter !== undefined) return charter.deleted ? refused(noStore(store)) : ok(charter);
+      compareCohortRecords(own, published) > 0;
+    const record = isNewer ? own : published;
+    if (record !== undefined) return record.deleted ? refused(noStore(store)) : ok(record);
     const silent = missingDirectoryNodes(this.#ports.discovery, id, read);
     return refused(silent.length === 0 ? noStore(store) : unknownStore(store, silent));
   }
@@ -142,24 +142,24 @@ export class StoreRoute {
     change: StoreChange,
     options: WriteOptions,
   ): Promise<Outcome<ValueWritten, Problem>> {
-    let charter = await this.charterOf(store);
+    let record = await this.cohortRecordOf(store);
     if (options.isGivenUp !== undefined && (await options.isGivenUp())) return refused(givenUpProblem);
-    if (!charter.ok && charter.error.code === "not-found") {
+    if (!record.ok && record.error.code === "not-found") {
       const first = changeStore(emptyStore, change, { store, epoch: 1 });
       if (!first.ok) return first;
       if (!first.value.changed) return ok({ version: 0, changed: false });
       const created = await this.create(store);
       if (!created.ok) return created;
-      charter = await this.charterOf(store);
+      record = await this.cohortRecordOf(store);
     }
-    return charter.ok ? this.#sendWrite(charter.value, { requestId: options.requestId, change }) : charter;
+    return record.ok ? this.#sendWrite(record.value, { requestId: options.requestId, change }) : record;
   }
 
   /** Returns the store's directory record, after creating the store if it does not exist. */
-  async getOrCreate(store: StoreKey): Promise<Outcome<Charter, Problem>> {
+  async getOrCreate(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
     for (let attempt = 0; ; attempt++) {
-      const charter = await this.charterOf(store);
-      if (charter.ok || charter.error.code !== "not-found" || attempt === conflictsMax) return charter;
+      const record = await this.cohortRecordOf(store);
+      if (record.ok || record.error.code !== "not-found" || attempt === conflictsMax) return record;
       const created = await this.create(store);
       if (created.ok) continue;
       if (created.error.code !== "conflict") return created;
@@ -178,8 +178,8 @@ export class StoreRoute {
   ): Promise<Outcome<boolean, Problem>> {
     const deployment = storeIdOf(store);
     return this.creations.run(deployment, async () => {
-      const { charter } = await lookUp(this.#ports, deployment);
-      const exists = saved === undefined ? charter?.deleted === false : (charter?.epoch ?? 0) > saved.epoch;
+      const { record } = await lookUp(this.#ports, deployment);
+      const exists = saved === undefined ? record?.deleted === false : (record?.epoch ?? 0) > saved.epoch;
       if (exists) return ok(false);
       if (saved === undefined && (await this.#ports.directory.storesOf(store.namespace)).length >= storesMax)
         return refused(tooManyStores(store));
@@ -189,7 +189,7 @@ export class StoreRoute {
         spec,
         templateHash: templateHashOf(spec.template),
         requestId: "first write",
-        epoch: ((saved ?? charter)?.epoch ?? 0) + 1,
+        epoch: ((saved ?? record)?.epoch ?? 0) + 1,
         volunteers: undefined,
         ...(saved === undefined ? {} : { store: saved.state }),
       });
@@ -198,7 +198,7 @@ export class StoreRoute {
   }
 
   async #sendWrite(
-    charter: Charter,
+    record: CohortRecord,
     request: { readonly requestId: string; readonly change: StoreChange },
   ): Promise<Outcome<ValueWritten, Problem>> {
     const { peers } = this.#ports;
@@ -208,7 +208,7 @@ export class StoreRoute {
       timeoutMs: number,
     ): Promise<LeaderResponse<Outcome<ValueWritten, Problem>>> => {
       const response = await peers
-        .call(node, methods.writeStore, { group: charter.group, ...request }, timeoutMs)
+        .call(node, methods.writeStore, { group: record.group, ...request }, timeoutMs)
         .catch(failedCall);
       if (response.kind === "written")
         return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
@@ -220,7 +220,7 @@ export class StoreRoute {
         ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
         : response;
     };
-    const response = await callLeaderForUser(this.#ports, charter, sendWrite);
+    const response = await callLeaderForUser(this.#ports, record, sendWrite);
     if (response.ok) return response.value;
     mayBeDone ||= response.error.mayBeDone;
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
@@ -228,46 +228,46 @@ export class StoreRoute {
     if (response.error.isStale && !mayBeDone)
       return refused({
         code: "conflict",
-        message: `the store ${charter.namespace}/${storeKeyOf(charter).name} was deleted or moved to other nodes during the request`,
+        message: `the store ${record.namespace}/${storeKeyOf(record).name} was deleted or moved to other nodes during the request`,
         next: "try again",
       });
     return refused(
-      noResponseProblem(charter, await locatedView(this.#ports, charter.voters), "write", mayBeDone),
+      noResponseProblem(record, await locatedView(this.#ports, record.voters), "write", mayBeDone),
     );
   }
 
-  async read(charter: Charter, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
+  async read(record: CohortRecord, selection: Selection, isStale: boolean): Promise<Outcome<Found, Problem>> {
     const { peers, clock } = this.#ports;
-    const view = await locatedView(this.#ports, charter.voters);
+    const view = await locatedView(this.#ports, record.voters);
     const sendRead = async (node: NodeId, timeoutMs: number, ofMember = false) => {
-      const request = { group: charter.group, ...selection, isStale: ofMember };
+      const request = { group: record.group, ...selection, isStale: ofMember };
       const response = await peers.call(node, methods.readStore, request, timeoutMs).catch(failedCall);
       if (response.kind !== "read") return response;
       const freshness = { source: ofMember ? "member" : "steward", node: nodeNameOf(view, node) } as const;
       return { kind: "done", value: { ...response, freshness } } as const;
     };
     const toOutcome = ({ isDeleted, state, freshness }: Found & { readonly isDeleted: boolean }) =>
-      isDeleted ? refused(noStore(storeKeyOf(charter))) : ok({ state, freshness });
-    if (!isStale || hasMajority(charter, view)) {
+      isDeleted ? refused(noStore(storeKeyOf(record))) : ok({ state, freshness });
+    if (!isStale || hasMajority(record, view)) {
       const response = isStale
-        ? await callLeader(this.#ports, charter, clock.now() + staleMs, sendRead)
-        : await callLeaderForUser(this.#ports, charter, sendRead);
+        ? await callLeader(this.#ports, record, clock.now() + staleMs, sendRead)
+        : await callLeaderForUser(this.#ports, record, sendRead);
       if (response.ok) return toOutcome(response.value);
     }
     const pending = isStale
-      ? this.#members(charter, view).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
+      ? this.#members(record, view).map(async (node) => sendRead(node, staleMs + peers.leewayMs, true))
       : [];
     const [newest] = (await Promise.all(pending))
       .flatMap((response) => (response.kind === "done" ? [response.value] : []))
       .sort((a, b) => Number(b.isDeleted) - Number(a.isDeleted) || b.state.version - a.state.version);
-    return newest === undefined ? refused(noResponseProblem(charter, view, "read")) : toOutcome(newest);
+    return newest === undefined ? refused(noResponseProblem(record, view, "read")) : toOutcome(newest);
   }
 
   /**
    * Returns the nodes that may have the store's Raft log and are not known to be dead. The directory record
    * does not list learners, so a few other nodes are included if there is only one voter.
    */
-  #members({ voters }: Charter, view: FleetView): readonly NodeId[] {
+  #members({ voters }: CohortRecord, view: FleetView): readonly NodeId[] {
     const { alive, suspect } = this.#ports.fleet();
     const up = [...alive, ...suspect].map(({ id }) => id);
     const others = voters.length === 1 ? up.slice(0, followersMax) : [];

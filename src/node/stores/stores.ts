@@ -6,7 +6,7 @@ import type { StoresApi } from "../../api/stores.ts";
 import { LockRequests } from "./lock-requests.ts";
 import { bytesIn, type StoredValue } from "../../core/cohort/store/state.ts";
 import { countMissingVoters } from "../../core/cohort/voters.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { ok, refused } from "../../model/outcome.ts";
 import {
   storeKeyOf,
@@ -53,7 +53,7 @@ export class Stores implements StoresApi {
   readonly unlock: StoresApi["unlock"] = async (store, holding) => this.#locks.unlock(store, holding);
 
   readonly list: StoresApi["list"] = async (namespace) =>
-    Promise.all((await this.route.charters(namespace)).map(async (charter) => this.#viewOf(charter)));
+    Promise.all((await this.route.records(namespace)).map(async (record) => this.#viewOf(record)));
 
   readonly values: StoresApi["values"] = async (store, { prefix = "", stale = false }) => {
     const found = await this.#read(store, { prefix, withContents: false }, stale);
@@ -88,8 +88,8 @@ export class Stores implements StoresApi {
 
   readonly delete: StoresApi["delete"] = async (store, { requestId }) => {
     const { peers } = this.#ports;
-    const charter = await this.route.charterOf(store);
-    if (!charter.ok) return charter;
+    const record = await this.route.cohortRecordOf(store);
+    if (!record.ok) return record;
     if (store.name === csiStoreName) {
       const records = await this.values(store, { prefix: csiKeyPrefix });
       if (!records.ok) return records;
@@ -100,15 +100,15 @@ export class Stores implements StoresApi {
           ...advise`remove the volumes first; ${{ kind: "list-volumes" }} lists them`,
         });
     }
-    const request = { group: charter.value.group, requestId, change: { kind: "delete" } } as const;
-    const response = await callLeaderForUser(this.#ports, charter.value, (node, timeoutMs) =>
+    const request = { group: record.value.group, requestId, change: { kind: "delete" } } as const;
+    const response = await callLeaderForUser(this.#ports, record.value, (node, timeoutMs) =>
       requestChange(peers, node, request, timeoutMs),
     );
     if (!response.ok)
       return refused(
         noResponseProblem(
-          charter.value,
-          await locatedView(this.#ports, charter.value.voters),
+          record.value,
+          await locatedView(this.#ports, record.value.voters),
           "write",
           response.error.mayBeDone,
         ),
@@ -117,7 +117,7 @@ export class Stores implements StoresApi {
   };
 
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
-    const lost = await this.route.charterOf(store);
+    const lost = await this.route.cohortRecordOf(store);
     if (!lost.ok) return lost;
     // Require a node that still has the store's values, because the directory record alone would recreate an
     // empty store (invariant V8 in docs/internals/protocols/stores.md).
@@ -126,14 +126,14 @@ export class Stores implements StoresApi {
     const created = await this.route.creations.run(lost.value.deployment, async () =>
       this.#ports.recovery.recoverManually(lost.value, lostAreOff),
     );
-    const charter = created.ok ? await this.route.charterOf(store) : created;
-    return charter.ok ? ok(await this.#viewOf(charter.value)) : charter;
+    const record = created.ok ? await this.route.cohortRecordOf(store) : created;
+    return record.ok ? ok(await this.#viewOf(record.value)) : record;
   };
 
   readonly saved: StoresApi["saved"] = async (store, { stale = false }) => {
-    const charter = await this.route.charterOf(store);
-    if (!charter.ok) return charter;
-    const found = await this.route.read(charter.value, { withContents: true }, stale);
+    const record = await this.route.cohortRecordOf(store);
+    if (!record.ok) return record;
+    const found = await this.route.read(record.value, { withContents: true }, stale);
     if (!found.ok) return found;
     const { state, freshness } = found.value;
     const values = state.values.map((one) => ({
@@ -141,8 +141,8 @@ export class Stores implements StoresApi {
       content: Buffer.from(one.content).toString("base64"),
     }));
     const saved = {
-      ...storeKeyOf(charter.value),
-      epoch: charter.value.epoch,
+      ...storeKeyOf(record.value),
+      epoch: record.value.epoch,
       version: state.version,
       values,
     };
@@ -158,20 +158,20 @@ export class Stores implements StoresApi {
   }
 
   async #read(store: StoreKey, selection: Selection, isStale: boolean) {
-    const charter = await this.route.charterOf(store);
-    return charter.ok ? this.route.read(charter.value, selection, isStale) : charter;
+    const record = await this.route.cohortRecordOf(store);
+    return record.ok ? this.route.read(record.value, selection, isStale) : record;
   }
 
-  async #viewOf(charter: Charter): Promise<StoreView> {
-    const view = await locatedView(this.#ports, charter.voters);
-    const voters = charter.voters.map((id) => nodeNameOf(view, id)).toSorted();
+  async #viewOf(record: CohortRecord): Promise<StoreView> {
+    const view = await locatedView(this.#ports, record.voters);
+    const voters = record.voters.map((id) => nodeNameOf(view, id)).toSorted();
     const missingVoters = countMissingVoters(
-      charter.voters,
+      record.voters,
       (node) => view.failed.includes(node) || mayRespond(view, node),
       this.#ports.fleet().alive.length,
     );
-    const store = { ...storeKeyOf(charter), voters, ...(missingVoters > 0 && { missingVoters }) };
-    const found = await this.route.read(charter, { withContents: false }, true);
+    const store = { ...storeKeyOf(record), voters, ...(missingVoters > 0 && { missingVoters }) };
+    const found = await this.route.read(record, { withContents: false }, true);
     if (!found.ok) return store;
     const { state, freshness } = found.value;
     return { ...store, keys: state.values.length, bytes: bytesIn(state), freshness };

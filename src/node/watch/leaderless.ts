@@ -42,11 +42,11 @@ export async function* unannouncedDeployments(
   const names = (await listDeploymentNames(directory).catch(() => [])).filter(isUnannounced);
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
-      const { charter } = await directory.lookUp(idOfName(name)).catch(() => ({ charter: undefined }));
+      const { record } = await directory.lookUp(idOfName(name)).catch(() => ({ record: undefined }));
       // A directory record omits the spec if it is too large, so a deployment whose record has no spec may
       // also have a route.
-      const spec = charter?.declaration?.spec;
-      return charter?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
+      const spec = record?.declaration?.spec;
+      return record?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];
     });
     yield* (await Promise.all(found)).flat();
   }

@@ -6,7 +6,7 @@ import type { Excerpt } from "../../model/watch/status-update.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
-import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/charter-records.ts";
+import { documentIndexRefOf, indexRefOf, namespacesRef } from "../fleet/directory/cohort-records.ts";
 import type { Directory, LookedUp } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
@@ -68,14 +68,14 @@ export class WatchQueries {
     const namespace = namespaceIn(name);
     const id = deploymentIdOf(namespace, name.slice(namespace.length + 1));
     const isAnyDown = discovery.sample().some(({ status }) => status === "suspect" || status === "dead");
-    const { charter, ...read } = await directory
+    const { record, ...read } = await directory
       .lookUp(id)
-      .catch((): LookedUp => ({ charter: undefined, respondents: [] }));
+      .catch((): LookedUp => ({ record: undefined, respondents: [] }));
     const isMajority = membership.isSettled && missingDirectoryNodes(discovery, id, read).length === 0;
     const mayBePartitioned =
       isAnyDown || witnessesOf(discovery, id, read).some((one) => !read.respondents.includes(one.id));
-    const origin = charter && { ...originOf(charter, charter.ancestry?.first), isDeleted: charter.deleted };
-    return { charter: origin, isMajority, mayBePartitioned, voters: charter?.voters };
+    const origin = record && { ...originOf(record, record.ancestry?.first), isDeleted: record.deleted };
+    return { record: origin, isMajority, mayBePartitioned, voters: record?.voters };
   }
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */

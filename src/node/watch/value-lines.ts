@@ -4,7 +4,7 @@
  * cheap enough, and a store's leader need not track watch clients.
  */
 import { ValueFeed, type StoreState } from "../../core/watch/value-feed.ts";
-import type { Charter } from "../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { ok } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -18,7 +18,7 @@ import { Poller } from "./poller.ts";
 export interface ValueLinesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly stores: Pick<StoreRoute, "charters" | "charterOf" | "read">;
+  readonly stores: Pick<StoreRoute, "records" | "cohortRecordOf" | "read">;
 }
 
 interface ValueReader {
@@ -96,13 +96,13 @@ export class ValueLines {
       readers.flatMap(({ namespaces }): readonly (string | undefined)[] => namespaces ?? [undefined]),
     );
     const queriedScopes = scopes.has(undefined) ? [undefined] : [...scopes];
-    const listed = (await Promise.all(queriedScopes.map((one) => this.#ports.stores.charters(one)))).flat();
+    const listed = (await Promise.all(queriedScopes.map((one) => this.#ports.stores.records(one)))).flat();
     // The list may miss a store whose directory nodes are unresponsive, so also look up each store that a
     // client already knows.
-    const charters = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
-    const names = new Set([...charters.keys(), ...readers.flatMap(({ feed }) => feed.stores)]);
+    const records = new Map(listed.map((one) => [storeName(storeKeyOf(one)), one]));
+    const names = new Set([...records.keys(), ...readers.flatMap(({ feed }) => feed.stores)]);
     const states = await Promise.all(
-      [...names].map(async (name) => [name, await this.#stateOf(name, charters.get(name))] as const),
+      [...names].map(async (name) => [name, await this.#stateOf(name, records.get(name))] as const),
     );
     this.#seen = new Map(states);
     for (const reader of readers) {
@@ -113,22 +113,22 @@ export class ValueLines {
     }
   }
 
-  async #stateOf(store: string, listed: Charter | undefined): Promise<Seen> {
+  async #stateOf(store: string, listed: CohortRecord | undefined): Promise<Seen> {
     const { stores } = this.#ports;
     const [namespace = "", name = ""] = store.split("/");
     const seen = this.#seen.get(store);
     // Right after a recovery, the list may still name the previous cohort.
     const isSame = listed !== undefined && listed.group === seen?.group;
-    const charter = isSame ? ok(listed) : await stores.charterOf({ namespace, name });
-    if (!charter.ok) return unreadableState(charter.error);
+    const record = isSame ? ok(listed) : await stores.cohortRecordOf({ namespace, name });
+    if (!record.ok) return unreadableState(record.error);
     const selection = { withContents: false, ...(isSame && { unlessVersion: seen.version }) };
-    const found = await stores.read(charter.value, selection, true);
+    const found = await stores.read(record.value, selection, true);
     if (!found.ok) return unreadableState(found.error);
     const { state, freshness } = found.value;
     if (freshness.source !== "steward") return { ...state, isSure: false };
     return isSame && state.version === seen.version
       ? seen
-      : { ...state, isSure: true, group: charter.value.group };
+      : { ...state, isSure: true, group: record.value.group };
   }
 }
 

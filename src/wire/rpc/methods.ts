@@ -20,7 +20,7 @@ import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
 import {
   offerResponseSchema,
-  charterSchema,
+  cohortRecordSchema,
   cohortRefSchema,
   pinsSchema,
   placementRequestSchema,
@@ -195,7 +195,7 @@ const changeResponseSchema = v.variant("kind", [
  * initial snapshot durable before responding.
  */
 const foundRequestSchema = v.object({
-  charter: charterSchema,
+  charter: cohortRecordSchema,
   snapshot: snapshotSchema,
   /** The node that gets the receiver's vote in the first term. */
   lead: idSchema,

@@ -257,7 +257,7 @@ const ancestorSchema = v.object({ group: groupIdSchema, specVersion: countSchema
 /** A list of lineages, such as a cohort's ancestors, each with its latest known `specVersion`. */
 export const lineSchema = v.pipe(v.array(ancestorSchema), v.maxLength(64));
 
-export const charterSchema = v.object({
+export const cohortRecordSchema = v.object({
   deployment: idSchema,
   namespace: nameSchema,
   name: nameSchema,

@@ -6,7 +6,7 @@
  * The numbered rules are in docs/internals/protocols/bootstrap.md.
  */
 import { defined, unreachable } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
@@ -118,28 +118,28 @@ export class LeftoverScanner {
    * the meantime.
    */
   #lookUp(
-    { charter, serial }: Survey["members"][number],
-    next: (member: Member, living: Charter | undefined) => void,
+    { record, serial }: Survey["members"][number],
+    next: (member: Member, living: CohortRecord | undefined) => void,
   ): void {
-    const { group, deployment } = charter;
+    const { group, deployment } = record;
     this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
       ({ member }, { charter: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
     );
   }
 
-  #judge(member: Member, living: Charter | undefined): void {
-    const { charter } = member;
+  #judge(member: Member, living: CohortRecord | undefined): void {
+    const { record } = member;
     const verdict = judgeMember(member, living, this.#self);
     switch (verdict) {
       case "keep":
         return this.#next();
       case "drop":
-        return this.#drop(charter.group);
+        return this.#drop(record.group);
       case "publish":
-        return this.#requesterFor(charter.group)({ kind: "publish", charter }, () => this.#next());
+        return this.#requesterFor(record.group)({ kind: "publish", charter: record }, () => this.#next());
       case "stand-down":
-        this.#merger.merge(charter.group, defined(living, "the lineage that won"));
+        this.#merger.merge(record.group, defined(living, "the lineage that won"));
         return this.#next();
       case "ask-voters":
         return this.#pollVoters(member);
@@ -156,7 +156,7 @@ export class LeftoverScanner {
    * Starts a recovery check for a cohort that has no leader, because its voters may have lost their state
    * (rule A9).
    */
-  #suspect(member: Member, living: Charter | undefined): void {
+  #suspect(member: Member, living: CohortRecord | undefined): void {
     if (mayBeForgotten(member, living)) this.#quorumRecovery.recoverIfForgotten(living);
     this.#next();
   }
@@ -165,9 +165,9 @@ export class LeftoverScanner {
    * Drops the local Raft member if at least half of the voters do not know the cohort, which means that the
    * bootstrap failed (rule F9).
    */
-  #pollVoters({ charter, serial }: Member): void {
-    const { group } = charter;
-    const voters = charter.voters.filter((node) => node !== this.#self);
+  #pollVoters({ record, serial }: Member): void {
+    const { group } = record;
+    const voters = record.voters.filter((node) => node !== this.#self);
     this.#requesterFor(group)(
       { kind: "poll", cohort: { group, voters }, isPatient: true },
       ({ member }, { responses }) =>
@@ -181,7 +181,7 @@ export class LeftoverScanner {
    * Polls the voters one by one until the leader responds. Drops the local Raft member if that leader does
    * not list this node in the cohort (rules L1 and L4).
    */
-  #pollLeader(asker: Member, holding: Charter, [voter, ...others]: readonly NodeId[]): void {
+  #pollLeader(asker: Member, holding: CohortRecord, [voter, ...others]: readonly NodeId[]): void {
     const { group } = holding;
     if (voter === undefined) return this.#next();
     this.#requesterFor(group)(
@@ -203,7 +203,7 @@ export class LeftoverScanner {
 
   /** L2: returns the steps that check promises to cohorts that have no Raft member on this node. */
   #stepsForPromises({ members, promised }: Survey): (() => void)[] {
-    const joined = new Set(members.map(({ charter }) => charter.group));
+    const joined = new Set(members.map(({ record }) => record.group));
     const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
     const results: LookedUp[] = [];
     const steps: (() => void)[] = [];
@@ -232,7 +232,7 @@ export class LeftoverScanner {
     );
   }
 
-  #poll(promisee: CohortRef, living: Charter | undefined, results: LookedUp[]): void {
+  #poll(promisee: CohortRef, living: CohortRecord | undefined, results: LookedUp[]): void {
     this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { responses }) => {
       results.push({ promisee, living, isForgotten: isForgottenBy(responses) });
       this.#next();

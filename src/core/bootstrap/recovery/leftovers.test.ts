@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import {
   isRemovedFromCohort,
   isFailedBootstrap,
@@ -12,7 +12,7 @@ import {
 
 const [self, b, c] = ["a", "b", "c"].map((digit) => digit.repeat(32)) as [string, string, string];
 const deployment = "d".repeat(32);
-const charter: Charter = {
+const record: CohortRecord = {
   deployment,
   namespace: "default",
   name: "web",
@@ -24,26 +24,26 @@ const charter: Charter = {
   deleted: false,
 };
 /** A record whose lineage id sorts earlier, and which therefore wins over `charter`. */
-const rival: Charter = { ...charter, group: `${deployment}.1.b0000001` };
+const rival: CohortRecord = { ...record, group: `${deployment}.1.b0000001` };
 const follower: KeptMember = {
-  charter,
+  record,
   isLeader: false,
   isCurrentLeader: false,
   isHeadless: false,
   isUntouched: false,
 };
 const headless: KeptMember = { ...follower, isHeadless: true };
-const judge = (member: KeptMember, living: Charter | undefined) => judgeMember(member, living, self);
+const judge = (member: KeptMember, living: CohortRecord | undefined) => judgeMember(member, living, self);
 
 test("L1: a member that may hold data is dropped only if its cohort is permanently gone or has removed it", () => {
-  expect(judge(follower, charter)).toBe("keep");
-  expect(judge(headless, charter)).toBe("keep");
+  expect(judge(follower, record)).toBe("keep");
+  expect(judge(headless, record)).toBe("keep");
   expect(judge(headless, undefined)).toBe("keep");
   expect(judge(headless, rival)).toBe("stand-down");
-  expect(judge(headless, { ...charter, version: 2, deleted: true })).toBe("drop");
+  expect(judge(headless, { ...record, version: 2, deleted: true })).toBe("drop");
   // As long as the member has a leader, that leader completes the deletion.
-  expect(judge(follower, { ...charter, version: 2, deleted: true })).toBe("keep");
-  expect(judge(headless, { ...charter, version: 2, voters: [b, c] })).toBe("ask-steward");
+  expect(judge(follower, { ...record, version: 2, deleted: true })).toBe("keep");
+  expect(judge(headless, { ...record, version: 2, voters: [b, c] })).toBe("ask-steward");
   expect(isRemovedFromCohort(headless, false)).toBe(true);
   expect(isRemovedFromCohort(headless, true)).toBe(false);
   // The member's leader has sent a message since the poll.
@@ -53,7 +53,7 @@ test("L1: a member that may hold data is dropped only if its cohort is permanent
 test("a leader republishes a record that the directory lost, unless its cohort is still unconfirmed", () => {
   const leader = { ...follower, isLeader: true };
   expect(judge({ ...leader, isCurrentLeader: true }, undefined)).toBe("publish");
-  expect(judge({ ...leader, isCurrentLeader: true, charter: { ...charter, version: 3 } }, charter)).toBe(
+  expect(judge({ ...leader, isCurrentLeader: true, record: { ...record, version: 3 } }, record)).toBe(
     "publish",
   );
   expect(judge({ ...leader, isUntouched: true }, undefined)).toBe("keep");
@@ -61,10 +61,10 @@ test("a leader republishes a record that the directory lost, unless its cohort i
 
 test("L4: a leader that the directory does not list as a voter looks for the cohort's current leader", () => {
   const leader = { ...follower, isLeader: true, isCurrentLeader: true };
-  const others = { ...charter, version: 2, voters: [b, c] };
+  const others = { ...record, version: 2, voters: [b, c] };
   expect(judge(leader, others)).toBe("ask-steward");
   expect(isRemovedFromCohort(leader, false)).toBe(true);
-  expect(judge(leader, { ...charter, version: 2 })).toBe("keep");
+  expect(judge(leader, { ...record, version: 2 })).toBe("keep");
   expect(judge({ ...leader, isCurrentLeader: false }, others)).toBe("keep");
 });
 
@@ -78,22 +78,22 @@ test("F9: a new cohort that at least half of its voters do not know cannot have 
 });
 
 test("L2: a promise is released when two consecutive scans find its cohort deposed or deleted", () => {
-  const promisee = { group: charter.group, epoch: 1, founder: b };
-  const all = new Set([charter.group]);
+  const promisee = { group: record.group, epoch: 1, founder: b };
+  const all = new Set([record.group]);
   const look = new StalePromiseTracker();
-  const judged = (living: Charter | undefined) =>
+  const judged = (living: CohortRecord | undefined) =>
     [...look.judge(all, [{ promisee, living }]).values()].map((one) => one.living);
   expect(judged(rival)).toEqual([]);
-  expect(judged(charter)).toEqual([]);
+  expect(judged(record)).toEqual([]);
   expect(judged(rival)).toEqual([]);
   // This scan did not look up the cohort.
   expect([...look.judge(all, [])]).toEqual([]);
   expect(judged(rival)).toEqual([rival]);
-  const deleted = { ...charter, deleted: true };
+  const deleted = { ...record, deleted: true };
   expect(judged(deleted)).toEqual([deleted]);
   expect(judged(undefined)).toEqual([]);
   // The record is older than the promise's cohort: the directory has not learned of that cohort yet.
-  const newer = { promisee: { group: `${deployment}.2.c0000001`, epoch: 2 }, living: charter };
+  const newer = { promisee: { group: `${deployment}.2.c0000001`, epoch: 2 }, living: record };
   const newerAlone = new Set([newer.promisee.group]);
   for (let times = 0; times < 3; times++) expect(look.judge(newerAlone, [newer]).size).toBe(0);
   // The cohort was recovered by nodes that had missed a deletion.
@@ -108,9 +108,9 @@ test("L2: a recovered cohort's promise is released if its original lineage lost,
     const look = new StalePromiseTracker();
     return [1, 2].flatMap(() => [...look.judge(new Set([recovered.group]), [looked]).values()]);
   };
-  const promisee = { ...recovered, founder: c, first: charter };
+  const promisee = { ...recovered, founder: c, first: record };
   expect(twice({ promisee, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
-  expect(twice({ promisee, living: charter })).toEqual([]);
+  expect(twice({ promisee, living: record })).toEqual([]);
   // A leader that runs an older release does not report the cohort's ancestry.
   expect(twice({ promisee: recovered, living: rival })).toEqual([]);
   expect(twice({ promisee: recovered, living: rival, isForgotten: true })).toEqual([
@@ -119,8 +119,8 @@ test("L2: a recovered cohort's promise is released if its original lineage lost,
 });
 
 test("A9: a current cohort without a leader may have been lost by its voters", () => {
-  expect(mayBeForgotten(headless, charter)).toBe(true);
-  expect(mayBeForgotten(follower, charter)).toBe(false);
-  for (const living of [rival, undefined, { ...charter, deleted: true }])
+  expect(mayBeForgotten(headless, record)).toBe(true);
+  expect(mayBeForgotten(follower, record)).toBe(false);
+  for (const living of [rival, undefined, { ...record, deleted: true }])
     expect(mayBeForgotten(headless, living)).toBe(false);
 });

@@ -6,17 +6,17 @@
  * The rules L1, L2, L4, F9 and A9 are in docs/internals/protocols/bootstrap.md.
  */
 import {
-  compareCharters,
+  compareCohortRecords,
   isDeposedBy,
   isOtherThan,
-  type Charter,
+  type CohortRecord,
   type Rank,
-} from "../../../model/cohort/charter.ts";
+} from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 
 /** A local Raft member's view of its cohort. */
 export interface KeptMember {
-  readonly charter: Charter;
+  readonly record: CohortRecord;
   readonly isLeader: boolean;
   /**
    * True if the member may act as leader. A newly elected leader may still need confirmation that its lineage
@@ -42,13 +42,13 @@ export type Verdict =
   | "ask-steward";
 
 /** Decides what to do with a local Raft member. `living` is the deployment's current directory record. */
-export function judgeMember(member: KeptMember, living: Charter | undefined, self: NodeId): Verdict {
-  const { charter, isLeader, isCurrentLeader, isHeadless: isLeaderless, isUntouched } = member;
-  if (living === undefined || compareCharters(living, charter) < 0) {
+export function judgeMember(member: KeptMember, living: CohortRecord | undefined, self: NodeId): Verdict {
+  const { record, isLeader, isCurrentLeader, isHeadless: isLeaderless, isUntouched } = member;
+  if (living === undefined || compareCohortRecords(living, record) < 0) {
     if (isLeader) return isCurrentLeader ? "publish" : "keep";
     return isUntouched ? "ask-voters" : "keep";
   }
-  if (living.group !== charter.group) return "stand-down";
+  if (living.group !== record.group) return "stand-down";
   // A voter with a rolled-back disk can split a cohort into two halves, each with a leader. The leader that
   // is not a voter in the directory record must give way (rule L4).
   const isOtherHalf = isCurrentLeader && !living.deleted && !living.voters.includes(self);
@@ -61,8 +61,8 @@ export function judgeMember(member: KeptMember, living: Charter | undefined, sel
  * F9: returns true if the cohort's bootstrap cannot have succeeded. `strangers` is the number of other voters
  * that do not know the cohort.
  */
-export function isFailedBootstrap({ charter, isUntouched }: KeptMember, strangers: number): boolean {
-  return isUntouched && strangers >= charter.voters.length / 2;
+export function isFailedBootstrap({ record, isUntouched }: KeptMember, strangers: number): boolean {
+  return isUntouched && strangers >= record.voters.length / 2;
 }
 
 /**
@@ -70,10 +70,10 @@ export function isFailedBootstrap({ charter, isUntouched }: KeptMember, stranger
  * then check whether the voters have lost their state.
  */
 export function mayBeForgotten(
-  { charter, isHeadless: isLeaderless }: KeptMember,
-  living: Charter | undefined,
-): living is Charter {
-  return living?.group === charter.group && !living.deleted && isLeaderless;
+  { record, isHeadless: isLeaderless }: KeptMember,
+  living: CohortRecord | undefined,
+): living is CohortRecord {
+  return living?.group === record.group && !living.deleted && isLeaderless;
 }
 
 /**
@@ -89,7 +89,7 @@ export function isRemovedFromCohort(
 /** A scan's result for a cohort that has a promise but no Raft member on this node. */
 export interface LookedUp {
   readonly promisee: Rank;
-  readonly living: Charter | undefined;
+  readonly living: CohortRecord | undefined;
   /** True if most voters are up and do not know the cohort. Only checked if `mayHaveEnded`. */
   readonly isForgotten?: boolean;
 }
@@ -100,13 +100,13 @@ export interface LookedUp {
  * knowledge, or this node's data about the precedence of `promisee` is outdated. Only the voters of
  * `promisee` can tell which applies.
  */
-export function mayHaveEnded(promisee: Rank, living: Charter | undefined): boolean {
+export function mayHaveEnded(promisee: Rank, living: CohortRecord | undefined): boolean {
   return living !== undefined && isOtherThan(living, promisee) && !isDeposedBy(living, promisee);
 }
 
 /** The reason for releasing a cohort's promises. */
 export interface ReleaseReason {
-  readonly living: Charter;
+  readonly living: CohortRecord;
   /**
    * True if the cohort in `living` supersedes the cohort that holds the promises. If false, the promises are
    * released without being offered to the leader of `living`.

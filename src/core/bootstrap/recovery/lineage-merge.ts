@@ -12,12 +12,12 @@
  */
 import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
 import {
-  compareCharters,
+  compareCohortRecords,
   isDeposedBy,
   isDescendant,
-  rankOfCharter,
-  type Charter,
-} from "../../../model/cohort/charter.ts";
+  rankOfRecord,
+  type CohortRecord,
+} from "../../../model/cohort/cohort-record.ts";
 import type { GroupId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
@@ -32,7 +32,7 @@ export const retryMaxMs = 10_000;
 /** One attempt to merge a group into the winning lineage. */
 interface Round {
   readonly group: GroupId;
-  readonly holding: Charter;
+  readonly holding: CohortRecord;
   readonly send: SendRequest;
   /** Ends the attempt when nothing remains to be done for the group on this node. */
   readonly over: () => void;
@@ -43,7 +43,7 @@ export class LineageMerger {
   readonly #context: RecoveryContext;
   readonly #quorumRecovery: QuorumRecovery;
   /** Groups that still have to yield, each with the winner's directory record. */
-  readonly #yielding = new Map<GroupId, Charter>();
+  readonly #yielding = new Map<GroupId, CohortRecord>();
 
   constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery) {
     this.#context = context;
@@ -54,9 +54,9 @@ export class LineageMerger {
    * Starts a merge for a Raft group that has state on this node but is not the group that the directory
    * record names.
    */
-  merge(group: GroupId, holding: Charter): void {
+  merge(group: GroupId, holding: CohortRecord): void {
     const known = this.#yielding.get(group);
-    if (known === undefined || compareCharters(holding, known) > 0) this.#yielding.set(group, holding);
+    if (known === undefined || compareCohortRecords(holding, known) > 0) this.#yielding.set(group, holding);
     if (known === undefined) this.#yield(group, retryMinMs);
   }
 
@@ -64,7 +64,7 @@ export class LineageMerger {
    * Hands this leader's state to the other leader of a cohort that disk rollbacks have split in two (rules L4
    * and R1). `next` receives whether the other leader accepted the state.
    */
-  rejoin(here: LocalCohortState, holding: Charter, next: (isTaken: boolean) => void): void {
+  rejoin(here: LocalCohortState, holding: CohortRecord, next: (isTaken: boolean) => void): void {
     const { group } = holding;
     const end = (isTaken: boolean): void => {
       if (!isTaken) this.#context.emit({ kind: "stand", group, news: "holds" });
@@ -184,7 +184,7 @@ export class LineageMerger {
     const { group, holding, send, again } = round;
     send({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
       const isOvertaken =
-        living !== undefined && living.group !== group && isDeposedBy(living, rankOfCharter(holding));
+        living !== undefined && living.group !== group && isDeposedBy(living, rankOfRecord(holding));
       if (isOvertaken) this.merge(group, living);
       if (isOvertaken || member === undefined) return again();
       this.#context.emit({ kind: "stand", group, news: "holds" });
@@ -196,13 +196,13 @@ export class LineageMerger {
    * Proposes a new epoch so that the local cohort wins. Proposes the deletion instead if the deployment was
    * deleted in the rival lineage and the local spec has not changed since the lineages diverged.
    */
-  #hold({ group, holding, send, over, again }: Round, { applied, charter }: Member): void {
+  #hold({ group, holding, send, over, again }: Round, { applied, record }: Member): void {
     if (holding.deleted && applied?.status !== "active") return over();
     const common = holding.ancestry?.line.find((one) => one.group === group)?.specVersion ?? 0;
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
     this.#context.emitEvent({
       kind: isDeletedThere ? "deleted-elsewhere" : "holds",
-      charter,
+      charter: record,
       other: holding.group,
     });
     // Start from the higher of the two epochs, because the cohort in `holding` can take precedence even with
@@ -215,8 +215,8 @@ export class LineageMerger {
 }
 
 /** Returns true if a cohort with this state takes precedence over the cohort in `other`. */
-export function outranks(state: LineageState, other: Charter): boolean {
-  return compareCharters(state.charter, other) > 0;
+export function outranks(state: LineageState, other: CohortRecord): boolean {
+  return compareCohortRecords(state.charter, other) > 0;
 }
 
 export function holdAfter(epoch: number): LineageChange {
@@ -224,7 +224,7 @@ export function holdAfter(epoch: number): LineageChange {
 }
 
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
-function hasWon({ member, promisees }: LocalCohortState, holding: Charter): boolean {
+function hasWon({ member, promisees }: LocalCohortState, holding: CohortRecord): boolean {
   if (member?.applied !== undefined) return outranks(member.applied, holding);
   return !holding.deleted && promisees.some((promisee) => !isDeposedBy(holding, promisee));
 }
@@ -232,7 +232,7 @@ function hasWon({ member, promisees }: LocalCohortState, holding: Charter): bool
 function isRelatedHere(
   group: GroupId,
   { member, promisees: [own] }: LocalCohortState,
-  holding: Charter,
+  holding: CohortRecord,
 ): boolean {
   const relations = member?.applied?.relations;
   const ancestry = relations ?? (own?.first === undefined ? undefined : { first: own.first, line: [] });
@@ -252,7 +252,7 @@ function versionIn({ member }: LocalCohortState): number | undefined {
  * Returns true if the local spec changed after the lineages diverged. A deletion in the rival lineage
  * discards that change.
  */
-function hasDiscardedSpec(state: LineageState, { group, ancestry }: Charter): boolean {
+function hasDiscardedSpec(state: LineageState, { group, ancestry }: CohortRecord): boolean {
   const theirs = { group, specVersion: Infinity, line: ancestry?.line ?? [] };
   return state.status === "active" && state.specVersion > commonVersion(branchOf(state), theirs);
 }

@@ -6,7 +6,7 @@ import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
 import {
   changed,
-  charterOf,
+  cohortRecordOf,
   declared,
   firstLog,
   recoveredLog,
@@ -36,7 +36,7 @@ function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Me
   return {
     ...{
       serial: 1,
-      charter: state.charter,
+      record: state.charter,
       voters: log.voters,
       votersOutgoing: [],
       applied: state,
@@ -78,7 +78,7 @@ class Harness {
   }
 
   lookedUp(log: OutlineLog): readonly string[] {
-    return this.respond({ kind: "look-up", charter: charterOf(log) });
+    return this.respond({ kind: "look-up", charter: cohortRecordOf(log) });
   }
 
   polled(...args: readonly VoterResponse[]): readonly string[] {
@@ -133,7 +133,7 @@ test("R4, R5: a leader wins over a cohort recovered from its own, unless a delet
   const recovered = recoveredLog(own, [b], "e0000000");
   const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
     const node = new Harness(memberOf(log, "steward"));
-    node.feed({ kind: "deposed", group, holding: charterOf(other) });
+    node.feed({ kind: "deposed", group, holding: cohortRecordOf(other) });
     return node.respond({ kind: "look" });
   };
   const deleted = changed(recovered, { kind: "delete" });
@@ -158,7 +158,7 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
 /** Runs until the leader hands its cohort over to the rival. */
 function yielding(): Harness {
   const node = new Harness(memberOf(own, "steward"));
-  node.feed({ kind: "deposed", group, holding: charterOf(rival) });
+  node.feed({ kind: "deposed", group, holding: cohortRecordOf(rival) });
   expect(node.respond({ kind: "look" })).toEqual(["yields", "poll"]);
   expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
   return node;
@@ -200,7 +200,9 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
 
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
   const node = new Harness();
-  expect(node.feed({ kind: "overruled", cohort: charterOf(own), epoch: 4 })).toEqual(["ask-steward hold 5"]);
+  expect(node.feed({ kind: "overruled", cohort: cohortRecordOf(own), epoch: 4 })).toEqual([
+    "ask-steward hold 5",
+  ]);
   const requestedAt: number[] = [];
   for (;;) {
     requestedAt.push(node.now);
@@ -243,7 +245,7 @@ test("A9: voters that lost the cohort's state trigger recovery, but dead voters 
       silent: [],
       suspect: [],
     });
-    return [node, node.respond({ kind: "read", known: charterOf(own), isExclusive: false })];
+    return [node, node.respond({ kind: "read", known: cohortRecordOf(own), isExclusive: false })];
   };
   expect(gathered()[1]).toEqual([]);
   const forgetful = { node: b, log: undefined, held: [] };
@@ -255,7 +257,7 @@ test("A10: the old voters of a joint configuration count, on the member with the
   const d = "d".repeat(32);
   const joint = { voters: [a, b, d], votersOutgoing: [a, b, c] };
   // The cohort's state names the new voters, of which a majority lives.
-  const known = charterOf({ ...own, voters: joint.voters });
+  const known = cohortRecordOf({ ...own, voters: joint.voters });
   const gathered = (indexOfD: number): [Harness, readonly string[]] => {
     const node = new Harness({ ...memberOf(own, "headless"), ...joint });
     const members = [{ ...known, ...joint, learners: [] }];
@@ -280,7 +282,7 @@ test("A10: the old voters of a joint configuration count, on the member with the
 test("a manual recovery is refused if the cohort has a leader or a live node has not responded", () => {
   const asked = (): Harness => {
     const node = new Harness();
-    node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: true });
+    node.feed({ kind: "recover", request: 1, charter: cohortRecordOf(own), mayRunTwice: true });
     return node;
   };
   expect(asked().polled("leads")).toEqual(["refuse led"]);
@@ -293,7 +295,7 @@ test("a manual recovery is refused if the cohort has a leader or a live node has
 
 test("the newest log is the longest one of the latest term", () => {
   const node = new Harness();
-  node.feed({ kind: "recover", request: 1, charter: charterOf(own), mayRunTwice: false });
+  node.feed({ kind: "recover", request: 1, charter: cohortRecordOf(own), mayRunTwice: false });
   node.polled("silent");
   const has = (id: string, term: number, index: number): NodeRemains => ({
     ...{ node: id, held: [] },

@@ -9,7 +9,7 @@
  *   earlier state.
  */
 import { lacksDeclared } from "../../../model/cohort/ancestry.ts";
-import { isDescendant, type Charter } from "../../../model/cohort/charter.ts";
+import { isDescendant, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentOf } from "../../../model/ids.ts";
 import type { RecoveryContext } from "./context.ts";
 import type { QuorumRecovery } from "./quorum-recovery.ts";
@@ -44,39 +44,39 @@ export class OutdatedStateHandler {
       respond(true);
     });
     send({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
-      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter }) =>
-        respond(member?.serial === serial && this.#mayLead(member, charter)),
+      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter: record }) =>
+        respond(member?.serial === serial && this.#mayLead(member, record)),
       ),
     );
   }
 
-  #mayLead(member: Member, living: Charter | undefined): boolean {
-    const { charter, newest } = member;
+  #mayLead(member: Member, living: CohortRecord | undefined): boolean {
+    const { record, newest } = member;
     if (living === undefined) return true;
-    if (living.group === charter.group && newest !== undefined && lacksDeclared(newest, living)) {
+    if (living.group === record.group && newest !== undefined && lacksDeclared(newest, living)) {
       this.#context.emitEvent({ kind: "reminded", charter: living });
       if (member.isLeader) this.#reapplySpec(member, living);
     }
-    if (!isDescendant(living, charter.group)) return true;
+    if (!isDescendant(living, record.group)) return true;
     // The previous leader appended an entry that raises the epoch above the recovered cohort's, and then
     // stopped leading. This leader will commit that entry.
     if (newest !== undefined && outranks(newest, living)) return true;
-    this.#merger.merge(charter.group, living);
+    this.#merger.merge(record.group, living);
     return false;
   }
 
   /** R6: applies the directory record's spec, and retries for as long as the local Raft member leads. */
-  #reapplySpec(member: Member, charter: Charter): void {
-    const { group, version } = charter;
+  #reapplySpec(member: Member, record: CohortRecord): void {
+    const { group, version } = record;
     const resume = (here: LocalCohortState): void => {
-      if (here.member?.serial === member.serial && here.member.isLeader) this.#reapplySpec(member, charter);
+      if (here.member?.serial === member.serial && here.member.isLeader) this.#reapplySpec(member, record);
     };
     const again = (): void => this.#context.after(retryMinMs, () => send({ kind: "look" }, resume));
     const send = this.#context.requesterFor(group, again);
     send(
-      { kind: "remind", charter, requestId: `remind/${group.slice(-12)}/${version}` },
+      { kind: "remind", charter: record, requestId: `remind/${group.slice(-12)}/${version}` },
       (_here, { reply }) => {
-        if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(charter);
+        if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(record);
         if (reply !== "taken") again();
       },
     );

@@ -6,7 +6,7 @@
  * current state of the cohort, so no decision uses state from before a wait.
  */
 import type { BranchState, HeldInstance } from "../../../model/cohort/ancestry.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -16,7 +16,7 @@ import type { KeptLog } from "./lost-voters.ts";
 /** The lineage-related part of a cohort's state. */
 export interface LineageState extends BranchState {
   /** The directory record that the leader would publish for this state. */
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   readonly spec: DeploymentSpec;
 }
 
@@ -50,7 +50,7 @@ export interface LocalCohortState {
 }
 
 /** The fields that are needed to find a cohort's leader. */
-export type CohortAddress = Pick<Charter, "deployment" | "group" | "voters">;
+export type CohortAddress = Pick<CohortRecord, "deployment" | "group" | "voters">;
 
 export type LineageChange = { readonly kind: "hold"; readonly epoch: number } | { readonly kind: "delete" };
 
@@ -75,7 +75,7 @@ export interface NewestLog {
 
 /** The surviving state from which a deployment is recovered. */
 export interface SurvivingState {
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   /** Undefined if no log survives. Recovery then uses the spec in the directory record. */
   readonly newest: NewestLog | undefined;
   readonly remains: readonly NodeRemains[];
@@ -98,17 +98,17 @@ export type RecoveryRequest =
   | { readonly kind: "meet-fleet"; readonly withinMs: number }
   /** Look up the directory record. With `mayBeOwnCopy`, a directory node may use its local copy. */
   | { readonly kind: "look-up"; readonly deployment: DeploymentId; readonly mayBeOwnCopy?: true }
-  | { readonly kind: "publish"; readonly charter: Charter }
+  | { readonly kind: "publish"; readonly charter: CohortRecord }
   | {
       readonly kind: "poll";
-      readonly cohort: Pick<Charter, "group" | "voters">;
+      readonly cohort: Pick<CohortRecord, "group" | "voters">;
       /** No caller waits for the outcome, so slow voters get a longer timeout. */
       readonly isPatient?: true;
     }
   /** Send the local member's spec and the group's local replicas to the leader of `to`. */
   | { readonly kind: "hand-over"; readonly to: CohortAddress }
   /** Ask the leader of the record's cohort to apply the record's spec again. */
-  | { readonly kind: "remind"; readonly charter: Charter; readonly requestId: string }
+  | { readonly kind: "remind"; readonly charter: CohortRecord; readonly requestId: string }
   | {
       readonly kind: "ask-steward";
       readonly of: CohortAddress;
@@ -127,7 +127,7 @@ export type RecoveryRequest =
    */
   | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
   /** Decode the state in `newest`, and include any newer spec from the directory record. */
-  | { readonly kind: "read"; readonly charter: Charter; readonly newest: NewestLog }
+  | { readonly kind: "read"; readonly charter: CohortRecord; readonly newest: NewestLog }
   /**
    * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
    * if any.
@@ -140,7 +140,7 @@ export type LeaderReply = "taken" | "not-taken" | "forgotten";
 export type RecoveryResponse =
   | { readonly kind: "look" }
   | { readonly kind: "meet-fleet" }
-  | { readonly kind: "look-up"; readonly charter: Charter | undefined }
+  | { readonly kind: "look-up"; readonly charter: CohortRecord | undefined }
   | { readonly kind: "publish" }
   | { readonly kind: "poll"; readonly responses: readonly VoterResponse[] }
   | { readonly kind: "hand-over"; readonly reply: LeaderReply }
@@ -160,7 +160,7 @@ export type RecoveryResponse =
       readonly suspect: readonly NodeId[];
     }
   /** `known` is the directory record derived from the log alone. */
-  | { readonly kind: "read"; readonly known: Charter; readonly isExclusive: boolean }
+  | { readonly kind: "read"; readonly known: CohortRecord; readonly isExclusive: boolean }
   /** `refusal` is the reason if no cohort was created. */
   | { readonly kind: "found-anew"; readonly refusal: string | undefined };
 
@@ -174,7 +174,7 @@ export interface FleetInput {
    */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
   /** The directory records that this node stores, each with its directory nodes, nearest first. */
-  readonly guarded: readonly { readonly charter: Charter; readonly directoryNodes: readonly NodeId[] }[];
+  readonly guarded: readonly { readonly charter: CohortRecord; readonly directoryNodes: readonly NodeId[] }[];
 }
 
 /** All members and promises on this node, collected without network requests. */
@@ -185,7 +185,7 @@ export interface Survey {
    * One entry for each cohort with a promise on this node. `guarded` is the deployment's directory record, if
    * this node stores it.
    */
-  readonly promised: readonly { readonly promisee: CohortRef; readonly guarded: Charter | undefined }[];
+  readonly promised: readonly { readonly promisee: CohortRef; readonly guarded: CohortRecord | undefined }[];
 }
 
 export type RecoveryInput =
@@ -197,7 +197,7 @@ export type RecoveryInput =
   /** A member restored from an earlier agent run was elected. The response is `may-lead`. */
   | { readonly kind: "elected"; readonly request: number; readonly group: GroupId; readonly serial: number }
   /** The directory's record (`holding`) names another cohort, which outranks `group`. */
-  | { readonly kind: "deposed"; readonly group: GroupId; readonly holding: Charter }
+  | { readonly kind: "deposed"; readonly group: GroupId; readonly holding: CohortRecord }
   /** Most voters have lost state that the local member had in this epoch. */
   | { readonly kind: "overruled"; readonly cohort: CohortAddress; readonly epoch: number }
   /**
@@ -209,7 +209,7 @@ export type RecoveryInput =
   | {
       readonly kind: "recover";
       readonly request: number;
-      readonly charter: Charter;
+      readonly charter: CohortRecord;
       readonly mayRunTwice: boolean;
     }
   | {
@@ -229,9 +229,9 @@ export type RecoveryRefusal =
 
 export type RecoveryEvent =
   | { readonly kind: "unlinked" }
-  | { readonly kind: "exclusive-waits" | "nothing-left" | "reminded"; readonly charter: Charter }
-  | { readonly kind: "not-founded"; readonly charter: Charter; readonly reason: string }
-  | { readonly kind: "holds" | "deleted-elsewhere"; readonly charter: Charter; readonly other: GroupId }
+  | { readonly kind: "exclusive-waits" | "nothing-left" | "reminded"; readonly charter: CohortRecord }
+  | { readonly kind: "not-founded"; readonly charter: CohortRecord; readonly reason: string }
+  | { readonly kind: "holds" | "deleted-elsewhere"; readonly charter: CohortRecord; readonly other: GroupId }
   | { readonly kind: "yielded"; readonly group: GroupId; readonly holding: GroupId }
   /**
    * A spec was discarded, because it was applied in this lineage after the deployment was deleted in another.
@@ -275,7 +275,7 @@ export type RecoveryEffect =
   | {
       readonly kind: "refuse";
       readonly request: number;
-      readonly charter: Charter;
+      readonly charter: CohortRecord;
       readonly refusal: RecoveryRefusal;
     }
   | { readonly kind: "event"; readonly event: RecoveryEvent };

@@ -13,7 +13,7 @@
  * - A10: If the cohort has no leader during a voter change, losing the majority of either the old or the new
  *   voters counts as quorum loss.
  */
-import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
+import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import type { SendRequest, RecoveryContext } from "./context.ts";
@@ -28,7 +28,7 @@ import type {
 } from "./protocol.ts";
 import { anyHasLeader } from "./voter-responses.ts";
 
-type Target = Pick<Charter, "deployment" | "group">;
+type Target = Pick<CohortRecord, "deployment" | "group">;
 
 interface Attempt extends Target {
   readonly send: SendRequest;
@@ -105,12 +105,12 @@ export class QuorumRecovery {
    */
   recoverManually({
     request,
-    charter,
+    charter: record,
     mayRunTwice,
   }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
-      this.#context.emit({ kind: "refuse", request, charter, refusal });
-    const send = this.#context.requesterFor(charter.group, (error) => refuse({ kind: "failed", error }));
+      this.#context.emit({ kind: "refuse", request, charter: record, refusal });
+    const send = this.#context.requesterFor(record.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (typeof gathered === "string") refuse({ kind: gathered });
       // An exclusive deployment may still run on the unreachable nodes, so the user must accept that risk
@@ -118,8 +118,8 @@ export class QuorumRecovery {
       else if (gathered.isExclusive && !mayRunTwice) refuse({ kind: "exclusive" });
       else send({ kind: "found-anew", left: gathered.left, request }, () => undefined);
     };
-    send({ kind: "poll", cohort: charter }, (_here, { responses }) =>
-      anyHasLeader(responses) ? refuse({ kind: "led" }) : this.#gather(send, charter, decide),
+    send({ kind: "poll", cohort: record }, (_here, { responses }) =>
+      anyHasLeader(responses) ? refuse({ kind: "led" }) : this.#gather(send, record, decide),
     );
   }
 
@@ -147,10 +147,10 @@ export class QuorumRecovery {
 
   #lookUp(attempt: Attempt): void {
     const { send, deployment, group, end } = attempt;
-    send({ kind: "look-up", deployment }, ({ member }, { charter = member?.charter }) => {
+    send({ kind: "look-up", deployment }, ({ member }, { charter: record = member?.record }) => {
       // Another node has already recovered the deployment, or it was deleted.
-      if (charter === undefined || charter.deleted || charter.group !== group) return end();
-      this.#gather(send, charter, (gathered) => this.#decide(attempt, gathered));
+      if (record === undefined || record.deleted || record.group !== group) return end();
+      this.#gather(send, record, (gathered) => this.#decide(attempt, gathered));
     });
   }
 
@@ -172,14 +172,15 @@ export class QuorumRecovery {
   }
 
   #recover({ send, end }: Attempt, { left, isExclusive }: Exclude<Gathered, string>): void {
-    const { charter } = left;
+    const { charter: record } = left;
     // Only a user may recover an exclusive deployment (rule A8).
     if (isExclusive) {
-      this.#logOnce("exclusive-waits", charter);
+      this.#logOnce("exclusive-waits", record);
       return end();
     }
     send({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
-      if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", charter, reason: refusal });
+      if (refusal !== undefined)
+        this.#context.emitEvent({ kind: "not-founded", charter: record, reason: refusal });
       end();
     });
   }
@@ -188,9 +189,9 @@ export class QuorumRecovery {
    * Collects the newest surviving log, by term and index of its last entry, and determines which voters are
    * lost.
    */
-  #gather(send: SendRequest, charter: Charter, next: (gathered: Gathered) => void): void {
-    const { deployment, group, declaration } = charter;
-    send({ kind: "gather", deployment, voters: charter.voters }, (_here, { remains, silent, suspect }) => {
+  #gather(send: SendRequest, record: CohortRecord, next: (gathered: Gathered) => void): void {
+    const { deployment, group, declaration } = record;
+    send({ kind: "gather", deployment, voters: record.voters }, (_here, { remains, silent, suspect }) => {
       // Every live node must respond, or the newest log could be missed (rule A6).
       if (silent.length > 0) return next("unanswered");
       const logs = new Map(remains.map(({ node, log }) => [node, log?.group === group ? log : undefined]));
@@ -199,14 +200,14 @@ export class QuorumRecovery {
         .toSorted((a, b) => b.term - a.term || b.index - a.index);
       const leftOf = (voters: readonly NodeId[]): SurvivingState => {
         const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
-        return { charter, newest, remains, voters, lost };
+        return { charter: record, newest, remains, voters, lost };
       };
       if (newest !== undefined)
-        return send({ kind: "read", charter, newest }, ({ member }, { known, isExclusive }) => {
+        return send({ kind: "read", charter: record, newest }, ({ member }, { known, isExclusive }) => {
           // The newest log may be from a Raft member that left the cohort or lagged, and so may list outdated
           // voters.
-          const isOutdated = compareCharters(known, charter) < 0;
-          const left = leftOf(isOutdated ? charter.voters : known.voters);
+          const isOutdated = compareCohortRecords(known, record) < 0;
+          const left = leftOf(isOutdated ? record.voters : known.voters);
           // The cohort's state lists new voters only after a voter change completes, so also check this
           // member's Raft configuration (rule A10).
           const own = logs.get(this.#self);
@@ -218,17 +219,17 @@ export class QuorumRecovery {
         });
       if (declaration !== undefined)
         return next({
-          left: leftOf(charter.voters),
+          left: leftOf(record.voters),
           isExclusive: declaration.spec.guarantee === "exclusive",
         });
-      this.#logOnce("nothing-left", charter);
+      this.#logOnce("nothing-left", record);
       next("nothing-left");
     });
   }
 
-  #logOnce(kind: "exclusive-waits" | "nothing-left", charter: Charter): void {
-    if (!this.#logged.has(charter.group)) this.#context.emitEvent({ kind, charter });
-    this.#logged.add(charter.group);
+  #logOnce(kind: "exclusive-waits" | "nothing-left", record: CohortRecord): void {
+    if (!this.#logged.has(record.group)) this.#context.emitEvent({ kind, charter: record });
+    this.#logged.add(record.group);
   }
 }
 
@@ -258,8 +259,8 @@ function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly
     const recoveryOrder = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
     cohorts.set(group, { deployment, group, voterSets, recoveryOrder, isMember: true });
   }
-  for (const { charter, directoryNodes } of guarded) {
-    const { deployment, group, voters, deleted } = charter;
+  for (const { charter: record, directoryNodes } of guarded) {
+    const { deployment, group, voters, deleted } = record;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
     const recoveryOrder = directoryNodes.filter((node) => !voters.includes(node));
     cohorts.set(group, { deployment, group, voterSets: [voters], recoveryOrder, isMember: false });

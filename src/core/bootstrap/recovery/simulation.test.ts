@@ -53,7 +53,7 @@ test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages are recovered from survivin
     const played = play(seed);
     const { fleet, breaches } = played;
     const [first] = fleet.nodes;
-    const living = defined(first?.charter, "a charter");
+    const living = defined(first?.record, "a charter");
     const kept = fleet.nodes.flatMap(({ members, promisee }) =>
       [...members.keys(), promisee?.group ?? []].flat(),
     );

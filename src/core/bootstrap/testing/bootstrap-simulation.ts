@@ -4,7 +4,7 @@
  * are delayed and one node may lose power. There are no network partitions.
  */
 import { defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { DirectoryMachine } from "../../directory/machine.ts";
 import { directoryDefaults, type DirectoryInput } from "../../directory/protocol.ts";
@@ -21,10 +21,10 @@ type DirectoryRequest =
   | { readonly kind: "claim" | "put"; readonly record: DirectoryRecord }
   | { readonly kind: "get"; readonly ref: RecordRef };
 
-type OnResponse = (charter: Charter | undefined, isCertain: boolean) => void;
+type OnResponse = (cohortRecord: CohortRecord | undefined, isCertain: boolean) => void;
 
 interface Member {
-  readonly charter: Charter;
+  readonly charter: CohortRecord;
   hasVoted: boolean;
   steward: NodeId | undefined;
   /** True once a leader has written to the member's log. */
@@ -112,7 +112,9 @@ export class BootstrapSimulation {
   /** Returns the groups in which a confirmed leader has written. */
   touched(): readonly GroupId[] {
     const members = this.nodes.flatMap(({ disk }) => [...disk.values()]);
-    return [...new Set(members.filter(({ isTouched }) => isTouched).map(({ charter }) => charter.group))];
+    return [
+      ...new Set(members.filter(({ isTouched }) => isTouched).map(({ charter: record }) => record.group)),
+    ];
   }
 
   #directoryOf(id: NodeId): DirectoryMachine {
@@ -156,9 +158,9 @@ export class BootstrapSimulation {
         this.#send(node, to, () => this.#stepDirectory(to, message));
       } else if (effect.kind === "persist") node.records.set(effect.record.key, effect.record);
       else if (effect.kind === "put-done" || effect.kind === "reply")
-        this.#replied(node, effect.requestId, charterIn(effect.record), true);
+        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), true);
       else if (effect.kind === "claim-done")
-        this.#replied(node, effect.requestId, charterIn(effect.record), effect.isCertain);
+        this.#replied(node, effect.requestId, cohortRecordIn(effect.record), effect.isCertain);
     }
     const deadline = node.directory.deadline();
     if (deadline === undefined) return;
@@ -168,10 +170,10 @@ export class BootstrapSimulation {
     });
   }
 
-  #replied(node: SimulatedNode, id: number, charter: Charter | undefined, isCertain: boolean): void {
+  #replied(node: SimulatedNode, id: number, record: CohortRecord | undefined, isCertain: boolean): void {
     const respond = node.pending.get(id);
     node.pending.delete(id);
-    respond?.(charter, isCertain);
+    respond?.(record, isCertain);
   }
 
   #queryDirectory(node: SimulatedNode, request: DirectoryRequest, respond: OnResponse): void {
@@ -183,7 +185,7 @@ export class BootstrapSimulation {
   #bootstrap(node: SimulatedNode, tryAgain: () => void): void {
     const random = Array.from({ length: 8 }, () => this.#rng.int(16).toString(16)).join("");
     const machine = new BootstrapMachine(node.id);
-    let claimed: Charter | undefined;
+    let claimed: CohortRecord | undefined;
     const feed = this.#drive(node, machine, (effect) => {
       if (effect.kind === "claim") claimed = effect.charter;
       if (effect.kind === "lead") {
@@ -247,10 +249,10 @@ export class BootstrapSimulation {
         return this.#queryDirectory(
           node,
           { kind: "claim", record: recordOf(effect.charter) },
-          (charter, isCertain) =>
+          (record, isCertain) =>
             feed({
               kind: "claimed",
-              claim: charter === undefined ? undefined : { charter, isCertain },
+              claim: record === undefined ? undefined : { charter: record, isCertain },
               alive: live,
               suspect: [],
             }),
@@ -260,8 +262,8 @@ export class BootstrapSimulation {
         return;
       case "publish": {
         const record = recordOf(effect.charter);
-        return this.#queryDirectory(node, { kind: "put", record }, (charter) =>
-          feed({ kind: "charter-seen", charter }),
+        return this.#queryDirectory(node, { kind: "put", record }, (cohortRecord) =>
+          feed({ kind: "charter-seen", charter: cohortRecord }),
         );
       }
       case "abandon":
@@ -278,7 +280,7 @@ export class BootstrapSimulation {
   #queryVoter(
     node: SimulatedNode,
     voter: SimulatedNode,
-    charter: Charter,
+    record: CohortRecord,
     feed: (input: BootstrapInput) => void,
   ): void {
     let isOver = false;
@@ -293,8 +295,8 @@ export class BootstrapSimulation {
     };
     this.time.at(callTimeoutMs, () => end(false));
     this.#send(node, voter, () => {
-      const { group } = charter;
-      const member = { charter, hasVoted: false, steward: undefined, isTouched: false };
+      const { group } = record;
+      const member = { charter: record, hasVoted: false, steward: undefined, isTouched: false };
       const reply = (isDurable: boolean): void => this.#send(voter, node, () => end(isDurable));
       voter.joining.set(group, { machine: new VoterMachine({ isBootstrapping: true }), member, reply });
       this.#later(voter, 0.3 + this.#rng.next() * 5, () => {
@@ -389,12 +391,12 @@ export class BootstrapSimulation {
    * Lets an elected leader finish a bootstrap that the bootstrap node did not complete (rule F6 in
    * docs/internals/protocols/bootstrap.md).
    */
-  #settle(node: SimulatedNode, charter: Charter): void {
-    const { group } = charter;
+  #settle(node: SimulatedNode, record: CohortRecord): void {
+    const { group } = record;
     const feed = this.#drive(node, new BootstrapMachine(node.id), ({ kind }) => {
       if (kind === "accept" && node.members.get(group)?.steward === node.id) this.#write(group, node.id);
     });
-    feed({ kind: "elected", charter, isExclusive: false });
+    feed({ kind: "elected", charter: record, isExclusive: false });
   }
 
   /** Runs the periodic scan for stale Raft members on every node. */
@@ -407,13 +409,13 @@ export class BootstrapSimulation {
         });
   }
 
-  #judge(node: SimulatedNode, member: Member, living: Charter | undefined): void {
-    const { charter, isTouched, steward: leader } = member;
-    const { group, voters } = charter;
+  #judge(node: SimulatedNode, member: Member, living: CohortRecord | undefined): void {
+    const { charter: record, isTouched, steward: leader } = member;
+    const { group, voters } = record;
     const isLeader = leader === node.id;
     const isHeadless = leader === undefined || !this.#node(leader).members.has(group);
     const kept = {
-      ...{ charter, isLeader, isHeadless },
+      ...{ record, isLeader, isHeadless },
       ...{ isCurrentLeader: isLeader && isTouched, isUntouched: !isTouched },
     };
     const verdict = judgeMember(kept, living, node.id);
@@ -422,14 +424,14 @@ export class BootstrapSimulation {
     if (verdict === "drop" || verdict === "stand-down") this.#drop(node, group);
     else if (verdict === "ask-voters" && isFailedBootstrap(kept, strangers)) this.#drop(node, group);
     else if (verdict === "publish")
-      this.#queryDirectory(node, { kind: "put", record: recordOf(charter) }, () => undefined);
+      this.#queryDirectory(node, { kind: "put", record: recordOf(record) }, () => undefined);
   }
 }
 
-function charterIn(record: DirectoryRecord | undefined): Charter | undefined {
+function cohortRecordIn(record: DirectoryRecord | undefined): CohortRecord | undefined {
   return record?.kind === "charter" ? record.entries[0] : undefined;
 }
 
-function recordOf(charter: Charter): DirectoryRecord {
-  return { kind: "charter", key: charter.deployment, entries: [charter] };
+function recordOf(record: CohortRecord): DirectoryRecord {
+  return { kind: "charter", key: record.deployment, entries: [record] };
 }

@@ -4,13 +4,13 @@
  * an elected Raft member may lead.
  */
 import { defined } from "../../../model/assert.ts";
-import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
+import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Rng } from "../../rng.ts";
 import type { LocalCohortState, Member, VoterResponse } from "../recovery/protocol.ts";
 import { firstStanding, isConfirmed, standingAfter, type Standing } from "../standing.ts";
-import { charterOf, promiseeOf, stateOf, type OutlineLog } from "./outline-log.ts";
+import { cohortRecordOf, promiseeOf, stateOf, type OutlineLog } from "./outline-log.ts";
 
 export interface OutlineMember {
   readonly serial: number;
@@ -25,7 +25,7 @@ export interface OutlineNode {
   isUp: boolean;
   /** The node's side of the partition. Only nodes on the same side reach each other. */
   side: number;
-  charter: Charter | undefined;
+  record: CohortRecord | undefined;
   readonly members: Map<GroupId, OutlineMember>;
   /** The cohort of the node's only replica. Undefined if the node runs no replica. */
   promisee: CohortRef | undefined;
@@ -33,7 +33,7 @@ export interface OutlineNode {
 
 export interface OutlineNews {
   readonly elected: (node: OutlineNode, member: OutlineMember) => void;
-  readonly deposed: (node: OutlineNode, loser: GroupId, holding: Charter) => void;
+  readonly deposed: (node: OutlineNode, loser: GroupId, holding: CohortRecord) => void;
 }
 
 export class OutlineFleet {
@@ -49,7 +49,7 @@ export class OutlineFleet {
     this.#news = news;
     this.nodes = Array.from({ length: count }, (_, at) => ({
       ...{ id: at.toString(16).repeat(32), isUp: true, side: 0 },
-      ...{ charter: undefined, members: new Map(), promisee: undefined },
+      ...{ record: undefined, members: new Map(), promisee: undefined },
     }));
   }
 
@@ -78,23 +78,23 @@ export class OutlineFleet {
     const log = { ...change(leader.log), index: leader.log.index + 1 };
     for (const member of majority) member.log = log;
     this.committed.push(log);
-    this.publish(node, charterOf(log));
+    this.publish(node, cohortRecordOf(log));
     return true;
   }
 
-  publish(from: OutlineNode, charter: Charter): void {
+  publish(from: OutlineNode, record: CohortRecord): void {
     for (const node of this.reachedBy(from)) {
-      const before = node.charter ?? charter;
-      const [loser, winner] = compareCharters(charter, before) > 0 ? [before, charter] : [charter, before];
-      node.charter = winner;
+      const before = node.record ?? record;
+      const [loser, winner] = compareCohortRecords(record, before) > 0 ? [before, record] : [record, before];
+      node.record = winner;
       if (loser.group !== winner.group) this.#news.deposed(node, loser.group, winner);
     }
   }
 
-  lookUp(from: OutlineNode): Charter | undefined {
+  lookUp(from: OutlineNode): CohortRecord | undefined {
     return this.reachedBy(from)
-      .flatMap(({ charter }) => charter ?? [])
-      .toSorted(compareCharters)
+      .flatMap(({ record }) => record ?? [])
+      .toSorted(compareCohortRecords)
       .at(-1);
   }
 
@@ -125,7 +125,7 @@ export class OutlineFleet {
     return {
       ...{
         serial,
-        charter: state.charter,
+        record: state.charter,
         voters: log.voters,
         votersOutgoing: [],
         applied: state,
@@ -152,7 +152,7 @@ export class OutlineFleet {
     for (const node of [...this.nodes.slice(first), ...this.nodes.slice(0, first)].filter(
       ({ isUp }) => isUp,
     )) {
-      if (node.charter !== undefined && this.#rng.int(4) === 0) this.publish(node, node.charter);
+      if (node.record !== undefined && this.#rng.int(4) === 0) this.publish(node, node.record);
       for (const member of node.members.values()) {
         if (member.role === "follower") this.#campaign(node, member);
         else this.#replicate(node, member);
@@ -180,11 +180,7 @@ export class OutlineFleet {
           role: "follower",
           standing: standingAfter(member.standing, "vouched-for"),
         });
-      } else if (
-        member === undefined &&
-        log.voters.includes(other.id) &&
-        other.charter?.group === log.group
-      ) {
+      } else if (member === undefined && log.voters.includes(other.id) && other.record?.group === log.group) {
         if (log.status === "active") this.#make(other, log);
       }
       if (leader.role === "steward" && other.promisee?.group === log.group)

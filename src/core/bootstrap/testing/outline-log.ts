@@ -10,7 +10,7 @@ import {
   type BranchState,
 } from "../../../model/cohort/ancestry.ts";
 import { defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { groupIdOf, type NodeId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -44,7 +44,7 @@ export function firstLog(voters: readonly NodeId[], isExclusive = false): Outlin
   };
 }
 
-export function charterOf(log: OutlineLog): Charter {
+export function cohortRecordOf(log: OutlineLog): CohortRecord {
   const { group, epoch, founder, voters, spec, specVersion, relations, index } = log;
   const deleted = log.status !== "active";
   return {
@@ -65,7 +65,7 @@ export function charterOf(log: OutlineLog): Charter {
 }
 
 export function stateOf(log: OutlineLog): LineageState {
-  return { ...log, charter: charterOf(log) };
+  return { ...log, charter: cohortRecordOf(log) };
 }
 
 export function promiseeOf({ group, epoch, founder, voters, term, relations }: OutlineLog): CohortRef {
@@ -74,7 +74,14 @@ export function promiseeOf({ group, epoch, founder, voters, term, relations }: O
 }
 
 /** Builds a log from a directory record. */
-export function declaredLog({ group, epoch, founder, voters, ancestry, declaration }: Charter): OutlineLog {
+export function declaredLog({
+  group,
+  epoch,
+  founder,
+  voters,
+  ancestry,
+  declaration,
+}: CohortRecord): OutlineLog {
   const { spec, specVersion } = defined(declaration, "the record's spec");
   const relations = ancestry === undefined ? undefined : { ...ancestry, met: [] };
   return { ...firstLog(voters), group, epoch, founder, relations, spec, specVersion, taken: [spec.replicas] };

@@ -5,12 +5,12 @@
  */
 import { defined, unreachable } from "../../../model/assert.ts";
 import {
-  compareCharters,
+  compareCohortRecords,
   isDeposedBy,
   isDescendant,
-  rankOfCharter,
-  type Charter,
-} from "../../../model/cohort/charter.ts";
+  rankOfRecord,
+  type CohortRecord,
+} from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import type { Rng } from "../../rng.ts";
 import { RecoveryMachine } from "../recovery/machine.ts";
@@ -29,7 +29,7 @@ import { OutlineFleet, type OutlineMember, type OutlineNode } from "./outline-fl
 import {
   afterMerge,
   changed,
-  charterOf,
+  cohortRecordOf,
   declared,
   declaredLog,
   deployment,
@@ -135,10 +135,11 @@ export class RecoverySimulation {
   }
 
   recover(node: OutlineNode, mayRunTwice: boolean): void {
-    const charter = this.fleet.lookUp(node);
+    const record = this.fleet.lookUp(node);
     // A negative request number tells `#checkRecovery` that the user set `mayRunTwice`.
     const request = ++this.#numbers * (mayRunTwice ? -1 : 1);
-    if (charter?.deleted === false) this.#feed(node, { kind: "recover", request, charter, mayRunTwice });
+    if (record?.deleted === false)
+      this.#feed(node, { kind: "recover", request, charter: record, mayRunTwice });
   }
 
   #beat(): void {
@@ -168,21 +169,21 @@ export class RecoverySimulation {
         votersOutgoing: [],
         learners: [],
       }));
-    const guarded = node.charter === undefined ? [] : [{ charter: node.charter, directoryNodes: alive }];
+    const guarded = node.record === undefined ? [] : [{ charter: node.record, directoryNodes: alive }];
     this.#feed(node, { kind: "fleet", alive, dead, members, guarded });
   }
 
   #elected(node: OutlineNode, member: OutlineMember): void {
     const { group, term } = member.log;
-    const { charter } = node;
+    const { record } = node;
     const isSuperseded =
-      charter !== undefined &&
-      isDescendant(charter, group) &&
-      compareCharters(charter, charterOf(member.log)) > 0;
+      record !== undefined &&
+      isDescendant(record, group) &&
+      compareCohortRecords(record, cohortRecordOf(member.log)) > 0;
     const request = ++this.#numbers;
     this.#agentRuns
       .get(node)
-      ?.elections.set(request, { member, term, successor: isSuperseded ? charter.group : undefined });
+      ?.elections.set(request, { member, term, successor: isSuperseded ? record.group : undefined });
     this.#feed(node, { kind: "elected", request, group, serial: member.serial });
   }
 
@@ -215,7 +216,7 @@ export class RecoverySimulation {
 
   #survey(node: OutlineNode): void {
     const members = [...node.members.values()].map((member) => this.fleet.memberOf(node, member));
-    const promised = node.promisee === undefined ? [] : [{ promisee: node.promisee, guarded: node.charter }];
+    const promised = node.promisee === undefined ? [] : [{ promisee: node.promisee, guarded: node.record }];
     this.#feed(node, { kind: "surveyed", members, promised });
   }
 
@@ -280,7 +281,7 @@ export class RecoverySimulation {
       case "look-up":
         return {
           kind,
-          charter: (request.mayBeOwnCopy === true ? node.charter : undefined) ?? fleet.lookUp(node),
+          charter: (request.mayBeOwnCopy === true ? node.record : undefined) ?? fleet.lookUp(node),
         };
       case "publish":
         fleet.publish(node, request.charter);
@@ -310,7 +311,7 @@ export class RecoverySimulation {
         return this.#gather(node, life);
       case "read": {
         const log = this.#logIn(request.newest.state);
-        return { kind, known: charterOf(log), isExclusive: log.spec.guarantee === "exclusive" };
+        return { kind, known: cohortRecordOf(log), isExclusive: log.spec.guarantee === "exclusive" };
       }
       case "found-anew":
         this.#checkRecovery(life, request.left, request.request);
@@ -351,7 +352,7 @@ export class RecoverySimulation {
     );
     const remains = reachable.map(({ id, members }): NodeRemains => {
       const logs = [...members.values()].map(({ log }) => log);
-      const log = logs.toSorted((a, b) => compareCharters(charterOf(a), charterOf(b))).at(-1);
+      const log = logs.toSorted((a, b) => compareCohortRecords(cohortRecordOf(a), cohortRecordOf(b))).at(-1);
       if (log === undefined) return { node: id, log, held: [] };
       const state = new Uint8Array();
       this.#logs.set(state, log);
@@ -373,14 +374,17 @@ export class RecoverySimulation {
   /**
    * Creates the recovered cohort, unless the directory already has a rival. Returns the reason for a refusal.
    */
-  #createRecoveredCohort(node: OutlineNode, { charter, newest }: SurvivingState): string | undefined {
-    const left = newest === undefined ? declaredLog(charter) : this.#logIn(newest.state);
+  #createRecoveredCohort(node: OutlineNode, { charter: record, newest }: SurvivingState): string | undefined {
+    const left = newest === undefined ? declaredLog(record) : this.#logIn(newest.state);
     const reached = this.fleet.reachedBy(node);
     const voters = this.#votersAmong([node, ...reached.filter((other) => other !== node)]);
     const lineage = (15 - reached.length).toString(16) + String(++this.#numbers).padStart(7, "0");
     const log = recoveredLog(left, voters, lineage);
     const living = this.fleet.lookUp(node);
-    if (living !== undefined && (living.epoch >= log.epoch || compareCharters(living, charterOf(log)) > 0))
+    if (
+      living !== undefined &&
+      (living.epoch >= log.epoch || compareCohortRecords(living, cohortRecordOf(log)) > 0)
+    )
       return "a rival";
     this.fleet.found(log);
     return undefined;
@@ -388,18 +392,18 @@ export class RecoverySimulation {
 
   #checkRecovery(
     life: AgentRun,
-    { charter, newest, remains, voters }: SurvivingState,
+    { charter: record, newest, remains, voters }: SurvivingState,
     request: number | undefined,
   ): void {
     const { now } = this.time;
     const breach = (rule: string): void =>
-      void this.breaches.push(`${rule}: ${charter.group} must not be recovered`);
-    const logs = remains.flatMap(({ node, log }) => (log?.group === charter.group ? [{ ...log, node }] : []));
+      void this.breaches.push(`${rule}: ${record.group} must not be recovered`);
+    const logs = remains.flatMap(({ node, log }) => (log?.group === record.group ? [{ ...log, node }] : []));
     const chosen = logs.find(({ node }) => node === newest?.node);
     if (logs.some(({ term, index }) => (term - (chosen?.term ?? 0) || index - (chosen?.index ?? 0)) > 0))
       breach("not from the newest log");
     if (this.#incomplete.has(remains)) breach("A6");
-    if (charter.declaration?.spec.guarantee === "exclusive" && (request ?? 0) >= 0) breach("A8");
+    if (record.declaration?.spec.guarantee === "exclusive" && (request ?? 0) >= 0) breach("A8");
     if (request !== undefined) return;
     const decided = Math.max(0, ...logs.map(({ index }) => index));
     const upToDate = logs.filter(({ node, index }) => voters.includes(node) && index === decided);
@@ -412,8 +416,8 @@ export class RecoverySimulation {
     if (now - life.linkedAt > 8 * lateMs) breach("A5");
   }
 
-  #isOver(cohort: Charter): boolean {
-    return this.fleet.committed.some((log) => isDeposedBy(charterOf(log), rankOfCharter(cohort)));
+  #isOver(cohort: CohortRecord): boolean {
+    return this.fleet.committed.some((log) => isDeposedBy(cohortRecordOf(log), rankOfRecord(cohort)));
   }
 
   #drop(node: OutlineNode, group: GroupId): void {
@@ -421,7 +425,7 @@ export class RecoverySimulation {
     node.members.delete(group);
     if (log === undefined) return;
     const { committed } = this.fleet;
-    if (!this.#isOver(charterOf(log)))
+    if (!this.#isOver(cohortRecordOf(log)))
       this.breaches.push(`L1: ${group} was dropped although it is the current cohort`);
     const isKept = committed.some(
       (other) =>

@@ -4,7 +4,7 @@ import { defined } from "../../../model/assert.ts";
 import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { applyCommand } from "../log/apply.ts";
-import { charterWithDeclaration } from "../charter.ts";
+import { recordWithDeclaration } from "../cohort-record.ts";
 import type { LeaderChange, UserChange } from "../log/commands.ts";
 import { endpointsOf } from "../endpoints.ts";
 import { termsOf } from "../leader/pending-calls.ts";
@@ -182,7 +182,7 @@ test("after recovery from the directory record, a finished job stays finished, a
   once.attempt(0);
   for (const log of [once, timed]) {
     log.state = recoveredState(
-      defined(declaredState(charterWithDeclaration(log.state)), "a state"),
+      defined(declaredState(recordWithDeclaration(log.state)), "a state"),
       recovered,
     );
     log.due(100);

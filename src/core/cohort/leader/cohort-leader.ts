@@ -12,7 +12,7 @@ import { isEverywhere, placeText } from "../../../model/scheduling/constraints.t
 import type { Instant } from "../../machine.ts";
 import { Balance } from "../scheduling/balance.ts";
 import { Scheduler } from "../scheduling/scheduler.ts";
-import { charterWithDeclaration, versionWithDeclaration } from "../charter.ts";
+import { recordWithDeclaration, versionWithDeclaration } from "../cohort-record.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { PendingCalls, nodesToReload } from "./pending-calls.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
@@ -400,6 +400,6 @@ export class CohortLeader {
     const version = versionWithDeclaration(step.state);
     if (version === this.#publishedVersion) return;
     this.#publishedVersion = version;
-    step.emit({ kind: "publish-charter", charter: charterWithDeclaration(step.state) });
+    step.emit({ kind: "publish-record", record: recordWithDeclaration(step.state) });
   }
 }

@@ -4,7 +4,7 @@
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
-import type { Ancestor } from "../../../model/cohort/charter.ts";
+import type { Ancestor } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";

@@ -3,7 +3,7 @@
  * lost their data.
  */
 import { defined } from "../../../model/assert.ts";
-import type { Charter, Fallback } from "../../../model/cohort/charter.ts";
+import type { CohortRecord, Fallback } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { UserChange } from "../log/commands.ts";
@@ -11,8 +11,8 @@ import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 
 /** Returns the state that the directory record preserves, or undefined if the record has no declaration. */
-export function declaredState(charter: Charter): CohortState | undefined {
-  const { group, deployment, epoch, founder, voters, declaration, ancestry } = charter;
+export function declaredState(record: CohortRecord): CohortState | undefined {
+  const { group, deployment, epoch, founder, voters, declaration, ancestry } = record;
   if (declaration === undefined) return undefined;
   const { spec, templateHash, specVersion, declaredMs } = declaration;
   const state = initialCohortState({
@@ -51,10 +51,10 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
  * Returns the log entry that restores the directory record's spec, or the deployment's deletion, in a cohort
  * whose log has lost that change (see `lacksDeclared`).
  */
-export function restoreChangeOf(charter: Charter, node: NodeId): UserChange {
-  const { group, deleted } = charter;
+export function restoreChangeOf(record: CohortRecord, node: NodeId): UserChange {
+  const { group, deleted } = record;
   if (deleted) return { kind: "delete" };
-  const declaration = defined(charter.declaration, "the declaration in the directory record");
+  const declaration = defined(record.declaration, "the declaration in the directory record");
   const { spec, templateHash, specVersion } = declaration;
   const from = { group, specVersion, line: [] };
   return {

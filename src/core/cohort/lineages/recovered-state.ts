@@ -3,7 +3,7 @@
  * of the previous cohort. Promises stay on their nodes, and the new leader breaks the promises of dead nodes
  * as usual.
  */
-import type { Ancestry } from "../../../model/cohort/charter.ts";
+import type { Ancestry } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { bootstrapIndex, bootstrapTerm } from "../bootstrap.ts";

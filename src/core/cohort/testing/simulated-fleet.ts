@@ -192,7 +192,7 @@ export class World {
       case "search":
       case "end-search":
       case "leases-granted":
-      case "publish-charter":
+      case "publish-record":
         return;
       case "transfer-leadership":
         return this.at(1, () => {

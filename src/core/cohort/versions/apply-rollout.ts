@@ -5,7 +5,7 @@ import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { versionContents } from "../../../model/deployment/template.ts";
-import { fallbackOf } from "../charter.ts";
+import { fallbackOf } from "../cohort-record.ts";
 import type { LeaderChange } from "../log/commands.ts";
 import { isAvailableIn, note, slotsWithout, type Draft } from "../log/draft.ts";
 import { changeSpec, firstRollout } from "../log/spec-change.ts";

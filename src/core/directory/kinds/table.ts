@@ -2,7 +2,7 @@
 import type * as v from "valibot";
 import { access } from "./access.ts";
 import { addressBlock } from "./address-block.ts";
-import { charter } from "./charter.ts";
+import { cohortRecord } from "./cohort-record.ts";
 import { dataPlaces } from "./data-locations.ts";
 import { deploymentIndex } from "./deployment-index.ts";
 import type { Kind } from "./kind.ts";
@@ -12,7 +12,7 @@ import { volumeHome } from "./volume-location.ts";
 import { loadedImages } from "./loaded-images.ts";
 
 const table = {
-  charter,
+  charter: cohortRecord,
   index: deploymentIndex,
   namespaces,
   "data-places": dataPlaces,

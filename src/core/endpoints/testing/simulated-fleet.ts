@@ -3,7 +3,7 @@
  * it is one shared object that holds the committed state.
  */
 import { assert, defined } from "../../../model/assert.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { ReplicaEndpoint } from "../../../model/network/endpoints.ts";
 import { deploymentOf, groupIdOf, type DeploymentId, type GroupId, type NodeId } from "../../../model/ids.ts";
 import { createRng, type Rng } from "../../rng.ts";
@@ -304,8 +304,8 @@ export class SimulatedFleet {
   #find(node: Node, deployment: DeploymentId): void {
     const cohort = this.#of(deployment);
     this.after(1 + this.rng.int(20), () => {
-      const charter = node.isCut ? undefined : charterOf(cohort);
-      this.feed(node, { kind: "found", deployment, charter });
+      const record = node.isCut ? undefined : cohortRecordOf(cohort);
+      this.feed(node, { kind: "found", deployment, record });
     });
   }
 
@@ -348,7 +348,7 @@ export function listingOf(cohort: Cohort): Listing {
   };
 }
 
-function charterOf(cohort: Cohort): Charter {
+function cohortRecordOf(cohort: Cohort): CohortRecord {
   const { deployment, epoch, group, isOver, voters } = cohort;
   const ids = voters.map(({ id }) => id);
   return {

@@ -2,7 +2,7 @@
  * The promise table of one node: the replicas that the node has committed to run. Handles admission, release
  * and removal of promises, and tracks which cohort receives each promise's status reports.
  */
-import { compareRanks } from "../../../model/cohort/charter.ts";
+import { compareRanks } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
 import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
 import { withSnapshotMemory } from "../containers/warm-start.ts";

@@ -1,6 +1,6 @@
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Logger } from "../../../ports/logger.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isDocument } from "../../../model/storage/document.ts";
 import { formatCohortName } from "../../../model/storage/store.ts";
 
@@ -12,14 +12,14 @@ import { formatCohortName } from "../../../model/storage/store.ts";
 export function logConflict(
   logger: Logger,
   { kind, deployment, cause }: HistoryEvent,
-  charter: Charter,
+  record: CohortRecord,
 ): void {
   if (kind === "conflict")
     logger.warn("conflict: a change that was accepted while this cohort was unreachable has been discarded", {
       logCode: "discarded-by-conflict",
       deployment,
-      cause: isDocument(charter)
-        ? `${formatCohortName(charter)} was changed on both sides of a partition`
+      cause: isDocument(record)
+        ? `${formatCohortName(record)} was changed on both sides of a partition`
         : cause,
     });
 }

@@ -1,9 +1,9 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { openHistory, type HistoryPorts } from "./history-stream.ts";
 
-const charter: Charter = {
+const record: CohortRecord = {
   ...{ deployment: "d", namespace: "default", name: "web", group: "d.1.00000000" },
   ...{ epoch: 1, version: 1, founder: "a", voters: ["a", "b", "c"], deleted: false },
 };
@@ -17,7 +17,7 @@ async function opened(needsMs: Readonly<Record<NodeId, number>>) {
     return {};
   };
   const ports = {
-    ...{ charter: async () => charter, groups: { get: () => undefined }, logger: { debug() {} } },
+    ...{ record: async () => record, groups: { get: () => undefined }, logger: { debug() {} } },
     ...{ peers: { open }, view: { member: (id: NodeId) => ({ status: id in needsMs ? "alive" : "dead" }) } },
     discovery: { isPartial: false },
   } as unknown as HistoryPorts;

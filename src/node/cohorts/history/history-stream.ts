@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { HistoryQuery } from "../../../api/deployments.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { GroupId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -53,7 +53,7 @@ export interface HistoryPorts extends LocatingPorts {
   readonly peers: Peers;
   readonly logger: Logger;
   /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
-  readonly charter: () => Promise<Charter | undefined>;
+  readonly record: () => Promise<CohortRecord | undefined>;
 }
 
 /**
@@ -72,14 +72,14 @@ export async function openHistory(
   ports: HistoryPorts,
   query: HistoryQuery,
 ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem> | undefined> {
-  const charter = await ports.charter();
-  if (charter === undefined) return undefined;
+  const record = await ports.record();
+  if (record === undefined) return undefined;
   const { tail } = query;
   // Fetch at least one event, to learn the index at which the history ends.
   const first = tail === undefined ? query : { ...query, follow: false, tail: Math.max(1, tail) };
-  const opened = await openMember(ports, charter, first);
+  const opened = await openMember(ports, record, first);
   if (!opened.ok) return opened;
-  const begin = { group: charter.group, source: opened.value };
+  const begin = { group: record.group, source: opened.value };
   if (tail !== undefined) return ok(fromTail(ports, begin, query));
   return query.follow ? ok(followMembers(ports, begin, query)) : opened;
 }
@@ -133,26 +133,26 @@ async function* followMembers(
     }
     await pause(clock, reopenPauseMs);
     source = undefined;
-    const charter = await ports.charter().catch(() => "unknown" as const);
-    if (charter === "unknown") continue;
+    const record = await ports.record().catch(() => "unknown" as const);
+    if (record === "unknown") continue;
     // A later deployment with the same name has a separate history.
-    if (charter?.group !== begin.group) return;
-    const next = await openMember(ports, charter, { ...query, sinceIndex: index });
+    if (record?.group !== begin.group) return;
+    const next = await openMember(ports, record, { ...query, sinceIndex: index });
     if (next.ok) source = next.value;
   }
 }
 
 async function openMember(
   { groups, peers, logger, view, discovery }: HistoryPorts,
-  charter: Charter,
+  record: CohortRecord,
   query: HistoryQuery,
 ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
-  const here = groups.get(charter.group);
+  const here = groups.get(record.group);
   if (here?.state !== undefined) return ok(followHistory(here, query));
   const { follow, sinceIndex, tail } = query;
-  const header = { group: charter.group, follow, sinceIndex, ...omitUndefined({ tail }) };
+  const header = { group: record.group, follow, sinceIndex, ...omitUndefined({ tail }) };
   const { first, again } = openTimeoutsMs;
-  const tries = [first, again].flatMap((timeoutMs) => charter.voters.map((voter) => ({ voter, timeoutMs })));
+  const tries = [first, again].flatMap((timeoutMs) => record.voters.map((voter) => ({ voter, timeoutMs })));
   for (const { voter, timeoutMs } of tries) {
     if (timeoutMs === again && !mayRespond(await locatedView({ view, discovery }, [voter]), voter)) continue;
     try {
@@ -165,7 +165,7 @@ async function openMember(
   }
   return refused({
     code: "unreachable",
-    message: `cannot read the events of ${charter.namespace}/${charter.name}: none of the nodes that store them can be reached`,
+    message: `cannot read the events of ${record.namespace}/${record.name}: none of the nodes that store them can be reached`,
     ...advise`${{ kind: "list-nodes" }} shows which nodes are up`,
   });
 }

@@ -1,5 +1,5 @@
 /** Fetches a deployment's history from every Raft member, and verifies the copies. Needs no leader. */
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { Finding, Verification } from "../../../model/history/verification.ts";
@@ -18,34 +18,32 @@ const timeoutMs = 4_000;
 
 export async function verifyHistory(
   ports: Ports,
-  charter: Charter,
+  record: CohortRecord,
   against: Checkpoint | undefined,
 ): Promise<Verification> {
-  const { group } = charter;
+  const { group } = record;
   const responses = new Map<NodeId, Outcome<HistoryCopy, Finding>>();
   const fetchFrom = async (nodes: readonly NodeId[]): Promise<readonly HistoryCopy[]> => {
     const missing = nodes.filter((node) => !responses.has(node));
-    await Promise.all(
-      missing.map(async (node) => responses.set(node, await fetchCopy(ports, node, charter))),
-    );
+    await Promise.all(missing.map(async (node) => responses.set(node, await fetchCopy(ports, node, record))));
     return [...responses.values()].flatMap((one) => (one.ok ? one.value : []));
   };
   // The directory record lists no learners, and may lag behind a change of voters.
-  const [newest] = (await fetchFrom(charter.voters))
+  const [newest] = (await fetchFrom(record.voters))
     .filter((one) => one.group === group)
     .toSorted((a, b) => b.count - a.count);
-  const voters = newest?.voters ?? charter.voters;
+  const voters = newest?.voters ?? record.voters;
   const copies = await fetchFrom([...voters, ...(newest?.learners ?? [])]);
   const absences = [...responses].flatMap(([node, one]): readonly Finding[] =>
     one.ok ? [] : [voters.includes(node) ? one.error : { ...one.error, kind: "note" }],
   );
-  return verifyCopies({ deployment: deploymentName(charter), group, copies, absences }, against, sha256Hex);
+  return verifyCopies({ deployment: deploymentName(record), group, copies, absences }, against, sha256Hex);
 }
 
 async function fetchCopy(
   ports: Ports,
   node: NodeId,
-  { deployment }: Charter,
+  { deployment }: CohortRecord,
 ): Promise<Outcome<HistoryCopy, Finding>> {
   const view = await locatedView(ports, [node]);
   const nodeName = nodeNameOf(view, node);

@@ -3,7 +3,7 @@
  * debugging.
  */
 import type { ConsensusEvent } from "../../../core/consensus/event.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Logger } from "../../../ports/logger.ts";
 
@@ -13,12 +13,12 @@ import type { Logger } from "../../../ports/logger.ts";
  */
 export function logConsensus(
   logger: Logger,
-  charter: Charter,
+  record: CohortRecord,
   event: ConsensusEvent,
   isResumed: boolean,
 ): void {
-  const { group } = charter;
-  const about = { deployment: deploymentName(charter), group };
+  const { group } = record;
+  const about = { deployment: deploymentName(record), group };
   // `self-forgot` without a log from disk does not mean data loss. A member that was removed and joins again
   // may get an old snapshot, and then a delayed heartbeat that refers to entries of its former log.
   if (event.kind === "self-forgot" && !isResumed)

@@ -7,7 +7,7 @@ import { decodeState, encodeState } from "../../../core/cohort/state-codec.ts";
 import type { ConfChange, MemberChange } from "../../../core/consensus/confchange/conf-change.ts";
 import type { ConsensusEffect, PersistEffect } from "../../../core/consensus/effect.ts";
 import type { Entry, Snapshot } from "../../../core/consensus/entry.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { StoreWrite } from "../../../ports/store.ts";
 import { cohortCommandSchema, cohortStateSchema } from "../../../wire/cohort/log-entries.ts";
 import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
@@ -58,12 +58,17 @@ export function confChangeOf(change: VoterChange, proposal: number): ConfChange 
 }
 
 /** Returns the store writes for a Raft persist effect. */
-export function persistWrites(charter: Charter, effect: PersistEffect): readonly StoreWrite[] {
-  const { group } = charter;
+export function persistWrites(record: CohortRecord, effect: PersistEffect): readonly StoreWrite[] {
+  const { group } = record;
   const { snapshot, discardTo, truncateFrom, entries, hardState } = effect;
   const writes: StoreWrite[] = [];
   if (snapshot !== undefined)
-    writes.push({ kind: "put", table: "snapshots", key: group, value: encode({ charter, snapshot }) });
+    writes.push({
+      kind: "put",
+      table: "snapshots",
+      key: group,
+      value: encode({ charter: record, snapshot }),
+    });
   if (discardTo !== undefined) writes.push({ kind: "compact", group, throughIndex: discardTo });
   if (truncateFrom !== undefined) {
     const encoded = entries.map((entry) => encode(entry));

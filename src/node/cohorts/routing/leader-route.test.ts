@@ -1,10 +1,10 @@
 import { expect, test } from "bun:test";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { callLeader, callLeaderForUser, type LeaderResponse } from "./leader-route.ts";
 
-const charter: Charter = {
+const record: CohortRecord = {
   deployment: "d",
   namespace: "default",
   name: "web",
@@ -46,7 +46,7 @@ async function route(
   const groups = { get: () => ({ leader }) };
   const outcome = await callLeader(
     { clock, groups, peers: { leewayMs: 0 } },
-    charter,
+    record,
     1_000,
     async (node, timeoutMs) => {
       expect(timeoutMs).toBeGreaterThan(0);
@@ -119,7 +119,7 @@ test.each([
       peers: { leewayMs: 0 },
       view: { member: () => undefined },
     };
-    const outcome = await callLeaderForUser(ports, charter, async (node) =>
+    const outcome = await callLeaderForUser(ports, record, async (node) =>
       answering.includes(node) ? { kind: "not-steward" } : { kind: "failed", reason: "refused" },
     );
     expect(outcome.ok).toBe(false);

@@ -2,7 +2,7 @@
  * Routing of a request from any node to a cohort's leader. The first node tried is the leader known to this
  * node's cohort member, followed by the voters. If a response names the leader, that node is tried next.
  */
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import { mayRespond, type FleetView } from "../views/deployment-views.ts";
@@ -45,7 +45,7 @@ const userDeadlineMs = 1_950;
  */
 const electionGraceMs = 3_000;
 
-type Route = Pick<Charter, "group" | "voters">;
+type Route = Pick<CohortRecord, "group" | "voters">;
 type Call<T> = (node: NodeId, timeoutMs: number) => Promise<LeaderResponse<T>>;
 type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
@@ -57,11 +57,11 @@ type Routed<T> =
  */
 export function callLeaderForUser<T>(
   ports: LeaderRoutePorts & { readonly view: Pick<FleetView, "member"> },
-  charter: Route,
+  record: Route,
   send: Call<T>,
 ): Promise<Routed<T>> {
-  const { voters } = charter;
-  return callLeader(ports, charter, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
+  const { voters } = record;
+  return callLeader(ports, record, ports.clock.now() + userDeadlineMs, send, ({ tried, mayBeDone }) => {
     const isElecting = voters.filter((node) => tried.get(node) === "not-steward").length > voters.length / 2;
     const isSlow = mayBeDone && voters.length === 1 && voters.every((node) => mayRespond(ports.view, node));
     return isElecting || isSlow ? electionGraceMs : 0;
@@ -75,7 +75,7 @@ export function callLeaderForUser<T>(
  */
 export async function callLeader<T>(
   ports: LeaderRoutePorts,
-  charter: Route,
+  record: Route,
   baseDeadline: number,
   send: Call<T>,
   extensionMs: (soFar: Omit<RouteFailure, "isStale">) => number = () => 0,
@@ -86,8 +86,8 @@ export async function callLeader<T>(
   const timeLeftMs = (): number =>
     baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
   for (;;) {
-    const local = ports.groups.get(charter.group);
-    const queue = [...(local?.leader === undefined ? [] : [local.leader]), ...charter.voters];
+    const local = ports.groups.get(record.group);
+    const queue = [...(local?.leader === undefined ? [] : [local.leader]), ...record.voters];
     const queried = new Set<NodeId>();
     let unknownGroupCount = 0;
     for (let node = queue.shift(); node !== undefined; node = queue.shift()) {

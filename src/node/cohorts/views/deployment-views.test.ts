@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { initialCohortState } from "../../../core/cohort/bootstrap.ts";
-import { charterWithDeclaration } from "../../../core/cohort/charter.ts";
+import { recordWithDeclaration } from "../../../core/cohort/cohort-record.ts";
 import type { CohortState, PromiseRecord } from "../../../core/cohort/state.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { GroupStatus } from "../raft/group-status.ts";
@@ -183,7 +183,7 @@ test("the note of an exclusive cohort without quorum says how many voters must c
 test("the no-quorum error suggests --may-run-twice only for an exclusive deployment", () => {
   const state = stateWith(1, []);
   const problemOf = (spec: CohortState["spec"]) =>
-    noLeaderProblem(charterWithDeclaration({ ...state, spec }), minority, new Map());
+    noLeaderProblem(recordWithDeclaration({ ...state, spec }), minority, new Map());
   expect(problemOf(state.spec).message).toContain("1 of its 3 voters is up, and a quorum needs 2");
   expect(problemOf(state.spec).next).not.toContain("--may-run-twice");
   expect(problemOf({ ...state.spec, guarantee: "exclusive" }).next).toMatch(

@@ -24,7 +24,7 @@ import {
 } from "../../../core/directory/record.ts";
 import { rowsOf } from "../../../core/directory/rows.ts";
 import { createRng } from "../../../core/rng.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
@@ -35,11 +35,11 @@ import { decodeAs, encode } from "../../../wire/encoding/codec.ts";
 import {
   documentIndexRefOf,
   idsIn,
-  charterRecordOf,
+  directoryRecordOf,
   indexRefOf,
   recordsOf,
   storeIndexRefOf,
-} from "./charter-records.ts";
+} from "./cohort-records.ts";
 import {
   forward,
   forwarded,
@@ -69,7 +69,7 @@ export interface DirectoryPorts extends ForwarderPorts {
   readonly store: Store;
   readonly logger: Logger;
   /** Called when a deployment's record on this node is superseded by the record of another lineage. */
-  readonly deposed: (loser: Charter, winner: Charter) => void;
+  readonly deposed: (loser: CohortRecord, winner: CohortRecord) => void;
 }
 
 /**
@@ -96,7 +96,7 @@ export interface Found<Entry> extends Witnessed {
 }
 
 export interface LookedUp extends Witnessed {
-  readonly charter: Charter | undefined;
+  readonly record: CohortRecord | undefined;
 }
 
 /**
@@ -254,12 +254,12 @@ export class Directory {
    * Returns the deployment's directory record from local storage, without any network call. Normally only the
    * deployment's directory nodes store that record.
    */
-  held(deployment: DeploymentId): Charter | undefined {
+  held(deployment: DeploymentId): CohortRecord | undefined {
     return this.heldEntries({ kind: "charter", key: deployment })[0];
   }
 
   /** Returns the deployment records for which this node is a directory node. */
-  guarded(): readonly Charter[] {
+  guarded(): readonly CohortRecord[] {
     const { self } = this.#ports.peers;
     return this.#machine
       .records()
@@ -283,27 +283,27 @@ export class Directory {
     );
   }
 
-  async charterOf(deployment: DeploymentId): Promise<Charter | undefined> {
+  async cohortRecordOf(deployment: DeploymentId): Promise<CohortRecord | undefined> {
     return (await this.get({ kind: "charter", key: deployment })).entries[0];
   }
 
-  /** Like `charterOf`, but also returns the nodes that responded. */
+  /** Like `cohortRecordOf`, but also returns the nodes that responded. */
   async lookUp(deployment: DeploymentId): Promise<LookedUp> {
     const { entries, respondents, witnesses } = await this.get({ kind: "charter", key: deployment });
-    return { charter: entries[0], respondents, witnesses };
+    return { record: entries[0], respondents, witnesses };
   }
 
   /** Calls `claimEntry` for a deployment record. */
   async claim(
-    charter: Charter,
-  ): Promise<{ readonly charter: Charter; readonly isCertain: boolean } | undefined> {
-    const claimed = await this.claimEntry({ kind: "charter", key: charter.deployment }, charter);
+    cohortRecord: CohortRecord,
+  ): Promise<{ readonly charter: CohortRecord; readonly isCertain: boolean } | undefined> {
+    const claimed = await this.claimEntry({ kind: "charter", key: cohortRecord.deployment }, cohortRecord);
     return claimed && { charter: claimed.entry, isCertain: claimed.isCertain };
   }
 
   /** Releases a claim that will not be published. */
-  unclaim(charter: Charter): void {
-    const record = charterRecordOf(charter);
+  unclaim(cohortRecord: CohortRecord): void {
+    const record = directoryRecordOf(cohortRecord);
     if (!this.#ports.discovery.isPartial) return this.#lane.feed({ kind: "unclaim", record });
     // A failure is harmless, because the claim also expires.
     routeTo(this.#ports, record.key)
@@ -312,43 +312,44 @@ export class Directory {
   }
 
   /** Publishes a deployment record in the background, if it differs from the local copy. */
-  announce(charter: Charter): void {
-    if (this.#changedRecords(charter).length > 0) this.#warnOnFailure(this.publish(charter), charter);
+  announce(cohortRecord: CohortRecord): void {
+    if (this.#changedRecords(cohortRecord).length > 0)
+      this.#warnOnFailure(this.publish(cohortRecord), cohortRecord);
   }
 
   /**
    * Publishes a deployment record. Resolves with the record that the directory nodes hold afterwards, which
    * may be a newer one.
    */
-  async publish(charter: Charter): Promise<Charter> {
-    const others = this.#changedRecords(charter).filter(({ kind }) => kind !== "charter");
+  async publish(cohortRecord: CohortRecord): Promise<CohortRecord> {
+    const others = this.#changedRecords(cohortRecord).filter(({ kind }) => kind !== "charter");
     const [record] = await Promise.all([
-      this.#put(charterRecordOf(charter)),
+      this.#put(directoryRecordOf(cohortRecord)),
       ...others.map((one) => this.#put(one)),
     ]);
-    return entriesIn("charter", record)[0] ?? charter;
+    return entriesIn("charter", record)[0] ?? cohortRecord;
   }
 
   /**
    * Resolves once the responding directory nodes have the deployment's record and index entry. Unlike
    * `publish`, always sends both, even if the local copies are up to date.
    */
-  async confirm(charter: Charter): Promise<void> {
-    await Promise.all(recordsOf(charter).map((record) => this.#put(record)));
+  async confirm(cohortRecord: CohortRecord): Promise<void> {
+    await Promise.all(recordsOf(cohortRecord).map((record) => this.#put(record)));
   }
 
   /**
    * Returns those of the deployment's directory records that differ from the local copies. An unchanged
    * record need not be published, because the state machine already replicates the local copy.
    */
-  #changedRecords(charter: Charter): readonly DirectoryRecord[] {
-    return recordsOf(charter).filter((record) => {
+  #changedRecords(cohortRecord: CohortRecord): readonly DirectoryRecord[] {
+    return recordsOf(cohortRecord).filter((record) => {
       const held = this.#machine.held(record);
       return held === undefined || isNews(held, record);
     });
   }
 
-  #warnOnFailure(publishing: Promise<unknown>, { group }: Charter): void {
+  #warnOnFailure(publishing: Promise<unknown>, { group }: CohortRecord): void {
     publishing.catch((error: unknown) => {
       this.#ports.logger.warn("failed to publish a deployment's directory record", {
         group,

@@ -8,7 +8,7 @@ import { commandOf, removeVolumeCommand } from "../../../model/problems/advice-t
 import type { CopyMetadata } from "../../../model/storage/replication.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { indexRefOf } from "./charter-records.ts";
+import { indexRefOf } from "./cohort-records.ts";
 import type { DataLocations } from "./data-locations.ts";
 import type { Directory } from "./directory.ts";
 import type { Discovery } from "../discovery/discovery.ts";

@@ -4,7 +4,7 @@ import type { Entries, RecordKind } from "../../../core/directory/kinds/table.ts
 import type { RecordRef } from "../../../core/directory/record.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Discovery } from "../discovery/discovery.ts";
-import { idsIn, namespacesRef, type indexRefOf } from "./charter-records.ts";
+import { idsIn, namespacesRef, type indexRefOf } from "./cohort-records.ts";
 import type { Directory, IndexCheck } from "./directory.ts";
 import { inBatches } from "./forwarder.ts";
 

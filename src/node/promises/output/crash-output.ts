@@ -4,7 +4,7 @@
  * files. The lines never enter a cohort's Raft log, a snapshot or a backup.
  */
 import type { PromiseEntryView, HeldContainer } from "../../../core/supervisor/protocol.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { LogLine } from "../../../model/container/log-line.ts";
 import type { DeploymentId, PromiseId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -28,7 +28,7 @@ export interface CrashOutputPorts {
   readonly store: Store;
   readonly runtime: ContainerRuntime;
   readonly seal: FileSeal;
-  readonly charterOf: (deployment: DeploymentId) => Promise<Charter | undefined>;
+  readonly cohortRecordOf: (deployment: DeploymentId) => Promise<CohortRecord | undefined>;
 }
 
 const linesMax = 100;
@@ -122,10 +122,10 @@ export class CrashOutput {
   async sweep(only?: DeploymentId): Promise<void> {
     for (const deployment of new Set([...this.#kept.values()].map((one) => one.deployment))) {
       if (only !== undefined && deployment !== only) continue;
-      const charter = await this.#ports.charterOf(deployment).catch(() => undefined);
+      const record = await this.#ports.cohortRecordOf(deployment).catch(() => undefined);
       const isOver = ({ epoch, atMs }: StoredCrashOutput): boolean =>
         this.#wallMs() - atMs > keptMs ||
-        (charter !== undefined && (charter.epoch > epoch || (charter.epoch === epoch && charter.deleted)));
+        (record !== undefined && (record.epoch > epoch || (record.epoch === epoch && record.deleted)));
       const over = [...this.#kept.values()].filter((one) => one.deployment === deployment && isOver(one));
       this.#commit(this.#drop(over));
     }

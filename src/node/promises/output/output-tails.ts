@@ -21,7 +21,7 @@ export function hasOutput(
  * container. Never rejects.
  */
 export async function withOutput(
-  { clock, logger, runtime, seal }: Omit<CrashOutputPorts, "charterOf" | "store">,
+  { clock, logger, runtime, seal }: Omit<CrashOutputPorts, "cohortRecordOf" | "store">,
   report: InstanceReport,
   view: PromiseEntryView | undefined,
 ): Promise<InstanceReport> {

@@ -29,12 +29,12 @@ const lineBytes = 16;
 const readTimeoutMs = 10_000;
 
 export class RunOutputs {
-  readonly #ports: Omit<CrashOutputPorts, "charterOf">;
+  readonly #ports: Omit<CrashOutputPorts, "cohortRecordOf">;
   /** The metadata of the saved outputs, oldest first. */
   readonly #kept = new Map<string, KeptOutput>();
   #onKept: (output: KeptOutput) => void = () => {};
 
-  constructor(ports: Omit<CrashOutputPorts, "charterOf">) {
+  constructor(ports: Omit<CrashOutputPorts, "cohortRecordOf">) {
     this.#ports = ports;
   }
 

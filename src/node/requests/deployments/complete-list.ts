@@ -1,6 +1,6 @@
 /** Directory reads for a list that must fail rather than omit an entry. */
 import type { IndexCheck } from "../../fleet/directory/directory.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./look-up.ts";
@@ -16,11 +16,11 @@ export function indexCheck({ discovery }: LookUpPorts): IndexCheck {
 }
 
 /** Returns the record of an index entry. Throws if it may exist on nodes that do not respond. */
-export async function listedCharter(ports: LookUpPorts, id: DeploymentId): Promise<Charter | undefined> {
-  const { charter, ...read } = await lookUp(ports, id);
-  const silent = charter === undefined ? missingDirectoryNodes(ports.discovery, id, read) : [];
+export async function listedRecord(ports: LookUpPorts, id: DeploymentId): Promise<CohortRecord | undefined> {
+  const { record, ...read } = await lookUp(ports, id);
+  const silent = record === undefined ? missingDirectoryNodes(ports.discovery, id, read) : [];
   if (silent.length > 0) throw incompleteList(silent);
-  return charter;
+  return record;
 }
 
 function incompleteList(silent: readonly string[]): ProblemError {

@@ -2,7 +2,7 @@
  * Reading of a deployment's state from its leader, or else from this node's cohort member. If neither is
  * available, the state is unknown.
  */
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -36,25 +36,25 @@ export class DeploymentReads {
   }
 
   /** Returns the leader's view, or undefined if no leader responds within the read deadline. */
-  async fromLeader<What extends Subject>(charter: Charter, what: What) {
+  async fromLeader<What extends Subject>(record: CohortRecord, what: What) {
     const deadline = this.#ports.clock.now() + readDeadlineMs;
-    const response = await callLeader(this.#ports, charter, deadline, this.#query(charter, what));
+    const response = await callLeader(this.#ports, record, deadline, this.#query(record, what));
     return response.ok ? response.value : undefined;
   }
 
   /** Waits for the leader's view as long as a write waits for the leader. */
-  awaitLeader(charter: Charter) {
-    return callLeaderForUser(this.#ports, charter, this.#query(charter, "deployment"));
+  awaitLeader(record: CohortRecord) {
+    return callLeaderForUser(this.#ports, record, this.#query(record, "deployment"));
   }
 
-  async read(charter: Charter): Promise<ListedDeployment> {
-    return (await this.fromLeader(charter, "deployment")) ?? this.#withoutLeader(charter);
+  async read(record: CohortRecord): Promise<ListedDeployment> {
+    return (await this.fromLeader(record, "deployment")) ?? this.#withoutLeader(record);
   }
 
   /** Like `read`, but waits through an election or a short stall of the leader. */
-  async readAwaitingLeader(charter: Charter): Promise<ListedDeployment> {
-    const response = await this.awaitLeader(charter);
-    return response.ok ? response.value : this.#withoutLeader(charter);
+  async readAwaitingLeader(record: CohortRecord): Promise<ListedDeployment> {
+    const response = await this.awaitLeader(record);
+    return response.ok ? response.value : this.#withoutLeader(record);
   }
 
   /**
@@ -62,42 +62,42 @@ export class DeploymentReads {
    * before the containers stop, so containers may still run even if no leader responds. Returns undefined
    * once no live voter knows the Raft group.
    */
-  async readDeleted(charter: Charter): Promise<ListedDeployment | undefined> {
+  async readDeleted(record: CohortRecord): Promise<ListedDeployment | undefined> {
     const { peers } = this.#ports;
-    const known = (await this.fromLeader(charter, "deployment")) ?? this.#fromMember(charter);
+    const known = (await this.fromLeader(record, "deployment")) ?? this.#fromMember(record);
     if (known !== undefined) return known;
-    const query = this.#query(charter, "deployment");
-    const view = await locatedView(this.#ports, charter.voters);
-    const live = charter.voters.filter((node) => mayRespond(view, node) || view.failed.includes(node));
+    const query = this.#query(record, "deployment");
+    const view = await locatedView(this.#ports, record.voters);
+    const live = record.voters.filter((node) => mayRespond(view, node) || view.failed.includes(node));
     const responses = await Promise.all(live.map((node) => query(node, readDeadlineMs + peers.leewayMs)));
     if (responses.every(({ kind }) => kind === "unknown-group")) return undefined;
-    return responses.find((response) => response.kind === "done")?.value ?? this.#withoutLeader(charter);
+    return responses.find((response) => response.kind === "done")?.value ?? this.#withoutLeader(record);
   }
 
   /** Returns the leader's view of the cohort, or else the view of this node's cohort member. */
-  async readCohort(charter: Charter): Promise<Outcome<CohortView, Problem>> {
+  async readCohort(record: CohortRecord): Promise<Outcome<CohortView, Problem>> {
     const { groups, peers, view } = this.#ports;
-    const fromLeader = await this.fromLeader(charter, "cohort");
+    const fromLeader = await this.fromLeader(record, "cohort");
     if (fromLeader !== undefined) return ok(fromLeader);
-    const group = groups.get(charter.group);
-    if (group?.state === undefined) return refused(await noLeader(this.#ports, charter));
+    const group = groups.get(record.group);
+    if (group?.state === undefined) return refused(await noLeader(this.#ports, record));
     return ok(cohortView(group.state, group.status(), view, memberFreshness(peers.self, group.state.index)));
   }
 
-  async #withoutLeader(charter: Charter): Promise<ListedDeployment> {
+  async #withoutLeader(record: CohortRecord): Promise<ListedDeployment> {
     return (
-      this.#fromMember(charter) ??
-      unknownDeployment(charter, this.#ports.peers.self, await locatedView(this.#ports, charter.voters))
+      this.#fromMember(record) ??
+      unknownDeployment(record, this.#ports.peers.self, await locatedView(this.#ports, record.voters))
     );
   }
 
-  #fromMember({ group }: Charter): DeploymentView | undefined {
+  #fromMember({ group }: CohortRecord): DeploymentView | undefined {
     const { groups, peers, view } = this.#ports;
     const state = groups.get(group)?.state;
     return state && deploymentView(state, view, undefined, memberFreshness(peers.self, state.index));
   }
 
-  #query<What extends Subject>({ group }: Charter, what: What) {
+  #query<What extends Subject>({ group }: CohortRecord, what: What) {
     return (node: NodeId, timeoutMs: number) =>
       requestView(this.#ports.peers, node, { group, what }, timeoutMs).catch((error: unknown) => ({
         kind: "failed" as const,

@@ -24,7 +24,7 @@ import {
   unknownReachProblem,
   type Confinement,
 } from "../../../model/permissions/confinement.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { byField, type HistoryEvent } from "../../../model/cohort/event.ts";
 import { refused, ok, type Outcome } from "../../../model/outcome.ts";
 import type { ResolvedTag } from "../../../model/images/pin.ts";
@@ -39,12 +39,12 @@ import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../c
 import { openHistory } from "../../cohorts/history/history-stream.ts";
 import { Admission, type AdmissionPorts } from "../admission/admission.ts";
 import { specAcceptanceProblem } from "./spec-acceptance.ts";
-import { listDeployments, livingCharters } from "./list-charters.ts";
+import { listDeployments, liveRecords } from "./list-records.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
 import { restoreRequestOf, registerSavedCopies } from "./restore-request.ts";
 import { runsOf } from "./job-runs.ts";
 import { DataAbandonment } from "../volumes/abandon-data.ts";
-import { absenceProblem, livingCharter, lookUp, notFound } from "./look-up.ts";
+import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
@@ -116,19 +116,19 @@ export class DeploymentRequests implements DeploymentsApi {
     this.#reads = new DeploymentReads(ports);
     this.givingUp = new DataAbandonment({
       ...ports,
-      charters: (namespace) => livingCharters(this.#ports, namespace),
-      livingCharterOf: (key) => this.#livingCharterOf(key),
-      specOf: async (charter) => {
-        const held = await this.#declaredIn(charter);
+      records: (namespace) => liveRecords(this.#ports, namespace),
+      liveRecordOf: (key) => this.#liveRecordOf(key),
+      specOf: async (record) => {
+        const held = await this.#declaredIn(record);
         return held.ok ? held.value.spec : undefined;
       },
-      viewOf: async (charter) => {
-        const found = await this.inspect(charter);
+      viewOf: async (record) => {
+        const found = await this.inspect(record);
         return found.ok ? found.value : undefined;
       },
       change: (...input) => this.#change(...input),
     });
-    const viewOf = (charter: Charter) => this.#reads.read(charter);
+    const viewOf = (record: CohortRecord) => this.#reads.read(record);
     this.gate = new QuotaGate({ ...ports, viewOf });
     this.#admission = new Admission({ ...ports, viewOf }, this.gate);
   }
@@ -154,7 +154,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     const { createOnly, basis } = options;
     for (let attempt = 0; ; attempt++) {
-      const charter = await this.#bootstraps.run(deployment, async () => {
+      const record = await this.#bootstraps.run(deployment, async () => {
         const lookup = lookUp(this.#ports, deployment);
         // Yield, so that the lookup is sent before this node works on the request for offers.
         await Promise.resolve();
@@ -163,7 +163,7 @@ export class DeploymentRequests implements DeploymentsApi {
         const volunteers =
           createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
         const lookedUp = await lookup;
-        const known = lookedUp.charter;
+        const known = lookedUp.record;
         if (known !== undefined && !known.deleted) return { known };
         if (basis !== undefined) return { result: refused(absenceProblem(this.#ports, spec, lookedUp)) };
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
@@ -181,9 +181,7 @@ export class DeploymentRequests implements DeploymentsApi {
         };
       });
       const outcome =
-        charter.known === undefined
-          ? charter.result
-          : await this.#declareExisting(charter.known, spec, options);
+        record.known === undefined ? record.result : await this.#declareExisting(record.known, spec, options);
       // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
       // node created it concurrently.
       const isRetryable = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
@@ -194,17 +192,17 @@ export class DeploymentRequests implements DeploymentsApi {
 
   /** Sends a declaration to an existing cohort. */
   async #declareExisting(
-    charter: Charter,
+    record: CohortRecord,
     declared: DeploymentSpec,
     options: DeclareOptions,
   ): Promise<Outcome<WriteResponse, Problem>> {
     const { createOnly, basis } = options;
-    if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(charter, declared, options);
-    const held = createOnly ? ok("unread" as const) : await this.#declaredIn(charter);
+    if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(record, declared, options);
+    const held = createOnly ? ok("unread" as const) : await this.#declaredIn(record);
     if (!held.ok) return held;
     const prepared = await prepareSpec(this.#ports, declared, held.value, options);
     if (!prepared.ok) return prepared;
-    return this.#change(charter, options, {
+    return this.#change(record, options, {
       kind: "declare",
       ...prepared.value,
       createOnly,
@@ -218,20 +216,20 @@ export class DeploymentRequests implements DeploymentsApi {
    * the write replaces.
    */
   async #declareKeepingContent(
-    charter: Charter,
+    record: CohortRecord,
     declared: DeploymentSpec,
     options: DeclareOptions,
   ): Promise<Outcome<WriteResponse, Problem>> {
     const { basis, requestId } = options;
     for (let attempt = 1; ; attempt += 1) {
-      const response = await this.#reads.awaitLeader(charter);
-      if (!response.ok) return refused(await noLeader(this.#ports, charter, response.error.tried));
+      const response = await this.#reads.awaitLeader(record);
+      if (!response.ok) return refused(await noLeader(this.#ports, record, response.error.tried));
       const held = response.value;
       const prepared = await prepareSpec(this.#ports, declared, held, options);
       if (!prepared.ok) return prepared;
       const version = versionOf(held);
       const outcome = await this.#change(
-        charter,
+        record,
         { ...options, requestId: attemptId(requestId, attempt) },
         {
           kind: "declare",
@@ -275,19 +273,19 @@ export class DeploymentRequests implements DeploymentsApi {
    * Like `#currentSpecOf`, for a write that depends on the current spec. If this node has no state of the
    * cohort, waits for the leader, and fails if none responds.
    */
-  async #declaredIn(charter: Charter): Promise<Outcome<CurrentDeployment, Problem>> {
-    const state = this.#ports.groups.get(charter.group)?.state;
+  async #declaredIn(record: CohortRecord): Promise<Outcome<CurrentDeployment, Problem>> {
+    const state = this.#ports.groups.get(record.group)?.state;
     if (state !== undefined) return ok(state);
-    const response = await this.#reads.awaitLeader(charter);
+    const response = await this.#reads.awaitLeader(record);
     return response.ok
       ? response
-      : refused(await noLeader(this.#ports, charter, response.error.tried, response.error));
+      : refused(await noLeader(this.#ports, record, response.error.tried, response.error));
   }
 
   /** Returns the current spec from this node's cohort member, or else from the leader. */
-  async #currentSpecOf(charter: Charter): Promise<CurrentDeployment | undefined> {
+  async #currentSpecOf(record: CohortRecord): Promise<CurrentDeployment | undefined> {
     return (
-      this.#ports.groups.get(charter.group)?.state ?? (await this.#reads.fromLeader(charter, "deployment"))
+      this.#ports.groups.get(record.group)?.state ?? (await this.#reads.fromLeader(record, "deployment"))
     );
   }
 
@@ -296,13 +294,13 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
-    const charter = living.value;
-    const held = await this.#declaredIn(charter);
+    const record = living.value;
+    const held = await this.#declaredIn(record);
     if (!held.ok) return held;
     const pins = await nextPins(this.#ports, undefined, held.value, options);
-    const write = () => this.#change(charter, options, { kind: "restart", ...pins });
+    const write = () => this.#change(record, options, { kind: "restart", ...pins });
     return this.#admission.passRestart(held.value.spec, options, write);
   }
 
@@ -315,7 +313,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const { spec, epoch } = saved;
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     return this.#bootstraps.run(deployment, async () => {
-      const { charter: known } = await lookUp(this.#ports, deployment);
+      const { record: known } = await lookUp(this.#ports, deployment);
       if (known !== undefined && known.epoch > epoch) return undefined;
       const problem = await registerSavedCopies(this.#ports.dataPlaces, saved);
       if (problem !== undefined) return refused(problem);
@@ -328,15 +326,15 @@ export class DeploymentRequests implements DeploymentsApi {
     mayRunTwice: boolean,
     { isConfined }: Confinement = {},
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
-    const charter = living.value;
+    const record = living.value;
     if (isConfined === true) {
-      const spec = (await this.#currentSpecOf(charter))?.spec ?? charter.declaration?.spec;
+      const spec = (await this.#currentSpecOf(record))?.spec ?? record.declaration?.spec;
       const denial = spec === undefined ? unknownReachProblem(deploymentName(key)) : specProblem(spec);
       if (denial !== undefined) return refused(denial);
     }
-    return this.#bootstraps.run(charter.deployment, async () => this.#ports.recover(charter, mayRunTwice));
+    return this.#bootstraps.run(record.deployment, async () => this.#ports.recover(record, mayRunTwice));
   }
 
   async scale(
@@ -344,7 +342,7 @@ export class DeploymentRequests implements DeploymentsApi {
     replicas: number,
     options: WriteOptions,
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
     const change = { kind: "scale", replicas } as const;
     return this.#admission.pass(key, change, options, () => this.#change(living.value, options, change));
@@ -355,14 +353,14 @@ export class DeploymentRequests implements DeploymentsApi {
     change: RolloutChange,
     options: WriteOptions,
   ): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
     const write = () => this.#change(living.value, options, change);
     return change.kind === "undo" ? this.#admission.pass(key, change, options, write) : write();
   }
 
   async runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     return living.ok ? runsOf(this.#ports, living.value, await this.#reads.read(living.value)) : living;
   }
 
@@ -378,13 +376,13 @@ export class DeploymentRequests implements DeploymentsApi {
   /** Deletes a deployment. If a deletion is already in progress, the cohort reports that nothing changed. */
   async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
-    const { charter } = lookedUp;
-    if (charter && (await isLost(this.#ports, charter))) return deleteLost(this.#ports, charter, options);
+    const { record } = lookedUp;
+    if (record && (await isLost(this.#ports, record))) return deleteLost(this.#ports, record, options);
     const exists =
-      charter !== undefined &&
-      (!charter.deleted || (await this.#reads.readDeleted(charter))?.status === "deleting");
+      record !== undefined &&
+      (!record.deleted || (await this.#reads.readDeleted(record))?.status === "deleting");
     return exists
-      ? this.#change(charter, options, { kind: "delete" })
+      ? this.#change(record, options, { kind: "delete" })
       : refused(absenceProblem(this.#ports, key, lookedUp));
   }
 
@@ -406,7 +404,7 @@ export class DeploymentRequests implements DeploymentsApi {
 
   /** Sends a change that is not subject to quotas. */
   async change(key: DeploymentKey, options: WriteOptions, change: UserChange) {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     return living.ok ? this.#change(living.value, options, change) : living;
   }
 
@@ -415,19 +413,19 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   list(namespace: string | undefined, options?: ListOptions): Promise<readonly ListedDeployment[]> {
-    return listDeployments(this.#ports, namespace, (charter) => this.#reads.read(charter), options);
+    return listDeployments(this.#ports, namespace, (record) => this.#reads.read(record), options);
   }
 
   /** Like `list`, for a request that acts on the result. Waits for each leader as long as a write does. */
   listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]> {
-    return listDeployments(this.#ports, namespace, (charter) => this.#reads.readAwaitingLeader(charter));
+    return listDeployments(this.#ports, namespace, (record) => this.#reads.readAwaitingLeader(record));
   }
 
   async find(key: DeploymentKey): Promise<Outcome<ListedDeployment, Problem>> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
-    const { charter } = lookedUp;
-    if (charter === undefined) return refused(absenceProblem(this.#ports, key, lookedUp));
-    const view = await (charter.deleted ? this.#reads.readDeleted(charter) : this.#reads.read(charter));
+    const { record } = lookedUp;
+    if (record === undefined) return refused(absenceProblem(this.#ports, key, lookedUp));
+    const view = await (record.deleted ? this.#reads.readDeleted(record) : this.#reads.read(record));
     // A cohort member may still exist after the deletion has finished, but users must see the deployment as
     // gone.
     return view === undefined || view.status === "deleted" ? refused(notFound(key)) : ok(asDeclared(view));
@@ -440,7 +438,7 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   async cohort(key: DeploymentKey): Promise<Outcome<CohortView, Problem>> {
-    const living = await livingCharter(this.#ports, key);
+    const living = await liveRecord(this.#ports, key);
     return living.ok ? this.#reads.readCohort(living.value) : living;
   }
 
@@ -451,30 +449,30 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     query: HistoryQuery,
   ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
-    const ports = { ...this.#ports, charter: () => this.#livingCharterOf(key) };
+    const ports = { ...this.#ports, record: () => this.#liveRecordOf(key) };
     const history = await openHistory(ports, query);
     if (history !== undefined) return history;
     return refused(absenceProblem(ports, key, await lookUp(ports, deploymentIdOf(key.namespace, key.name))));
   }
 
-  async #livingCharterOf(key: DeploymentKey): Promise<Charter | undefined> {
-    const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
-    return charter === undefined || charter.deleted ? undefined : charter;
+  async #liveRecordOf(key: DeploymentKey): Promise<CohortRecord | undefined> {
+    const { record } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
+    return record === undefined || record.deleted ? undefined : record;
   }
 
   async #change(
-    charter: Charter,
+    record: CohortRecord,
     options: WriteOptions,
     input: UserChange,
   ): Promise<Outcome<WriteResponse, Problem>> {
     const { requestId, isGivenUp, isConfined } = options;
     const change = isConfined === true ? { ...input, isConfined } : input;
     if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
-    const request = { group: charter.group, requestId, change, ...byField(options.by) };
-    const response = await callLeaderForUser(this.#ports, charter, (node, timeoutMs) =>
+    const request = { group: record.group, requestId, change, ...byField(options.by) };
+    const response = await callLeaderForUser(this.#ports, record, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (response.ok) return response.value;
-    return refused(await noLeader(this.#ports, charter, response.error.tried, response.error));
+    return refused(await noLeader(this.#ports, record, response.error.tried, response.error));
   }
 }

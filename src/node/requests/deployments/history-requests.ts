@@ -6,13 +6,13 @@ import { ok, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import type { HistoryPorts } from "../../cohorts/history/history-stream.ts";
 import { verifyHistory } from "../../cohorts/history/verify-history.ts";
-import { livingCharter, type LookUpPorts } from "./look-up.ts";
+import { liveRecord, type LookUpPorts } from "./look-up.ts";
 
 export async function verifyEvents(
   ports: LookUpPorts & Pick<HistoryPorts, "peers" | "view" | "discovery">,
   key: DeploymentKey,
   against?: Checkpoint,
 ): Promise<Outcome<Verification, Problem>> {
-  const living = await livingCharter(ports, key);
+  const living = await liveRecord(ports, key);
   return living.ok ? ok(await verifyHistory(ports, living.value, against)) : living;
 }

@@ -4,7 +4,7 @@ import type { RunsView } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -29,20 +29,20 @@ const deadlineMs = 2_000;
 /** Returns the runs of a job. `known` is the deployment's view, which says whether it is a job. */
 export async function runsOf(
   ports: Ports,
-  charter: Charter,
+  record: CohortRecord,
   known: ListedDeployment,
 ): Promise<Outcome<RunsView, Problem>> {
   const { peers, groups, seal, clock } = ports;
-  if (!isKnown(known)) return refused(await noLeader(ports, charter));
-  if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(charter)));
-  const response = await callLeader(ports, charter, clock.now() + deadlineMs, (node, timeoutMs) =>
-    peers.call(node, methods.runs, { group: charter.group }, timeoutMs).then(
+  if (!isKnown(known)) return refused(await noLeader(ports, record));
+  if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(record)));
+  const response = await callLeader(ports, record, clock.now() + deadlineMs, (node, timeoutMs) =>
+    peers.call(node, methods.runs, { group: record.group }, timeoutMs).then(
       (result) => (result.kind === "runs" ? { kind: "done" as const, value: result.job } : result),
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),
     ),
   );
-  const job = response.ok ? response.value : groups.get(charter.group)?.state?.job;
-  if (job === undefined) return refused(await noLeader(ports, charter));
+  const job = response.ok ? response.value : groups.get(record.group)?.state?.job;
+  if (job === undefined) return refused(await noLeader(ports, record));
   const nodes = job.runs.flatMap((run) => run.nodes);
   const view = await locatedView(ports, [...new Set(nodes)]);
   return ok(

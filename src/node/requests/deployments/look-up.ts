@@ -7,7 +7,7 @@ import type { DeploymentKey } from "../../../api/deployments.ts";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
-import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
+import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -33,32 +33,30 @@ export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Prom
   const group = ports.groups.of(deployment);
   // `isLiving` also checks the cohort's state, because a follower's copy of the record may not show a
   // deletion yet.
-  if (group?.leader !== undefined && isLiving(group)) return { charter: group.charter, respondents: [] };
+  if (group?.leader !== undefined && isLiving(group)) return { record: group.record, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
-  const { charter } = published;
-  if (charter !== undefined && !charter.deleted) return published;
+  const { record } = published;
+  if (record !== undefined && !record.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. So if this node is in the cohort, prefer its
   // own copy of the record when the directory has none, or has only the tombstone of an earlier deployment
   // with the same name.
   const own = await ports.groups.createdOf(deployment);
   if (own?.state === undefined) return published;
-  if (charter !== undefined && compareCharters(own.charter, charter) <= 0) return published;
-  return { ...published, charter: isLiving(own) ? own.charter : { ...own.charter, deleted: true } };
+  if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
+  return { ...published, record: isLiving(own) ? own.record : { ...own.record, deleted: true } };
 }
 
-function isLiving({ charter, state }: Group): boolean {
-  return !charter.deleted && state?.status === "active";
+function isLiving({ record, state }: Group): boolean {
+  return !record.deleted && state?.status === "active";
 }
 
-export async function livingCharter(
+export async function liveRecord(
   ports: LookUpPorts,
   key: DeploymentKey,
-): Promise<Outcome<Charter, Problem>> {
+): Promise<Outcome<CohortRecord, Problem>> {
   const lookedUp = await lookUp(ports, deploymentIdOf(key.namespace, key.name));
-  const { charter } = lookedUp;
-  return charter === undefined || charter.deleted
-    ? refused(absenceProblem(ports, key, lookedUp))
-    : ok(charter);
+  const { record } = lookedUp;
+  return record === undefined || record.deleted ? refused(absenceProblem(ports, key, lookedUp)) : ok(record);
 }
 
 /** Returns the nodes that would store the record if all machines were up. */
@@ -96,9 +94,9 @@ export function missingDirectoryNodes(
 export function absenceProblem(
   { discovery }: LookUpPorts,
   key: DeploymentKey,
-  { charter, ...read }: LookedUp,
+  { record, ...read }: LookedUp,
 ): Problem {
-  if (charter !== undefined) return notFound(key);
+  if (record !== undefined) return notFound(key);
   const names = missingDirectoryNodes(discovery, deploymentIdOf(key.namespace, key.name), read);
   if (names.length === 0) return notFound(key);
   return {

@@ -1,6 +1,6 @@
 /** Deletion of a deployment that cannot be recovered, because only its lost voters had the spec. */
 import type { WriteOptions, WriteResponse } from "../../../api/writes.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { unknownReachProblem } from "../../../model/permissions/confinement.ts";
@@ -23,13 +23,13 @@ interface LostDeploymentPorts extends LocatingPorts {
  * a member, because it may run an exclusive replica behind a partition. With a partial view, so does a
  * voter that no lookup finds.
  */
-export async function isLost(ports: LostDeploymentPorts, charter: Charter): Promise<boolean> {
+export async function isLost(ports: LostDeploymentPorts, record: CohortRecord): Promise<boolean> {
   const { groups, isSearching, discovery, keyring } = ports;
-  if (charter.deleted || charter.declaration !== undefined || isSearching()) return false;
-  if (groups.get(charter.group)?.state !== undefined) return false;
-  const view = await locatedView(ports, charter.voters);
+  if (record.deleted || record.declaration !== undefined || isSearching()) return false;
+  if (groups.get(record.group)?.state !== undefined) return false;
+  const view = await locatedView(ports, record.voters);
   const ifUnknown = discovery.isPartial ? "dead" : "left";
-  return charter.voters.every(
+  return record.voters.every(
     (id) => keyring.isForgotten(id) || (view.member(id)?.status ?? ifUnknown) === "left",
   );
 }
@@ -37,12 +37,12 @@ export async function isLost(ports: LostDeploymentPorts, charter: Charter): Prom
 /** Publishes the tombstones that the cohort's leader would have published. */
 export async function deleteLost(
   { directory, discovery }: LostDeploymentPorts,
-  charter: Charter,
+  record: CohortRecord,
   { isConfined }: WriteOptions,
 ): Promise<Outcome<WriteResponse, Problem>> {
-  if (isConfined === true) return refused(unknownReachProblem(deploymentName(charter)));
-  const { deployment, epoch, version } = charter;
-  if (discovery.isPartial) await removeFromIndexes(directory, charter);
-  await directory.publish({ ...charter, version: version + 1, deleted: true });
+  if (isConfined === true) return refused(unknownReachProblem(deploymentName(record)));
+  const { deployment, epoch, version } = record;
+  if (discovery.isPartial) await removeFromIndexes(directory, record);
+  await directory.publish({ ...record, version: version + 1, deleted: true });
   return ok({ deployment, templateHash: "", desired: 0, changed: true, epoch, index: 0, notes: [] });
 }

@@ -1,5 +1,5 @@
 /** The error for a request to which no leader responded. */
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { isolatedNote } from "../../bootstrap/recovery-messages.ts";
 import type { RouteFailure } from "../../cohorts/routing/leader-route.ts";
@@ -8,11 +8,11 @@ import { locatedView, type LocatingPorts } from "../../cohorts/views/located-vie
 
 export async function noLeader(
   ports: LocatingPorts,
-  charter: Charter,
+  record: CohortRecord,
   tried: RouteFailure["tried"] = new Map(),
   failure?: RouteFailure,
 ): Promise<Problem> {
-  const problem = noLeaderProblem(charter, await locatedView(ports, charter.voters), tried, failure);
+  const problem = noLeaderProblem(record, await locatedView(ports, record.voters), tried, failure);
   return ports.discovery.isIsolated
     ? { ...problem, message: `${problem.message}; ${isolatedNote}` }
     : problem;

@@ -1,6 +1,6 @@
 /** The handlers of RPCs from other nodes. */
 import type * as v from "valibot";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isFromLeader, type Message } from "../../../core/consensus/message.ts";
 import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../../model/ids.ts";
 import type { PromiseView } from "../../../model/views.ts";
@@ -47,7 +47,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly view: FleetView;
   readonly logger: Logger;
   readonly ownPromises: () => Promise<readonly PromiseView[]>;
-  readonly charterOf: (deployment: string) => Promise<Charter | undefined>;
+  readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
   readonly membership: OffersPorts["membership"] & { readonly newcomer: { readonly isNew: boolean } };
   readonly recovery: Pick<Recovery, "outranked">;
 }
@@ -114,9 +114,9 @@ function installCohortHandlers(ports: HandlerPorts): void {
   const { peers, groups, turn, directory } = ports;
   peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
   peers.handle(methods.cohortOf, (_from, { deployment }) => {
-    const charter = directory.held(deployment);
+    const record = directory.held(deployment);
     const isNew = ports.membership.newcomer.isNew ? ({ isNew: true } as const) : {};
-    return charter === undefined || charter.deleted ? isNew : { group: charter.group };
+    return record === undefined || record.deleted ? isNew : { group: record.group };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
     const member = await groups.joined(group);
@@ -168,8 +168,8 @@ function installCohortHandlers(ports: HandlerPorts): void {
     if (outcome.error.code === "no-steward") return notLeader(member);
     return { kind: "problem", problem: outcome.error } as const;
   });
-  peers.handle(methods.found, async (_from, { charter, snapshot, lead }) => {
-    await turn.unlessStoreFails(() => groups.bootstrap(charter, snapshot, lead));
+  peers.handle(methods.found, async (_from, { charter: record, snapshot, lead }) => {
+    await turn.unlessStoreFails(() => groups.bootstrap(record, snapshot, lead));
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
@@ -340,17 +340,17 @@ export class ConsensusInbox {
     if (known !== undefined && now < known.at && !isBack) return;
     if (this.#unknownGroups.size > 1_000) this.#unknownGroups.clear();
     this.#unknownGroups.set(group, { at: now + unknownGroupPauseMs, isOver: false });
-    const charter = await this.#ports.charterOf(deployment);
-    if (charter === undefined) return;
-    if (charter.group !== group || charter.deleted) {
-      if (charter.epoch >= epochOf(group))
+    const record = await this.#ports.cohortRecordOf(deployment);
+    if (record === undefined) return;
+    if (record.group !== group || record.deleted) {
+      if (record.epoch >= epochOf(group))
         this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
       return;
     }
     // Ignore a leader that the directory record does not list as a voter, because former voters may have
     // elected a second leader among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
-    if (!charter.voters.includes(leader)) return;
-    await this.#ports.groups.addLearner(charter);
+    if (!record.voters.includes(leader)) return;
+    await this.#ports.groups.addLearner(record);
     this.#unknownGroups.delete(group);
   }
 }

@@ -5,7 +5,7 @@
  */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { spreadOver } from "../../../core/cohort/scheduling/everywhere.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import {
   demandOf,
@@ -18,7 +18,7 @@ import {
 import type { HeldUpdateView, RolloutView } from "../../../model/views.ts";
 import type { Groups } from "../../cohorts/groups.ts";
 import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
-import { indexRefOf } from "../../fleet/directory/charter-records.ts";
+import { indexRefOf } from "../../fleet/directory/cohort-records.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import { missingDirectoryNodes, lookUp, type LookUpPorts } from "../deployments/look-up.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -32,7 +32,7 @@ export interface NamespaceUsePorts extends LookUpPorts {
   readonly discovery: Discovery;
   readonly fleet: () => Members;
   readonly view: FleetView;
-  readonly viewOf: (charter: Charter) => Promise<ListedDeployment>;
+  readonly viewOf: (record: CohortRecord) => Promise<ListedDeployment>;
 }
 
 export type Finding =
@@ -47,19 +47,19 @@ export type Finding =
   | { readonly kind: "unknown"; readonly unreachable: readonly string[] };
 
 export async function findDemand(ports: NamespaceUsePorts, deployment: DeploymentId): Promise<Finding> {
-  const { charter, ...read } = await lookUp(ports, deployment);
-  if (charter === undefined) {
+  const { record, ...read } = await lookUp(ports, deployment);
+  if (record === undefined) {
     const unreachable = missingDirectoryNodes(ports.discovery, deployment, read);
     return unreachable.length === 0 ? { kind: "absent" } : { kind: "unknown", unreachable };
   }
-  if (charter.deleted) return { kind: "absent" };
-  const view = await ports.viewOf(charter);
+  if (record.deleted) return { kind: "absent" };
+  const view = await ports.viewOf(record);
   if (view.status !== "active") return { kind: "absent" };
   const { spec, rollout, heldUpdate } = isKnown(view) ? view : {};
   const known =
     view.freshness.source === "steward"
       ? spec
-      : ((await ports.directory.lookUp(deployment)).charter?.declaration?.spec ?? spec);
+      : ((await ports.directory.lookUp(deployment)).record?.declaration?.spec ?? spec);
   if (known !== undefined)
     return {
       kind: "declared",
@@ -68,7 +68,7 @@ export async function findDemand(ports: NamespaceUsePorts, deployment: Deploymen
       rollout,
       heldUpdate,
     };
-  return { kind: "unknown", unreachable: charter.voters.map((id) => nodeNameOf(ports.view, id)) };
+  return { kind: "unknown", unreachable: record.voters.map((id) => nodeNameOf(ports.view, id)) };
 }
 
 /**
@@ -98,8 +98,8 @@ export async function namespaceUse(ports: NamespaceUsePorts, namespace: string):
   const index = indexRefOf(namespace);
   const { entries, ...read } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
-  for (const { charter } of await ports.groups.allCreated())
-    if (charter.namespace === namespace && isDeployment(charter)) ids.add(charter.deployment);
+  for (const { record } of await ports.groups.allCreated())
+    if (record.namespace === namespace && isDeployment(record)) ids.add(record.deployment);
   const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
   const deployments = findings
     .flatMap((one) => (one.kind === "declared" && one.demand.replicas > 0 ? [useIn(ports, one.demand)] : []))

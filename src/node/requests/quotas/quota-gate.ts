@@ -110,8 +110,8 @@ export class QuotaGate {
   async #confirmIndexed(key: DeploymentKey): Promise<void> {
     const { directory, logger } = this.#ports;
     try {
-      const { charter } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
-      if (charter !== undefined) await directory.confirm(charter);
+      const { record } = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
+      if (record !== undefined) await directory.confirm(record);
     } catch (error) {
       logger.warn(
         "failed to add a new deployment to its namespace's index; quota checks may not count it yet",

@@ -7,7 +7,7 @@ import type { DeploymentKey, AbandonedView, ForgetDataOptions } from "../../../a
 import type { WriteOptions } from "../../../api/writes.ts";
 import type { UserChange } from "../../../core/cohort/log/commands.ts";
 import { advise, commandName } from "../../../model/problems/advice-text.ts";
-import type { Charter } from "../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { byField } from "../../../model/cohort/event.ts";
 import { shortId, type NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -32,13 +32,13 @@ export interface DataAbandonmentPorts extends LostCopiesPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly charters: (namespace: string | undefined) => Promise<readonly Charter[]>;
-  readonly livingCharterOf: (key: DeploymentKey) => Promise<Charter | undefined>;
+  readonly records: (namespace: string | undefined) => Promise<readonly CohortRecord[]>;
+  readonly liveRecordOf: (key: DeploymentKey) => Promise<CohortRecord | undefined>;
   /** Resolves to undefined if no member of the cohort responds. */
-  readonly specOf: (charter: Charter) => Promise<DeploymentSpec | undefined>;
-  readonly viewOf: (charter: Charter) => Promise<DeploymentView | undefined>;
+  readonly specOf: (record: CohortRecord) => Promise<DeploymentSpec | undefined>;
+  readonly viewOf: (record: CohortRecord) => Promise<DeploymentView | undefined>;
   readonly change: (
-    charter: Charter,
+    record: CohortRecord,
     options: WriteOptions,
     change: UserChange,
   ) => Promise<Outcome<unknown, Problem>>;
@@ -65,9 +65,9 @@ export class DataAbandonment {
 
   /** The cohort checks the permission for local data, but takes no part in a dry run or in a change of a CSI record. */
   async #authorize(key: DeploymentKey, { isConfined }: WriteOptions): Promise<void> {
-    const charter = isConfined === true ? await this.#ports.livingCharterOf(key) : undefined;
-    if (charter === undefined) return;
-    const view = await this.#ports.viewOf(charter);
+    const record = isConfined === true ? await this.#ports.liveRecordOf(key) : undefined;
+    if (record === undefined) return;
+    const view = await this.#ports.viewOf(record);
     const problem = view === undefined ? unknownReachProblem(deploymentName(key)) : viewProblem(view);
     if (problem !== undefined) throw new ProblemError(problem);
   }
@@ -77,15 +77,15 @@ export class DataAbandonment {
     node: string,
     options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
-    const charter = await this.#ports.livingCharterOf(key);
-    const spec = charter === undefined ? undefined : await this.#ports.specOf(charter);
-    if (charter !== undefined && spec === undefined)
+    const record = await this.#ports.liveRecordOf(key);
+    const spec = record === undefined ? undefined : await this.#ports.specOf(record);
+    if (record !== undefined && spec === undefined)
       return refused(unknownProblem(key, "no data was abandoned"));
-    const replicated = charter && (await this.#replicatedView(charter));
-    if (charter !== undefined && replicated !== undefined) {
+    const replicated = record && (await this.#replicatedView(record));
+    if (record !== undefined && replicated !== undefined) {
       const id = await copyNodeNamed(this.#ports, replicated, node);
       const notes =
-        id === undefined ? ok([]) : await this.#forgetCopies(charter, replicated, { node: id, options });
+        id === undefined ? ok([]) : await this.#forgetCopies(record, replicated, { node: id, options });
       if (!notes.ok) return notes;
       if (notes.value.length > 0) return ok({ notes: notes.value });
       return refused({
@@ -96,15 +96,15 @@ export class DataAbandonment {
     }
     const lost = await lostData(this.#ports, key, node, spec);
     if (!lost.ok) return lost;
-    if (options.isDryRun === true) return ok({ notes: await this.#previewPlain(charter, lost.value) });
+    if (options.isDryRun === true) return ok({ notes: await this.#previewPlain(record, lost.value) });
     const change = { kind: "forget-data", node: lost.value.node } as const;
-    if (charter !== undefined) {
-      const outcome = await this.#ports.change(charter, options, change);
+    if (record !== undefined) {
+      const outcome = await this.#ports.change(record, options, change);
       if (!outcome.ok) return outcome;
     }
     await lost.value.giveUp();
     // Deployments that share the volumes must move together, so notify them too.
-    const sharers = lost.value.volumes.length === 0 ? [] : await this.#ports.charters(key.namespace);
+    const sharers = lost.value.volumes.length === 0 ? [] : await this.#ports.records(key.namespace);
     const missed = await Promise.all(
       sharers.map(async (other) => {
         if (!hasOnly((await this.#ports.specOf(other)) ?? other.declaration?.spec, lost.value.volumes))
@@ -123,12 +123,15 @@ export class DataAbandonment {
   }
 
   /** Returns the consequences for the deployment, and for the deployments that share its volumes. */
-  async #previewPlain(charter: Charter | undefined, { node, volumes }: LostData): Promise<readonly string[]> {
-    if (charter === undefined) return ["a new deployment of this name starts without the data"];
-    const view = await this.#ports.viewOf(charter);
+  async #previewPlain(
+    record: CohortRecord | undefined,
+    { node, volumes }: LostData,
+  ): Promise<readonly string[]> {
+    if (record === undefined) return ["a new deployment of this name starts without the data"];
+    const view = await this.#ports.viewOf(record);
     const notes = [(view && formatPlainLoss(view, node)) ?? "no replica is known to wait for the data"];
-    for (const other of volumes.length === 0 ? [] : await this.#ports.charters(charter.namespace)) {
-      if (other.deployment === charter.deployment) continue;
+    for (const other of volumes.length === 0 ? [] : await this.#ports.records(record.namespace)) {
+      if (other.deployment === record.deployment) continue;
       const spec = (await this.#ports.specOf(other)) ?? other.declaration?.spec;
       const shared = volumes.filter((volume) => spec !== undefined && sharedVolumesOf(spec).includes(volume));
       if (shared.length > 0)
@@ -144,18 +147,18 @@ export class DataAbandonment {
   async volumeRemoved(removed: NamedVolume, left: readonly NamedVolume[]): Promise<void> {
     const { namespace, name } = removed;
     const { peers, clock, logger } = this.#ports;
-    const charters =
+    const records =
       name === undefined
-        ? await this.#ports.charters(namespace)
-        : [await this.#ports.livingCharterOf({ namespace, name })];
-    for (const charter of charters.filter((one) => one !== undefined)) {
-      const spec = await this.#ports.specOf(charter);
+        ? await this.#ports.records(namespace)
+        : [await this.#ports.liveRecordOf({ namespace, name })];
+    for (const record of records.filter((one) => one !== undefined)) {
+      const spec = await this.#ports.specOf(record);
       if (spec === undefined || !hasDataAmong(spec, [removed]) || hasDataAmong(spec, left)) continue;
       const requestId = `removed/${shortId(peers.self)}/${clock.wallMs()}`;
-      const replicated = await this.#replicatedView(charter);
+      const replicated = await this.#replicatedView(record);
       const outcome = await (replicated === undefined
-        ? this.#ports.change(charter, { requestId }, { kind: "forget-data", node: peers.self })
-        : this.#forgetCopies(charter, replicated, {
+        ? this.#ports.change(record, { requestId }, { kind: "forget-data", node: peers.self })
+        : this.#forgetCopies(record, replicated, {
             node: peers.self,
             options: { requestId },
             mayUseOutdated: false,
@@ -164,7 +167,7 @@ export class DataAbandonment {
         logger.warn(
           `failed to notify a deployment that its data was removed: run ${commandName("forget-data")}`,
           {
-            deployment: deploymentName(charter),
+            deployment: deploymentName(record),
             reason: outcome.error.message,
           },
         );
@@ -177,30 +180,30 @@ export class DataAbandonment {
    */
   async giveUpNode(node: NodeId, options: WriteOptions): Promise<Pick<ForgottenView, "waiting" | "notes">> {
     const notes: string[] = [];
-    const results = (await this.#ports.charters(undefined)).map(async (charter) => {
-      const spec = await this.#ports.specOf(charter);
-      const replicated = spec && (await this.#replicatedView(charter));
+    const results = (await this.#ports.records(undefined)).map(async (record) => {
+      const spec = await this.#ports.specOf(record);
+      const replicated = spec && (await this.#replicatedView(record));
       if (replicated !== undefined) {
-        const done = await this.#forgetCopies(charter, replicated, {
+        const done = await this.#forgetCopies(record, replicated, {
           node,
-          options: partOf(options, charter),
+          options: partOf(options, record),
         });
-        if (done.ok) notes.push(...done.value.map((note) => `${deploymentName(charter)}: ${note}`));
-        return done.ok ? [] : [deploymentName(charter)];
+        if (done.ok) notes.push(...done.value.map((note) => `${deploymentName(record)}: ${note}`));
+        return done.ok ? [] : [deploymentName(record)];
       }
       if (spec !== undefined && !keepsData(spec.template)) return [];
-      const outcome = await this.#ports.change(charter, partOf(options, charter), {
+      const outcome = await this.#ports.change(record, partOf(options, record), {
         kind: "forget-data",
         node,
       });
-      return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(charter)];
+      return outcome.ok || outcome.error.code === "not-found" ? [] : [deploymentName(record)];
     });
     const waiting = (await Promise.all(results)).flat().toSorted();
     return notes.length === 0 ? { waiting } : { waiting, notes: notes.toSorted() };
   }
 
-  async #replicatedView(charter: Charter): Promise<DeploymentView | undefined> {
-    const view = await this.#ports.viewOf(charter);
+  async #replicatedView(record: CohortRecord): Promise<DeploymentView | undefined> {
+    const view = await this.#ports.viewOf(record);
     return view !== undefined && usesCopies(view) ? view : undefined;
   }
 
@@ -209,7 +212,7 @@ export class DataAbandonment {
    * to continue from an outdated copy, so that caller clears `mayUseOutdated`.
    */
   async #forgetCopies(
-    charter: Charter,
+    record: CohortRecord,
     view: DeploymentView,
     {
       node,
@@ -222,7 +225,7 @@ export class DataAbandonment {
     const losses = found.value.filter(({ fallback }) => mayUseOutdated || fallback?.node === undefined);
     const notes = losses.map(({ note }) => note);
     if (losses.length === 0 || options.isDryRun === true) return ok(notes);
-    const outcome = await this.#ports.change(charter, options, {
+    const outcome = await this.#ports.change(record, options, {
       kind: "forget-data",
       node,
       fallbacks: losses.flatMap(({ fallback }) => fallback ?? []),
@@ -238,7 +241,7 @@ export class DataAbandonment {
  * Returns the write options for one of several deployments that a request changes. The options omit
  * `isGivenUp`, so the change completes even if the caller stops waiting.
  */
-function partOf({ requestId, by }: WriteOptions, { deployment }: Charter): WriteOptions {
+function partOf({ requestId, by }: WriteOptions, { deployment }: CohortRecord): WriteOptions {
   const id = `${requestId}/${shortId(deployment)}`;
   // Every release must derive the same ID, because a request may be retried at another node.
   return { requestId: id.length <= requestIdLengthMax ? id : sha256Hex(id), ...byField(by) };

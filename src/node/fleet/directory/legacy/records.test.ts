@@ -5,20 +5,20 @@ import { compareText } from "../../../../core/directory/kinds/kind.ts";
 import { mergeRecords, type DirectoryRecord, type RecordRef } from "../../../../core/directory/record.ts";
 import { anyRecord } from "../../../../core/directory/testing/any-records.ts";
 import { defined } from "../../../../model/assert.ts";
-import type { Charter } from "../../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
 import { deploymentIdOf, namespaceKeyOf, volumeIdOf } from "../../../../wire/encoding/digest.ts";
-import { namespacesRef } from "../charter-records.ts";
+import { namespacesRef } from "../cohort-records.ts";
 import { newFormOf, type OldRecord } from "./records.ts";
 import { oldFormOf } from "../testing/old-form.ts";
 
 // The merge rules of 0.1.0. They are released, so do not update them when the production code changes.
 
-function charterText(charter: Charter): string {
-  return JSON.stringify(Object.entries(charter).sort(([a], [b]) => compareText(a, b)));
+function cohortRecordText(cohortRecord: CohortRecord): string {
+  return JSON.stringify(Object.entries(cohortRecord).sort(([a], [b]) => compareText(a, b)));
 }
 
 /** Compares deployment records that have no ancestry or declaration. */
-function compareCharters(a: Charter, b: Charter): number {
+function compareCohortRecords(a: CohortRecord, b: CohortRecord): number {
   return (
     a.epoch - b.epoch ||
     compareText(b.group.at(-8) ?? "", a.group.at(-8) ?? "") ||
@@ -26,7 +26,7 @@ function compareCharters(a: Charter, b: Charter): number {
     compareText(b.group, a.group) ||
     Number(a.deleted) - Number(b.deleted) ||
     a.version - b.version ||
-    compareText(charterText(a), charterText(b))
+    compareText(cohortRecordText(a), cohortRecordText(b))
   );
 }
 
@@ -39,7 +39,8 @@ function compareEntries(a: IndexEntry, b: IndexEntry): number {
 }
 
 function mergeOld(a: OldRecord, b: OldRecord): OldRecord {
-  if (a.kind === "charter" && b.kind === "charter") return compareCharters(a.charter, b.charter) >= 0 ? a : b;
+  if (a.kind === "charter" && b.kind === "charter")
+    return compareCohortRecords(a.charter, b.charter) >= 0 ? a : b;
   const all = [a, b].flatMap((record) => (record.kind === "index" ? record.entries : []));
   const winners = new Map(all.toSorted(compareEntries).map((entry) => [entry.name, entry]));
   return {

@@ -11,29 +11,30 @@ import type { NamespaceEntry } from "../../../../core/directory/kinds/namespaces
 import { recordSchema } from "../../../../core/directory/kinds/record-schema.ts";
 import { reachMax, type VolumeHome } from "../../../../core/directory/kinds/volume-location.ts";
 import type { DirectoryRecord } from "../../../../core/directory/record.ts";
-import type { Charter } from "../../../../model/cohort/charter.ts";
+import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
 import { volumeIdOf } from "../../../../wire/encoding/digest.ts";
 import type { KnownNamespaces } from "../../../../wire/cohort/directory.ts";
-import { charterSchema } from "../../../../wire/schemas/domain.ts";
+import { cohortRecordSchema } from "../../../../wire/schemas/domain.ts";
 import { idSchema } from "../../../../wire/schemas/scalars.ts";
-import { namespacesRef } from "../charter-records.ts";
+import { namespacesRef } from "../cohort-records.ts";
 
 export type OldRecord =
-  { readonly kind: "charter"; readonly key: string; readonly charter: Charter } | DirectoryRecord<"index">;
+  | { readonly kind: "charter"; readonly key: string; readonly charter: CohortRecord }
+  | DirectoryRecord<"index">;
 
 /** A record in either form. A legacy index has the same shape as a current one. */
 export const eitherRecordSchema: v.GenericSchema<unknown, OldRecord | DirectoryRecord> = v.union([
   recordSchema,
-  v.object({ kind: v.literal("charter"), key: idSchema, charter: charterSchema }),
+  v.object({ kind: v.literal("charter"), key: idSchema, charter: cohortRecordSchema }),
 ]);
 
 export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord {
   const { key } = record;
   if ("charter" in record) {
-    const { charter } = record;
-    return key === volumeIdOf(`${charter.namespace}/${charter.name}`)
-      ? { kind: "volume-home", key, entries: [homeIn(charter)] }
-      : { kind: "charter", key, entries: [charter] };
+    const { charter: cohortRecord } = record;
+    return key === volumeIdOf(`${cohortRecord.namespace}/${cohortRecord.name}`)
+      ? { kind: "volume-home", key, entries: [homeIn(cohortRecord)] }
+      : { kind: "charter", key, entries: [cohortRecord] };
   }
   if (record.kind !== "index") return record;
   const { entries } = record;
@@ -71,7 +72,7 @@ function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
   };
 }
 
-function homeIn({ namespace, name, group, epoch, version, founder, deleted }: Charter): VolumeHome {
+function homeIn({ namespace, name, group, epoch, version, founder, deleted }: CohortRecord): VolumeHome {
   return {
     volume: `${namespace}/${name}`,
     node: founder,

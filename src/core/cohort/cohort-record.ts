@@ -1,6 +1,6 @@
-/** Builds the directory record (`Charter`) that a cohort stores on its directory nodes. */
+/** Builds the directory record (`CohortRecord`) that a cohort stores on its directory nodes. */
 import { withoutOutput } from "../../model/jobs/job-state.ts";
-import type { Charter, CharterDeclaration, Fallback } from "../../model/cohort/charter.ts";
+import type { CohortRecord, RecordDeclaration, Fallback } from "../../model/cohort/cohort-record.ts";
 import { pinsField } from "../../model/images/pin.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { CohortState } from "./state.ts";
@@ -13,23 +13,23 @@ import { documentNameField } from "../../model/storage/document-cohort.ts";
  */
 const declarationMax = 128 * 1024;
 
-export function versionWithDeclaration({ charterVersion, specVersion }: CohortState): number {
-  return charterVersion + specVersion;
+export function versionWithDeclaration({ charterVersion: recordVersion, specVersion }: CohortState): number {
+  return recordVersion + specVersion;
 }
 
 /**
  * Returns the directory record with the declaration, from which the cohort can be recovered after quorum
  * loss. The record's version also counts spec changes.
  */
-export function charterWithDeclaration(state: CohortState): Charter {
-  const charter = charterOf(state);
+export function recordWithDeclaration(state: CohortState): CohortRecord {
+  const record = cohortRecordOf(state);
   const { relations } = state;
   const { first, line = [] } = relations ?? {};
   const declaration = state.status === "active" ? declarationOf(state) : undefined;
   const programNames =
-    charter.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
+    record.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
   return {
-    ...charter,
+    ...record,
     version: versionWithDeclaration(state),
     ...(relations === undefined ? {} : { ancestry: first === undefined ? { line } : { first, line } }),
     ...omitUndefined({ declaration }),
@@ -38,7 +38,7 @@ export function charterWithDeclaration(state: CohortState): Charter {
 }
 
 /** Returns the declaration for the directory record, or undefined if the spec is too large. */
-export function declarationOf(state: CohortState): CharterDeclaration | undefined {
+export function declarationOf(state: CohortState): RecordDeclaration | undefined {
   const { job, ...rest } = state;
   const bare = declarationIn({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
   const declaration = bare === undefined || job === undefined ? bare : { ...bare, job: withoutOutput(job) };
@@ -83,7 +83,7 @@ export function declarationIn({
   pins,
   specVersion,
   declaredMs,
-}: CharterDeclaration): CharterDeclaration | undefined {
+}: RecordDeclaration): RecordDeclaration | undefined {
   // Avoid serializing a large document only to measure it.
   if ((spec.template.document?.length ?? 0) > declarationMax) return undefined;
   const isSmall = JSON.stringify(spec).length <= declarationMax;
@@ -91,7 +91,7 @@ export function declarationIn({
 }
 
 /** Returns the directory record through which the fleet finds this cohort. */
-function charterOf(state: CohortState): Charter {
+function cohortRecordOf(state: CohortState): CohortRecord {
   return {
     deployment: state.deployment,
     namespace: state.spec.namespace,

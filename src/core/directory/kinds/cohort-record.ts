@@ -1,14 +1,14 @@
-/** The record kind for a deployment's directory record (`Charter`), keyed by deployment ID. */
-import { compareCharters, type Charter } from "../../../model/cohort/charter.ts";
-import { charterSchema } from "../../../wire/schemas/domain.ts";
+/** The record kind for a deployment's directory record (`CohortRecord`), keyed by deployment ID. */
+import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
+import { cohortRecordSchema } from "../../../wire/schemas/domain.ts";
 import { compareText, type Kind } from "./kind.ts";
 
-export const charter: Kind<Charter> = {
-  schema: charterSchema,
+export const cohortRecord: Kind<CohortRecord> = {
+  schema: cohortRecordSchema,
   name: () => "",
   merge(a, b) {
     const order =
-      compareCharters(a, b) ||
+      compareCohortRecords(a, b) ||
       compareText(text(a), text(b)) ||
       Number(a.declaration !== undefined) - Number(b.declaration !== undefined);
     return order >= 0 ? a : b;
@@ -31,6 +31,6 @@ function text({
   documentName: _documentName,
   programNames: _programNames,
   ...rest
-}: Charter): string {
+}: CohortRecord): string {
   return JSON.stringify(Object.entries(rest).sort(([a], [b]) => compareText(a, b)));
 }

@@ -1,5 +1,5 @@
 /**
- * The directory record (`Charter`): a small record on the directory nodes through which any node finds a
+ * The directory record (`CohortRecord`): a small record on the directory nodes through which any node finds a
  * cohort.
  */
 import type { JobState } from "../jobs/job-state.ts";
@@ -9,7 +9,7 @@ import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 
 const lineageLength = 8;
 
-export interface Charter {
+export interface CohortRecord {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
@@ -33,7 +33,7 @@ export interface Charter {
    * The spec from which the deployment can be recovered if all nodes of its cohort are lost. Undefined if the
    * spec is too large.
    */
-  readonly declaration?: CharterDeclaration;
+  readonly declaration?: RecordDeclaration;
   /** Without `declaration`: the programs in the spec, so that a lost deployment can leave their indexes. */
   readonly programNames?: readonly string[];
 }
@@ -56,7 +56,7 @@ export interface Ancestor {
   readonly specVersion: number;
 }
 
-export interface CharterDeclaration {
+export interface RecordDeclaration {
   readonly spec: DeploymentSpec;
   readonly templateHash: string;
   readonly pins?: readonly Pin[];
@@ -80,7 +80,7 @@ export interface Fallback {
 }
 
 /** The fields that distinguish the lineages of one deployment and decide which one wins. */
-export type Lineage = Pick<Charter, "epoch" | "founder" | "group">;
+export type Lineage = Pick<CohortRecord, "epoch" | "founder" | "group">;
 
 /**
  * The fields that decide which lineage wins if a deployment has several (see `compareRanks`). The fields
@@ -117,7 +117,7 @@ export function compareRanks(a: Rank, b: Rank): number {
   return compareLineages(a.first ?? ofA, b.first ?? ofB) || deletion || compareLineages(ofA, ofB);
 }
 
-export function rankOfCharter({ group, epoch, founder, ancestry, deleted }: Charter): Rank {
+export function rankOfRecord({ group, epoch, founder, ancestry, deleted }: CohortRecord): Rank {
   return { group, epoch, founder, first: ancestry?.first, deleted };
 }
 
@@ -126,12 +126,12 @@ export function rankOfCharter({ group, epoch, founder, ancestry, deleted }: Char
  * Rank comes first, so an outranked lineage cannot win by updating its record before its members learn that
  * it was outranked.
  */
-export function compareCharters(a: Charter, b: Charter): number {
-  return compareRanks(rankOfCharter(a), rankOfCharter(b)) || a.version - b.version;
+export function compareCohortRecords(a: CohortRecord, b: CohortRecord): number {
+  return compareRanks(rankOfRecord(a), rankOfRecord(b)) || a.version - b.version;
 }
 
 /** Returns whether the record is a tombstone or belongs to another cohort. */
-export function isOtherThan(living: Charter, { group }: Pick<Rank, "group">): boolean {
+export function isOtherThan(living: CohortRecord, { group }: Pick<Rank, "group">): boolean {
   return living.deleted || living.group !== group;
 }
 
@@ -139,26 +139,26 @@ export function isOtherThan(living: Charter, { group }: Pick<Rank, "group">): bo
  * Returns whether the directory record `living` requires the cohort to shut down, because the deployment was
  * deleted or another lineage won.
  */
-export function isDeposedBy(living: Charter, cohort: Rank): boolean {
-  return isOtherThan(living, cohort) && compareRanks(cohort, rankOfCharter(living)) <= 0;
+export function isDeposedBy(living: CohortRecord, cohort: Rank): boolean {
+  return isOtherThan(living, cohort) && compareRanks(cohort, rankOfRecord(living)) <= 0;
 }
 
 /** Returns the original, user-created lineage, which is compared first when cohorts are ranked. */
-export function firstOf(charter: Charter): Lineage {
-  return charter.ancestry?.first ?? charter;
+export function firstOf(record: CohortRecord): Lineage {
+  return record.ancestry?.first ?? record;
 }
 
 /**
  * Returns the epoch in which a user created the deployment. The record's own epoch may be higher, after a
  * recovery or a win against another lineage.
  */
-export function creationEpochOf(one: Pick<Charter, "group" | "ancestry">): number {
+export function creationEpochOf(one: Pick<CohortRecord, "group" | "ancestry">): number {
   const { first, line = [] } = one.ancestry ?? {};
   return first?.epoch ?? epochOf(line[0]?.group ?? one.group);
 }
 
 /** Returns whether the cohort was recovered from `group`, directly or through other recoveries. */
-export function isDescendant({ ancestry }: Pick<Charter, "ancestry">, group: GroupId): boolean {
+export function isDescendant({ ancestry }: Pick<CohortRecord, "ancestry">, group: GroupId): boolean {
   return ancestry?.line.some((ancestor) => ancestor.group === group) === true;
 }
 
@@ -176,7 +176,7 @@ function compareLineages(a: Lineage, b: Lineage): number {
   return 0;
 }
 
-/** Returns a key that orders the lineages of one epoch as `compareCharters` does. The lower key wins. */
+/** Returns a key that orders the lineages of one epoch as `compareCohortRecords` does. The lower key wins. */
 export function lineageOf(lineage: Lineage): string {
   const { founder, group } = lineage;
   return `${reachDigitOf(lineage)}.${founder.slice(0, 8)}.${group.slice(-lineageLength)}`;

@@ -1,11 +1,11 @@
 /**
- * The directory records of a deployment: its own record (`Charter`), its entry in the namespace's index, and
+ * The directory records of a deployment: its own record (`CohortRecord`), its entry in the namespace's index, and
  * the namespace's entry in the list of namespaces.
  */
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
 import { firstEntryOf } from "../../../core/directory/kinds/namespaces.ts";
 import type { DirectoryRecord, RecordRef } from "../../../core/directory/record.ts";
-import { firstOf, lineageOf, type Charter } from "../../../model/cohort/charter.ts";
+import { firstOf, lineageOf, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { isStore, storeKeyOf, storePrefix } from "../../../model/storage/store.ts";
 import { namespaceKeyOf } from "../../../wire/encoding/digest.ts";
@@ -31,33 +31,33 @@ export function documentIndexRefOf(namespace: string): RecordRef<"index"> {
   return indexRefOf(`${documentPrefix}${namespace}`);
 }
 
-export function charterRecordOf(charter: Charter): DirectoryRecord<"charter"> {
-  return { kind: "charter", key: charter.deployment, entries: [charter] };
+export function directoryRecordOf(cohortRecord: CohortRecord): DirectoryRecord<"charter"> {
+  return { kind: "charter", key: cohortRecord.deployment, entries: [cohortRecord] };
 }
 
-export function indexEntryOf(charter: Charter): IndexEntry {
-  const { name, deployment: id, version } = charter;
+export function indexEntryOf(cohortRecord: CohortRecord): IndexEntry {
+  const { name, deployment: id, version } = cohortRecord;
   // A deployment that was recovered after quorum loss keeps the index entry of its first lineage.
-  const first = firstOf(charter);
+  const first = firstOf(cohortRecord);
   const { epoch } = first;
   const lineage = lineageOf(first);
   // The entry changes only when the deployment is created or deleted, not with each change of voters.
-  return charter.deleted
+  return cohortRecord.deleted
     ? { name, id, epoch, version, lineage, isPresent: false }
     : { name, id, epoch, version: 0, lineage, isPresent: true };
 }
 
-export function recordsOf(charter: Charter): readonly DirectoryRecord[] {
-  const { namespace } = charter;
-  const index = isDocument(charter) ? documentIndexRefOf(namespace) : indexRefOf(namespace);
+export function recordsOf(cohortRecord: CohortRecord): readonly DirectoryRecord[] {
+  const { namespace } = cohortRecord;
+  const index = isDocument(cohortRecord) ? documentIndexRefOf(namespace) : indexRefOf(namespace);
   return [
-    charterRecordOf(charter),
-    isStore(charter)
+    directoryRecordOf(cohortRecord),
+    isStore(cohortRecord)
       ? {
           ...storeIndexRefOf(namespace),
-          entries: [{ ...indexEntryOf(charter), name: storeKeyOf(charter).name }],
+          entries: [{ ...indexEntryOf(cohortRecord), name: storeKeyOf(cohortRecord).name }],
         }
-      : { ...index, entries: [indexEntryOf(charter)] },
+      : { ...index, entries: [indexEntryOf(cohortRecord)] },
     { ...namespacesRef, entries: [firstEntryOf(namespace)] },
   ];
 }
