@@ -235,9 +235,9 @@ export function activity(world: World): string {
   for (const node of world.live) {
     // Skip deleted cohorts. A node keeps a deleted cohort until all cohort members know of the deletion, and
     // dropping the cohort later does not count as activity.
-    for (const group of node.agent?.cohorts() ?? [])
-      if (group.state?.status === "active")
-        labelsAndTaints.push(`${node.name} ${group.id} ${group.state.index}`);
+    for (const member of node.agent?.cohorts() ?? [])
+      if (member.state?.status === "active")
+        labelsAndTaints.push(`${node.name} ${member.id} ${member.state.index}`);
     for (const { spec, status } of node.machine.all())
       labelsAndTaints.push(`${node.name} ${spec.id} ${status.phase}`);
     for (const { promise } of node.agent?.promiseTableSummary().lines ?? [])

@@ -108,11 +108,11 @@ function expectedPostRateOf(node: SimulatedNode): number {
   let heartbeats = (node.agent?.fleet.status().relays?.length ?? 0) * relayHeartbeatsPerSecond;
   const partners = new Set<string>();
   const peers = new Set<string>();
-  for (const group of node.agent?.cohorts() ?? []) {
-    if (group.state === undefined) continue;
-    const { voters, learners, leader } = group.status();
+  for (const cohortMember of node.agent?.cohorts() ?? []) {
+    if (cohortMember.state === undefined) continue;
+    const { voters, learners, leader } = cohortMember.status();
     const others = [...voters, ...learners].filter((member) => member !== node.id);
-    const mayLead = group.isLeader || group.state.status !== "active";
+    const mayLead = cohortMember.isLeader || cohortMember.state.status !== "active";
     heartbeats += (mayLead ? others.length : 1) * heartbeatsPerSecond;
     for (const member of others) (mayLead || member === leader ? partners : peers).add(member);
   }

@@ -57,8 +57,8 @@ export class SafetyChecker {
   }
 
   #checkGroups(name: string, node: World["nodes"][number]): void {
-    for (const group of node.agent?.cohorts() ?? []) {
-      const { state } = group;
+    for (const member of node.agent?.cohorts() ?? []) {
+      const { state } = member;
       if (state === undefined) continue;
       if (!this.#judged.has(state)) {
         this.#judged.add(state);
@@ -68,9 +68,9 @@ export class SafetyChecker {
       }
       // Use Raft's own status, because the cohort code above Raft learns of a new leader only after the next
       // commit to the local database.
-      const status = group.status();
+      const status = member.status();
       if (status.leader !== node.id) continue;
-      const term = `${group.id}#${status.term}`;
+      const term = `${member.id}#${status.term}`;
       const leader = this.#leaders.get(term);
       if (leader === undefined) this.#leaders.set(term, name);
       else if (leader !== name) this.#fail(`W3: ${leader} and ${name} lead ${term}`);

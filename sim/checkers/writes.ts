@@ -8,7 +8,7 @@ import {
 } from "../../src/model/cohort/cohort-record.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
-import type { Group } from "../../src/node/cohorts/group.ts";
+import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
 import { CohortCreations } from "./cohort-creations.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 
@@ -65,7 +65,7 @@ export class WriteLedger {
   readonly #writes = new Map<string, Write>();
   readonly #seen = new Map<GroupId, Seen>();
   /** The cohort members at the last observation. */
-  #members: readonly Group[] = [];
+  #members: readonly CohortMember[] = [];
   readonly #reads: Read[] = [];
   readonly #beginnings: CohortCreations;
   readonly violations: string[] = [];

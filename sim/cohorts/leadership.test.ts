@@ -23,7 +23,7 @@ test.each(seeds(1, 3))(
       const leaders = (): readonly string[] =>
         world.live
           .flatMap(
-            ({ name, agent }) => agent?.cohorts().flatMap((group) => (group.isLeader ? [name] : [])) ?? [],
+            ({ name, agent }) => agent?.cohorts().flatMap((member) => (member.isLeader ? [name] : [])) ?? [],
           )
           .toSorted();
       expect(await world.until(() => leaders().length === 3, 10_000)).toBe(true);

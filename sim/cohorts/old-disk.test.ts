@@ -12,7 +12,7 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 const isLeader = ({ agent }: SimulatedNode): boolean =>
-  agent?.cohorts().some((group) => group.isLeader) ?? false;
+  agent?.cohorts().some((member) => member.isLeader) ?? false;
 
 test.each(seeds(1, 6))(
   "seed %d: a voter that lost entries catches up, and the cohort then survives the loss of another node",

@@ -10,7 +10,7 @@ import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 
 const key = { namespace: "default", name: "web" };
 const isLeader = ({ agent }: SimulatedNode): boolean =>
-  agent?.cohorts().some((group) => group.isLeader) ?? false;
+  agent?.cohorts().some((member) => member.isLeader) ?? false;
 
 test.each([
   { seed: 1, isOfLeader: true },

@@ -23,7 +23,7 @@ async function longestGapMs(seed: number): Promise<number> {
     await world.settle(bootstrapNode.deployments.declare(spec, { requestId: "r0", createOnly: true }), 5_000);
     expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
     const isLeader = (node: World["nodes"][number]): boolean =>
-      node.agent?.cohorts().some((group) => group.isLeader) ?? false;
+      node.agent?.cohorts().some((member) => member.isLeader) ?? false;
     const leader = defined(world.live.find(isLeader), "a leader");
     const witness = defined(
       world.live.find((node) => node !== leader),

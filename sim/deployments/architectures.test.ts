@@ -2,7 +2,7 @@
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import type { DeploymentSpec, Mount } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
-import { apply, groupOn, inspect, leaderOf, runsOn, specOf } from "../large-fleets/harness.ts";
+import { apply, memberOn, inspect, leaderOf, runsOn, specOf } from "../large-fleets/harness.ts";
 import { bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { pushBuild } from "../workloads/moving-tags.ts";
 
@@ -28,7 +28,7 @@ test.each<[string, Mount[]]>([
 ])("the replicas of a new %s deployment move to the node that can run them", async (name, mounts) => {
   await apply(world.node(2), spec(name, "amd64-only", mounts));
   await runsOnAmd64(name);
-  expect(JSON.stringify(groupOn(leaderOf(name), name)?.state?.history)).toContain(reason);
+  expect(JSON.stringify(memberOn(leaderOf(name), name)?.state?.history)).toContain(reason);
 });
 
 test("an update moves the replicas to the node that can run the new image", async () => {

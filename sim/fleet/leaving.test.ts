@@ -27,7 +27,7 @@ test.each([
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 2, 10_000)).toBe(true);
       const isLeader = (node: World["nodes"][number]): boolean =>
-        node.agent?.cohorts().some((group) => group.isLeader) ?? false;
+        node.agent?.cohorts().some((member) => member.isLeader) ?? false;
       expect(await world.until(() => world.live.some(isLeader), 5_000)).toBe(true);
       const leader = defined(world.live.find(isLeader), "a leader");
       const begunAt = world.clock.now();
@@ -85,7 +85,7 @@ test.each(seeds(3, 10))(
       expect((await world.settle(founding, 5_000))?.ok).toBe(true);
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       const isLeader = (node: World["nodes"][number]): boolean =>
-        node.agent?.cohorts().some((group) => group.isLeader) ?? false;
+        node.agent?.cohorts().some((member) => member.isLeader) ?? false;
       // The other members become voters a moment later.
       await world.run(3_000);
       const leader = defined(world.live.find(isLeader), "a leader");
@@ -146,7 +146,7 @@ test.each(seeds(1, 3))(
       expect(await world.until(() => world.running().length === 3, 10_000)).toBe(true);
       await world.run(3_000);
       const isVoter = ({ agent, id }: World["nodes"][number]): boolean =>
-        agent?.cohorts().some((group) => group.status().voters.includes(id)) ?? false;
+        agent?.cohorts().some((member) => member.status().voters.includes(id)) ?? false;
       const [other, ...lost] = world.live.filter(isVoter);
       for (const node of lost) world.destroy(node);
       await world.run(5_000);

@@ -14,7 +14,7 @@ import {
   areFarApart,
   bootFleet,
   closeWorld,
-  groupOn,
+  memberOn,
   holdersOf,
   inspect,
   keyOf,
@@ -115,7 +115,7 @@ test.if(isLong)(
     await apply(primary, spec);
     const secondary = strangerOf(primary, leaderOf("db"));
     await label([secondary], "ssd");
-    const current = () => groupOn(leaderOf("db"), "db")?.state?.copies.get(0)?.current;
+    const current = () => memberOn(leaderOf("db"), "db")?.state?.copies.get(0)?.current;
     expect(await world.until(() => current()?.length === 2, 20_000)).toBe(true);
     await world.run(500);
     expect([primary, ...membersOf("db")].every((node) => knows(node, secondary))).toBe(true);

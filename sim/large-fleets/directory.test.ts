@@ -16,7 +16,7 @@ import {
   areFarApart,
   bootFleet,
   closeWorld,
-  groupOn,
+  memberOn,
   holdersOf,
   keyOf,
   knows,
@@ -103,7 +103,7 @@ test("a side without the witnesses proves no absence, and its records reach thei
   await apply(defined(near[0], "a node"), exclusive);
   setLinks(far, "cut");
   await world.run(10_000);
-  for (const node of far.filter((one) => groupOn(one, db) === undefined)) {
+  for (const node of far.filter((one) => memberOn(one, db) === undefined)) {
     const { deployments } = agentOf(node);
     expect(await settled(deployments.find(keyOf(unused)))).toMatchObject({ error: { code: "no-quorum" } });
     expect(await settled(deployments.list("default", { complete: true }).catch(String))).toContain(
@@ -116,7 +116,7 @@ test("a side without the witnesses proves no absence, and its records reach thei
   await apply(via, specOf(web));
   await apply(defined(near[0], "a node"), specOf(web), 2);
   setLinks(far, "heal");
-  const lineages = () => new Set(membersOf(web).map((node) => groupOn(node, web)?.id)).size;
+  const lineages = () => new Set(membersOf(web).map((node) => memberOn(node, web)?.id)).size;
   expect(await world.until(() => lineages() === 1 && holdersOf(web).length === 1, 90_000)).toBe(true);
   await world.run(3_000);
   for (const key of [index, idOf(db), idOf(web)]) await expectOnItsFive(key);
@@ -151,7 +151,7 @@ test("directory nodes recover a cohort whose members all died outside their leaf
   expect(holdersOf("web")).toEqual([]);
   isIsolated = false;
   expect(await world.until(() => holdersOf("web").length === 1, 15_000)).toBe(true);
-  expect(groupOn(leaderOf("web"), "web")?.record.epoch).toBe(2);
+  expect(memberOn(leaderOf("web"), "web")?.record.epoch).toBe(2);
 });
 
 test("grants, quotas and namespaces reach every node, also when the query misses some", async () => {

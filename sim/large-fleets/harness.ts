@@ -57,15 +57,15 @@ export function holdersOf(name: string, namespace = "default"): readonly Simulat
   return [...new Map(running.map(({ promise, node }) => [promise, node])).values()];
 }
 
-export const groupOn = (node: SimulatedNode, name: string, namespace = "default") =>
+export const memberOn = (node: SimulatedNode, name: string, namespace = "default") =>
   node.agent?.cohorts().find(({ record }) => record.namespace === namespace && record.name === name);
 
 export const membersOf = (name: string, namespace = "default"): readonly SimulatedNode[] =>
-  world.live.filter((node) => groupOn(node, name, namespace) !== undefined);
+  world.live.filter((node) => memberOn(node, name, namespace) !== undefined);
 
 export const leaderOf = (name: string, namespace = "default"): SimulatedNode =>
   defined(
-    world.live.find((node) => groupOn(node, name, namespace)?.isLeader),
+    world.live.find((node) => memberOn(node, name, namespace)?.isLeader),
     "a leader",
   );
 
@@ -73,7 +73,7 @@ export const leaderOf = (name: string, namespace = "default"): SimulatedNode =>
 export async function apply(via: SimulatedNode, spec: DeploymentSpec, count = spec.replicas): Promise<void> {
   const outcome = await settled(agentOf(via).deployments.declare(spec, nextRequest()));
   expect(outcome.ok ? undefined : outcome.error).toBeUndefined();
-  const hasLeader = () => world.live.some((node) => groupOn(node, spec.name, spec.namespace)?.isLeader);
+  const hasLeader = () => world.live.some((node) => memberOn(node, spec.name, spec.namespace)?.isLeader);
   await world.until(() => hasLeader() && holdersOf(spec.name, spec.namespace).length === count, 15_000);
   expect(holdersOf(spec.name, spec.namespace).length).toBe(count);
 }

@@ -9,7 +9,7 @@ import {
   agentOf,
   bootFleet,
   closeWorld,
-  groupOn,
+  memberOn,
   holdersOf,
   keyOf,
   membersOf,
@@ -85,7 +85,7 @@ describe.skipIf(!isLong)(`${nodes} agents`, () => {
   test("a cut of 20 nodes for 60 s loses no write that the majority acknowledged", async () => {
     const rack = world.nodes.slice(-cutNodes);
     // Write to the deployments that have a member in the rack first, because their writes are at risk.
-    const isAtRisk = (name: string): number => Number(rack.some((node) => groupOn(node, name)));
+    const isAtRisk = (name: string): number => Number(rack.some((node) => memberOn(node, name)));
     const written = names.toSorted((a, b) => isAtRisk(b) - isAtRisk(a)).slice(0, 50);
     for (const inside of rack)
       for (const { id } of world.nodes.slice(0, -cutNodes)) world.net.cut(inside.id, id);
@@ -105,7 +105,7 @@ describe.skipIf(!isLong)(`${nodes} agents`, () => {
     const isLost = (name: string): boolean =>
       holdersOf(name).length !== 4 ||
       membersOf(name).some(
-        (node) => groupOn(node, name)?.isLeader === true && groupOn(node, name)?.state?.spec.replicas !== 4,
+        (node) => memberOn(node, name)?.isLeader === true && memberOn(node, name)?.state?.spec.replicas !== 4,
       );
     await phase("converging", () => world.until(() => !acknowledged.some(isLost), 60_000, 1_000));
     console.log(`${acknowledged.length} of ${written.length} writes were acknowledged during the cut`);

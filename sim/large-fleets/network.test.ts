@@ -13,7 +13,7 @@ import {
   apply,
   bootFleet,
   closeWorld,
-  groupOn,
+  memberOn,
   holdersOf,
   keyOf,
   leaderOf,
@@ -187,7 +187,7 @@ test.each(isLong ? ["dies", "restarts"] : ["restarts"])(
     for (const client of clients) expect((await resolve(client, name)).ok).toBe(true);
     world.killAgent(leader);
     if (name === "restarts") await world.startAgent(leader);
-    await world.until(() => membersOf(name).some((node) => groupOn(node, name)?.isLeader), 8_000);
+    await world.until(() => membersOf(name).some((node) => memberOn(node, name)?.isLeader), 8_000);
     await settled(agentOf(leaderOf(name)).deployments.declare(specOf(name, { replicas: 0 }), nextRequest()));
     expect(await world.until(() => holdersOf(name).length === 0, 10_000, 5)).toBe(true);
     expect(clients.flatMap((client) => backendsOn(client, name))).toEqual([]);

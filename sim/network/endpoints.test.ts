@@ -78,7 +78,7 @@ test.each([...seeds(1, 3), 21])(
       const leaderOf = (deployment: string): SimulatedNode =>
         defined(
           world.live.find(({ agent }) =>
-            agent?.cohorts().some((group) => group.isLeader && group.record.deployment === deployment),
+            agent?.cohorts().some((member) => member.isLeader && member.record.deployment === deployment),
           ),
           "a leader",
         );

@@ -245,8 +245,8 @@ export class DataChecker {
 
   /** Returns the slot's record from every running member of the cohort. */
   #records({ replica }: Writer): readonly SlotCopies[] {
-    const groups = this.#world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
-    return groups.flatMap(({ state }) => state?.copies.get(replica) ?? []);
+    const members = this.#world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    return members.flatMap(({ state }) => state?.copies.get(replica) ?? []);
   }
 
   #headOf({ image, metadata }: MemoryCopy): Transaction | undefined {

@@ -87,8 +87,8 @@ export class Fleet implements AsyncDisposable {
 
   /** The deployment's state according to a leader, if there is one. */
   get state(): CohortState | undefined {
-    const groups = this.world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
-    return groups.find(({ isLeader, state }) => isLeader && state?.status === "active")?.state;
+    const members = this.world.nodes.flatMap(({ agent }) => agent?.cohorts() ?? []);
+    return members.find(({ isLeader, state }) => isLeader && state?.status === "active")?.state;
   }
 
   get primaries(): readonly SimulatedNode[] {

@@ -423,17 +423,17 @@ export class Faults {
     const gone = new Set(this.#world.nodes.filter(({ isGone }) => isGone).map(({ id }) => id));
     const leading = new Set<string>();
     for (const other of this.#world.live)
-      for (const group of other.agent?.cohorts() ?? []) {
-        const { voters } = group.status();
+      for (const member of other.agent?.cohorts() ?? []) {
+        const { voters } = member.status();
         if (voters.some((id) => gone.has(id)) || voters.length < 3) return false;
         // A voter that has not received the cohort's state yet cannot make up for the loss of another voter.
         const holders = this.#world.live.filter(
           ({ id, agent }) =>
             voters.includes(id) &&
-            agent?.cohorts().some((own) => own.id === group.id && own.state !== undefined),
+            agent?.cohorts().some((own) => own.id === member.id && own.state !== undefined),
         );
         if (holders.length < voters.length) return false;
-        if (group.isLeader) leading.add(group.id);
+        if (member.isLeader) leading.add(member.id);
       }
     // Without a leader, it is unknown which nodes a cohort needs.
     return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));

@@ -347,14 +347,14 @@ function pick<T>(from: readonly T[], rng: () => number): T {
   });
 }
 
-type CohortMember = CohortView["members"][number];
+type MemberView = CohortView["members"][number];
 
-function votersOf({ members }: CohortView): readonly CohortMember[] {
+function votersOf({ members }: CohortView): readonly MemberView[] {
   return members.filter(({ roles }) => roles.includes("voter"));
 }
 
 /** Returns the cohort members that replicate the Raft log: voters and learners. */
-function membersWithLog({ members }: CohortView): readonly CohortMember[] {
+function membersWithLog({ members }: CohortView): readonly MemberView[] {
   return members.filter(({ roles }) => roles.includes("voter") || roles.includes("learner"));
 }
 

@@ -11,7 +11,7 @@ import type { Address, PeerAddress, TransportHandlers } from "../ports/transport
 import { memberRecordSchema } from "../wire/membership/messages.ts";
 import { directoryChannel } from "./fleet/directory/directory.ts";
 import { datagramChannel, pushPullMethod } from "./fleet/membership/membership.ts";
-import type { Group } from "./cohorts/group.ts";
+import type { CohortMember } from "./cohorts/cohort-member.ts";
 import { prepareShutdown, type ShutdownOptions } from "./requests/shutdown/prepare-shutdown.ts";
 import type { Requests } from "./requests/requests.ts";
 import { followingChannel } from "./endpoints/endpoints.ts";
@@ -109,7 +109,7 @@ export class Agent implements NodeApi {
     await modules.moving.start();
     await modules.promiseTable.start();
     await renewOwnImages(modules.promiseTable, this.#ports.images);
-    await modules.groups.load();
+    await modules.cohortMembers.load();
     await modules.condition.start();
     await modules.promiseTable.outages.start();
     modules.runtimes.refresh();
@@ -150,7 +150,7 @@ export class Agent implements NodeApi {
     modules.runtimes.close();
     for (const part of [modules.recovery, modules.enteredVolumes, modules.moving, modules.following])
       part.close();
-    modules.groups.close();
+    modules.cohortMembers.close();
     modules.requests.mail.close();
     modules.csi.close();
     modules.blobSharing.close();
@@ -208,8 +208,8 @@ export class Agent implements NodeApi {
   }
 
   /** The cohorts that this node is a member of. */
-  cohorts(): readonly Group[] {
-    return this.#modules.groups.all();
+  cohorts(): readonly CohortMember[] {
+    return this.#modules.cohortMembers.all();
   }
 
   /** Returns this node's capacity and the resources that its promises reserve. */
@@ -223,14 +223,14 @@ export class Agent implements NodeApi {
   }
 
   async #down(how: ShutdownOptions): Promise<void> {
-    const { promiseTable, condition, following, groups, membership, network, peers } = this.#modules;
+    const { promiseTable, condition, following, cohortMembers, membership, network, peers } = this.#modules;
     const all = {
       ...this.#ports,
       discovery: this.discovery,
       promiseTable,
       condition,
       following,
-      groups,
+      cohortMembers,
       membership,
       network,
       peers,
@@ -248,7 +248,7 @@ export class Agent implements NodeApi {
    * stops sending under the shared identity, then stops the duplicate replicas.
    */
   async #stopAsClone(original: Address): Promise<void> {
-    const { promiseTable, groups, membership, network, transport } = this.#modules;
+    const { promiseTable, cohortMembers, membership, network, transport } = this.#modules;
     if (this.#isClosed) return;
     this.#ports.disown(original);
     // Give the transport time to send its response to the original machine's identity check.
@@ -256,7 +256,7 @@ export class Agent implements NodeApi {
     this.#modules.reachability.close();
     this.#modules.routing?.close();
     membership.close();
-    groups.close();
+    cohortMembers.close();
     await transport.close();
     await promiseTable.stopAll("this machine is a copy of another one");
     await network?.leave();
@@ -336,19 +336,19 @@ export class Agent implements NodeApi {
   }
 
   #fleetChanged(): void {
-    const { directory, following, groups, metaGossip, recovery, requests } = this.#modules;
+    const { directory, following, cohortMembers, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
     const { isPartial } = this.discovery;
     // A subscribed member may enter or leave the leaf set without changing the snapshot.
     if (isPartial) directory.leafSetChanged(this.#modules.membership.leafSet());
-    const isLoadOnly = groups.news.isLoadOnly(snapshot);
+    const isLoadOnly = cohortMembers.news.isLoadOnly(snapshot);
     this.watch.fleetChanged(isLoadOnly);
-    if (isLoadOnly) return groups.news.loadChanged(snapshot);
+    if (isLoadOnly) return cohortMembers.news.loadChanged(snapshot);
     metaGossip.changed();
     following.fleetChanged(snapshot);
     if (!isPartial) directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
-    groups.news.changed(snapshot);
+    cohortMembers.news.changed(snapshot);
     recovery.fleetChanged(snapshot);
   }
 }

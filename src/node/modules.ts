@@ -25,9 +25,9 @@ import { pushPullMethod, type Membership } from "./fleet/membership/membership.t
 import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { openFleet, type OpenedFleet } from "./fleet/open-fleet.ts";
 import type { Routing } from "./fleet/discovery/routing.ts";
-import type { Group } from "./cohorts/group.ts";
+import type { CohortMember } from "./cohorts/cohort-member.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
-import { Groups, type GroupsPorts } from "./cohorts/groups.ts";
+import { CohortMembers, type CohortMembersPorts } from "./cohorts/cohort-members.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
 import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
@@ -100,7 +100,7 @@ export class Modules {
   readonly quotas: Quotas;
   /** Undefined if this machine is not part of the overlay network. */
   readonly network: Network | undefined;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly recovery: Recovery;
   readonly requests: Requests;
   readonly moving: Moving;
@@ -145,7 +145,7 @@ export class Modules {
     const fleet = (): Members => this.fleetSnapshot();
     const directory = (this.directory = this.#createDirectory(seed()));
     this.#subscriptions = new CohortSubscriptions({ ...ports, fleet });
-    const groups = (this.groups = this.#createGroups({ policy, fleet }));
+    const cohortMembers = (this.cohortMembers = this.#createCohortMembers({ policy, fleet }));
     this.loadedImages = openLoadedImages(this, options);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.enteredVolumes = data.volumes;
@@ -160,7 +160,14 @@ export class Modules {
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.reporter = this.#createReporter(cohortRecordOf);
-    const recordPorts = { ...ports, groups, cohortRecordOf, membership: this.membership, peers, directory };
+    const recordPorts = {
+      ...ports,
+      cohortMembers,
+      cohortRecordOf,
+      membership: this.membership,
+      peers,
+      directory,
+    };
     this.following = new Following(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
@@ -248,7 +255,7 @@ export class Modules {
     const { availability, labelsAndTaints } = this.condition;
     const questions = {
       peers: this.peers,
-      groups: this.groups,
+      cohortMembers: this.cohortMembers,
       mayBeCopy: () => this.twins.mayBeCopy || !this.membership.isSettled,
     };
     return new PromiseTableDriver(
@@ -289,29 +296,30 @@ export class Modules {
     return new Directory(ports, { self: this.#options.id, seed });
   }
 
-  #createGroups(dependencies: Pick<GroupsPorts, "policy" | "fleet">): Groups {
+  #createCohortMembers(dependencies: Pick<CohortMembersPorts, "policy" | "fleet">): CohortMembers {
     const { logger } = this.ports;
     const peers = this.peers;
     const directory = this.directory;
     const ports = { ...this.ports, ...dependencies, turn: this.turn };
-    const settled = async (group: Group, timeoutMs: number) => this.following.settled(group, timeoutMs);
-    return new Groups(
+    const settled = async (member: CohortMember, timeoutMs: number) =>
+      this.following.settled(member, timeoutMs);
+    return new CohortMembers(
       {
         ...ports,
         send: (group, messages) => this.requests.mail.send(group, messages),
-        pendingCall: (group, pendingCall) =>
-          void runPendingCall({ peers, logger, settled }, group, pendingCall),
-        search: (group, effect) => void this.#subscriptions.search(group, effect),
+        pendingCall: (member, pendingCall) =>
+          void runPendingCall({ peers, logger, settled }, member, pendingCall),
+        search: (member, effect) => void this.#subscriptions.search(member, effect),
         publishRecord: (record) => directory.announce(record),
-        retire: (group) => void this.groups.drop(group.id),
+        retire: (member) => void this.cohortMembers.drop(member.id),
         overruled: (known) => this.recovery.overruled(known),
-        stepped: (group) => {
-          this.#subscriptions.stepped(group);
-          this.following.stepped(group);
-          this.configs.copyWatch.stepped(group);
-          this.watching.stepped(group);
+        stepped: (member) => {
+          this.#subscriptions.stepped(member);
+          this.following.stepped(member);
+          this.configs.copyWatch.stepped(member);
+          this.watching.stepped(member);
         },
-        confirm: async (group) => this.recovery.confirm(group),
+        confirm: async (member) => this.recovery.confirm(member),
       },
       { self: this.#options.id, log: this.#options.log },
     );
@@ -377,11 +385,11 @@ export class Modules {
   }
 
   #createWatching(view: FleetView): Watching {
-    const { peers, groups, directory, membership, namespaces, requests } = this;
+    const { peers, cohortMembers, directory, membership, namespaces, requests } = this;
     const watching = new Watching({
       ...this.ports,
       peers,
-      groups,
+      cohortMembers,
       directory,
       membership,
       view,
@@ -398,7 +406,7 @@ export class Modules {
 
   #createImages(): NodeImages {
     const { ports, promiseTable, loadedImages: loaded } = this;
-    return new NodeImages({ ...ports, promiseTable, loaded, cohorts: () => this.groups.all() });
+    return new NodeImages({ ...ports, promiseTable, loaded, cohorts: () => this.cohortMembers.all() });
   }
 
   #createBlobSharing(ports: AgentPorts): BlobSharing {

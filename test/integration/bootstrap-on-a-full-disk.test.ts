@@ -9,7 +9,7 @@ import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import type { CohortRecord } from "../../src/model/cohort/cohort-record.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { Groups } from "../../src/node/cohorts/groups.ts";
+import { CohortMembers } from "../../src/node/cohorts/cohort-members.ts";
 import { Turn } from "../../src/node/turn/turn.ts";
 
 const self = "a".repeat(32);
@@ -32,7 +32,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
   const clock = new SystemClock();
   const logger = new LineLogger({ clock, write: () => {} }, { level: "error", format: "json", fields: {} });
   const turn = new Turn({ store, clock, logger });
-  const groups = new Groups(
+  const groups = new CohortMembers(
     {
       turn,
       clock,

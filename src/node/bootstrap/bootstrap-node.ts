@@ -46,7 +46,7 @@ import {
   waitingNote,
 } from "./bootstrap-messages.ts";
 import { mayWaitForMachine } from "./fleet-growth.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import { queriedMax, type WitnessPorts } from "./witnesses.ts";
 import { requestOffers, type OfferResults, type OfferRequestPorts } from "./request-offers.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
@@ -55,7 +55,7 @@ import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
 
 export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
   readonly directory: Directory;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly entropy: Entropy;
   readonly dataPlaces: DataLocations;
   readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
@@ -111,7 +111,7 @@ class BootstrapNode {
     this.#request = request;
     this.#driver = new BootstrapDriver(ports, {
       isFleetKnown: () => !ports.isSearching(),
-      isElected: (group) => ports.groups.get(group)?.isLeader === true,
+      isElected: (group) => ports.cohortMembers.get(group)?.isLeader === true,
       runEffect: (effect) => this.#runEffect(effect),
       failed: (error) => this.#result.reject(error),
     });
@@ -285,10 +285,10 @@ class BootstrapNode {
   }
 
   #lead(node: NodeId): void {
-    const { peers, groups, logger } = this.#ports;
+    const { peers, cohortMembers, logger } = this.#ports;
     const { state, record } = defined(this.#initialState, "the initial state");
     const { group } = record;
-    if (node === peers.self) return groups.lead(group, state.promises.size < state.spec.replicas);
+    if (node === peers.self) return cohortMembers.lead(group, state.promises.size < state.spec.replicas);
     peers.call(node, methods.lead, { group }, bootstrapTimeoutMs).catch((error: unknown) => {
       // If this call is lost, the voters elect a leader themselves shortly afterwards.
       logger.debug("failed to reach the first leader", { node, error: String(error) });

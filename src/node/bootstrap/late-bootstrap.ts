@@ -6,7 +6,7 @@
  * nothing until they respond.
  */
 import type { Membership } from "../fleet/membership/membership.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { BootstrapDriver, type BootstrapDriverPorts } from "./bootstrap-driver.ts";
 
 export interface LateBootstrapPorts extends BootstrapDriverPorts {
@@ -18,12 +18,12 @@ export interface LateBootstrapPorts extends BootstrapDriverPorts {
  * precedence. Otherwise cancels this cohort and resolves to false. Also resolves to false if this node loses
  * leadership first. Never rejects.
  */
-export async function settleBootstrap(ports: LateBootstrapPorts, group: Group): Promise<boolean> {
-  const { record, state } = group;
+export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortMember): Promise<boolean> {
+  const { record, state } = member;
   return new Promise((resolve) => {
     const driver = new BootstrapDriver(ports, {
       isFleetKnown: () => ports.membership.isSettled,
-      isOver: () => !group.isLeader,
+      isOver: () => !member.isLeader,
       runEffect: async ({ kind }) => {
         if (kind === "refuse")
           ports.logger.info(

@@ -14,19 +14,22 @@ import type {
 } from "../../core/bootstrap/recovery/protocol.ts";
 import { isUntouched } from "../../core/bootstrap/standing.ts";
 import type { GroupId } from "../../model/ids.ts";
-import type { Group } from "../cohorts/group.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 
 export interface HoldingsPorts {
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "held" | "get">;
   readonly directory: Directory;
 }
 
-export function localStateOf({ groups, promiseTable }: HoldingsPorts, group: GroupId): LocalCohortState {
-  const member = groups.get(group);
+export function localStateOf(
+  { cohortMembers, promiseTable }: HoldingsPorts,
+  group: GroupId,
+): LocalCohortState {
+  const member = cohortMembers.get(group);
   const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {
     member: member === undefined ? undefined : memberOf(member),
@@ -35,20 +38,23 @@ export function localStateOf({ groups, promiseTable }: HoldingsPorts, group: Gro
   };
 }
 
-export function surveyOf({ groups, promiseTable, directory }: HoldingsPorts): Survey {
+export function surveyOf({ cohortMembers, promiseTable, directory }: HoldingsPorts): Survey {
   const lastOfEach = new Map(promiseTable.held().map(({ group, promise }) => [group, promise]));
   const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
   return {
     kind: "surveyed",
-    members: groups.all().map(memberSummaryOf),
+    members: cohortMembers.all().map(memberSummaryOf),
     promised: promisees.map((promisee) => ({ promisee, guarded: directory.held(promisee.deployment) })),
   };
 }
 
-export function fleetInputOf({ groups, directory }: HoldingsPorts, { alive, dead }: Members): FleetInput {
+export function fleetInputOf(
+  { cohortMembers, directory }: HoldingsPorts,
+  { alive, dead }: Members,
+): FleetInput {
   const fleet = { kind: "fleet", alive: alive.map(({ id }) => id), dead: dead.map(({ id }) => id) } as const;
   if (dead.length === 0) return { ...fleet, members: [], guarded: [] };
-  const members = groups
+  const members = cohortMembers
     .all()
     .filter(({ state }) => state?.status === "active")
     .map((member) => {
@@ -68,7 +74,7 @@ function memberSummaryOf({
   isLeader,
   isCurrentLeader,
   isLeaderless,
-}: Group): Survey["members"][number] {
+}: CohortMember): Survey["members"][number] {
   return {
     serial,
     record,
@@ -79,7 +85,7 @@ function memberSummaryOf({
   };
 }
 
-function memberOf(member: Group): Member {
+function memberOf(member: CohortMember): Member {
   const { voters, votersOutgoing } = member.status();
   return {
     ...memberSummaryOf(member),
@@ -96,7 +102,7 @@ function memberOf(member: Group): Member {
  * throws. An entry from a newer release may be unreadable, and recovery must still be able to inspect the
  * member.
  */
-function newestOf(member: Group): CohortState | undefined {
+function newestOf(member: CohortMember): CohortState | undefined {
   try {
     return member.remains()?.state;
   } catch {

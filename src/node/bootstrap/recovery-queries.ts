@@ -45,13 +45,13 @@ export async function runRecoveryQuery(
   group: GroupId,
   request: Exclude<RecoveryRequest, { readonly kind: "found-anew" }>,
 ): Promise<RecoveryResponse> {
-  const { groups, directory, peers } = ports;
+  const { cohortMembers, directory, peers } = ports;
   const { kind } = request;
   switch (kind) {
     case "look":
       // Wait until this node's cohort member has been created. `joined` rejects if the bootstrap is cancelled
       // meanwhile, in which case the state machine sees no member.
-      await groups.joined(group).catch(() => undefined);
+      await cohortMembers.joined(group).catch(() => undefined);
       return { kind };
     case "meet-fleet":
       await waitForFleet(ports, group, request.withinMs);
@@ -84,11 +84,11 @@ export async function runRecoveryQuery(
     case "ask-steward":
       return { kind, reply: await proposeTo(ports, request.of, request) };
     case "propose": {
-      const outcome = await groups.get(group)?.change(request.requestId, request.change);
+      const outcome = await cohortMembers.get(group)?.change(request.requestId, request.change);
       return { kind, isTaken: outcome?.ok === true };
     }
     case "drop":
-      await groups.drop(group);
+      await cohortMembers.drop(group);
       return { kind };
     case "report-again":
       await ports.promiseTable.reportAgain(group);
@@ -107,18 +107,18 @@ export async function runRecoveryQuery(
 }
 
 async function waitForFleet(
-  { clock, membership, groups }: RecoveryQueryPorts,
+  { clock, membership, cohortMembers }: RecoveryQueryPorts,
   group: GroupId,
   withinMs: number,
 ): Promise<void> {
   const end = clock.now() + withinMs;
-  while (!membership.isSettled && clock.now() < end && groups.get(group)?.isLeader === true)
+  while (!membership.isSettled && clock.now() < end && cohortMembers.get(group)?.isLeader === true)
     await pause(clock, settlePauseMs);
 }
 
 async function handOver(ports: RecoveryQueryPorts, group: GroupId, to: CohortAddress): Promise<LeaderReply> {
-  const { groups, promiseTable, peers, clock } = ports;
-  const member = groups.get(group);
+  const { cohortMembers, promiseTable, peers, clock } = ports;
+  const member = cohortMembers.get(group);
   const state = member?.remains()?.state ?? member?.state;
   const met = { kind: "met", node: peers.self, held: heldOf(promiseTable, to.deployment, group) } as const;
   const requestId = `met/${shortId(peers.self)}/${group.slice(-12)}/${Math.floor(clock.now())}`;

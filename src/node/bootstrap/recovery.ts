@@ -22,7 +22,7 @@ import { refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef } from "../../model/cohort/promise.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { serveWitnesses } from "./witnesses.ts";
 import { recoverCohort } from "./recover-cohort.ts";
 import { fleetInputOf, localStateOf, surveyOf, type HoldingsPorts } from "./recovery-inputs.ts";
@@ -84,7 +84,7 @@ export class Recovery {
    * Resolves to whether a newly elected cohort member may act as leader. Called if nothing has confirmed yet
    * that the member's lineage is the deployment's current one. Never rejects.
    */
-  async confirm(member: Group): Promise<boolean> {
+  async confirm(member: CohortMember): Promise<boolean> {
     if (this.#isClosed) return false;
     if (isUntouched(member.standing)) return settleBootstrap(this.#ports, member);
     return new Promise((resolve) => {
@@ -114,14 +114,14 @@ export class Recovery {
   }
 
   #runEffect(effect: RecoveryEffect): void {
-    const { groups, promiseTable, peers, machineNetwork, logger } = this.#ports;
+    const { cohortMembers, promiseTable, peers, machineNetwork, logger } = this.#ports;
     switch (effect.kind) {
       case "ask":
         return void this.#query(effect);
       case "survey":
         return queueMicrotask(() => this.#survey());
       case "stand":
-        return groups.get(effect.group)?.learn(effect.news);
+        return cohortMembers.get(effect.group)?.learn(effect.news);
       case "release":
         return promiseTable.releaseGroup(effect.group, effect.reason);
       case "tell-steward": {

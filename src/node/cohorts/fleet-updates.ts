@@ -6,7 +6,7 @@
 import { isNearlyFull } from "../../core/cohort/leader/leadership-transfer.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Group } from "./group.ts";
+import type { CohortMember } from "./cohort-member.ts";
 
 const imbalanceIntervalMs = 30_000;
 /** No cohort rebalances unless the promise counts of two nodes differ by at least this much. */
@@ -14,7 +14,7 @@ const imbalanceMin = 3;
 
 export interface FleetUpdatesPorts {
   readonly clock: Clock;
-  readonly groups: () => Iterable<Group>;
+  readonly cohortMembers: () => Iterable<CohortMember>;
 }
 
 export class FleetUpdates {
@@ -34,17 +34,17 @@ export class FleetUpdates {
 
   changed(fleet: Members): void {
     this.#delivered = fleet;
-    for (const group of this.#ports.groups()) group.fleetChanged(fleet);
+    for (const member of this.#ports.cohortMembers()) member.fleetChanged(fleet);
   }
 
   loadChanged(fleet: Members): void {
-    const { clock, groups } = this.#ports;
+    const { clock, cohortMembers } = this.#ports;
     this.#delivered = fleet;
-    for (const group of groups()) group.capacityChanged(fleet);
+    for (const member of cohortMembers()) member.capacityChanged(fleet);
     if (!isUnbalanced(fleet)) return this.close();
     this.#cancel ??= clock.at(clock.now() + imbalanceIntervalMs, () => {
       this.#cancel = undefined;
-      for (const group of groups()) group.flushFleetUpdate();
+      for (const member of cohortMembers()) member.flushFleetUpdate();
     });
   }
 

@@ -11,8 +11,8 @@ import { type Clock, pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import { requestView } from "./routing/view-request.ts";
-import type { Group } from "./group.ts";
-import type { Groups } from "./groups.ts";
+import type { CohortMember } from "./cohort-member.ts";
+import type { CohortMembers } from "./cohort-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import { formatCohortName, storeLabelPrefix } from "../../model/storage/store.ts";
 import { documentLabelPrefix } from "../../model/storage/document.ts";
@@ -20,7 +20,7 @@ import { documentLabelPrefix } from "../../model/storage/document.ts";
 export interface HandoverPorts {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly peers: Peers;
   readonly fleet: { member(id: NodeId): MemberRecord | undefined };
 }
@@ -40,21 +40,22 @@ const requestTimeoutMs = 400;
  * permanently.
  */
 export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
-  const { clock, logger, groups, peers, fleet } = ports;
+  const { clock, logger, cohortMembers, peers, fleet } = ports;
   // A node whose disk refuses writes does not count as up, because it may not have stored any of the log yet.
   const isUp = (node: NodeId): boolean =>
     withEffectiveStatus(fleet.member(node), peers.self)?.status === "alive";
-  const isLeaderOf = (group: Group): boolean =>
-    group.isLeader && group.status().voters.some((node) => node !== peers.self && isUp(node));
-  const all = await groups.allCreated();
-  const needed = new Set(all.filter((group) => isNeededBy(group, peers.self, isUp)));
-  let remaining = all.filter((group) => isLeaderOf(group) || needed.has(group));
+  const isLeaderOf = (member: CohortMember): boolean =>
+    member.isLeader && member.status().voters.some((node) => node !== peers.self && isUp(node));
+  const all = await cohortMembers.allCreated();
+  const needed = new Set(all.filter((member) => isNeededBy(member, peers.self, isUp)));
+  let remaining = all.filter((member) => isLeaderOf(member) || needed.has(member));
   const end = clock.now() + handoverMs;
   while (remaining.length > 0 && clock.now() < end) {
     await pause(clock, pollIntervalMs);
     const isOver = await Promise.all(
       remaining.map(
-        async (group) => !isLeaderOf(group) && (!needed.has(group) || (await isRemovedAsVoter(group, peers))),
+        async (member) =>
+          !isLeaderOf(member) && (!needed.has(member) || (await isRemovedAsVoter(member, peers))),
       ),
     );
     remaining = remaining.filter((_, at) => isOver[at] !== true);
@@ -63,7 +64,7 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     logger.warn("handover timed out: no other node took over the deployment's log", {
       deployment: deploymentName(record),
     });
-  return remaining.filter((group) => needed.has(group)).map(({ record }) => formatCohortName(record));
+  return remaining.filter((member) => needed.has(member)).map(({ record }) => formatCohortName(record));
 }
 
 /** Returns the error for a node that cannot leave because deployments need its vote. */
@@ -80,16 +81,16 @@ export function neededProblem(node: string, deployments: readonly string[]): Pro
 }
 
 /** Returns true if the group has no quorum without this node's vote. */
-function isNeededBy(group: Group, self: NodeId, isUp: (node: NodeId) => boolean): boolean {
-  const { voters } = group.status();
+function isNeededBy(member: CohortMember, self: NodeId, isUp: (node: NodeId) => boolean): boolean {
+  const { voters } = member.status();
   const others = voters.filter((node) => node !== self && isUp(node));
-  return group.state?.status === "active" && voters.includes(self) && others.length <= voters.length / 2;
+  return member.state?.status === "active" && voters.includes(self) && others.length <= voters.length / 2;
 }
 
 /** Returns true if a leader reports that this node is not a voter. */
-async function isRemovedAsVoter(group: Group, peers: Peers): Promise<boolean> {
-  const others = group.status().voters.filter((node) => node !== peers.self);
-  const request = { group: group.id, what: "cohort" } as const;
+async function isRemovedAsVoter(cohortMember: CohortMember, peers: Peers): Promise<boolean> {
+  const others = cohortMember.status().voters.filter((node) => node !== peers.self);
+  const request = { group: cohortMember.id, what: "cohort" } as const;
   const responses = others.map(async (node) => {
     const response = await requestView(peers, node, request, requestTimeoutMs);
     if (response.kind !== "done") return false;

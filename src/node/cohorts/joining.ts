@@ -2,11 +2,11 @@
 import { VoterMachine, type VoterEffect, type VoterInput } from "../../core/bootstrap/voter.ts";
 import type { GroupId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
-import type { Group } from "./group.ts";
+import type { CohortMember } from "./cohort-member.ts";
 
 export interface JoiningPorts {
   readonly clock: Clock;
-  readonly make: (isToLead: boolean) => Promise<Group>;
+  readonly make: (isToLead: boolean) => Promise<CohortMember>;
   readonly forget: () => Promise<void>;
 }
 
@@ -15,7 +15,7 @@ export class Joining {
   readonly #group: GroupId;
   readonly #machine: VoterMachine;
   readonly #acknowledged = Promise.withResolvers<void>();
-  readonly #created = Promise.withResolvers<Group>();
+  readonly #created = Promise.withResolvers<CohortMember>();
   #cancelTimer: (() => void) | undefined;
 
   constructor(ports: JoiningPorts, { group, isBootstrapping }: { group: GroupId; isBootstrapping: boolean }) {
@@ -35,7 +35,7 @@ export class Joining {
     return this.#acknowledged.promise;
   }
 
-  get created(): Promise<Group> {
+  get created(): Promise<CohortMember> {
     return this.#created.promise;
   }
 

@@ -4,7 +4,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { jsonAs } from "../../wire/encoding/codec.ts";
 import { promiseViewsSchema } from "../../wire/views/deployments.ts";
-import type { PendingCall, Group } from "./group.ts";
+import type { PendingCall, CohortMember } from "./cohort-member.ts";
 import type { Peers } from "../peers/peers.ts";
 import { ackTimeoutMs } from "../../model/watch/route.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
@@ -16,7 +16,7 @@ export interface PendingCallPorts {
    * Resolves once all live nodes route new connections according to the group's current state, or after the
    * timeout.
    */
-  readonly settled: (group: Group, timeoutMs: number) => Promise<void>;
+  readonly settled: (member: CohortMember, timeoutMs: number) => Promise<void>;
 }
 
 const callTimeoutMs = 1_000;
@@ -39,11 +39,11 @@ const loadTimeoutMs = 5_000;
  */
 export async function runPendingCall(
   ports: PendingCallPorts,
-  group: Group,
+  member: CohortMember,
   pendingCall: PendingCall,
 ): Promise<void> {
   try {
-    await execute(ports, group, pendingCall);
+    await execute(ports, member, pendingCall);
   } catch (error) {
     ports.logger.debug("call to a peer failed", {
       errand: pendingCall.kind,
@@ -52,7 +52,7 @@ export async function runPendingCall(
     });
     if (pendingCall.kind !== "call") return;
     const detail = error instanceof TransportError ? error.message : String(error);
-    group.feed({
+    member.feed({
       kind: "call-answer",
       callId: pendingCall.callId,
       node: pendingCall.to,
@@ -63,47 +63,47 @@ export async function runPendingCall(
 
 async function execute(
   { peers, settled }: PendingCallPorts,
-  group: Group,
+  member: CohortMember,
   pendingCall: PendingCall,
 ): Promise<void> {
   const { to: node } = pendingCall;
   switch (pendingCall.kind) {
     case "call": {
       const response = await peers.call(node, methods.call, pendingCall.request, callTimeoutMs);
-      group.feed({ kind: "call-answer", callId: pendingCall.callId, node, response });
+      member.feed({ kind: "call-answer", callId: pendingCall.callId, node, response });
       return;
     }
     case "prepare": {
       const { kind: _kind, to: _to, ...request } = pendingCall;
       const response = await peers.call(node, methods.prepare, request, callTimeoutMs);
-      group.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
+      member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
       return;
     }
     case "award": {
       const { kind: _kind, to: _to, ...award } = pendingCall;
       const results = await peers.call(node, methods.award, award, awardTimeoutMs);
-      group.feed({ kind: "award-answer", node, results });
+      member.feed({ kind: "award-answer", node, results });
       return;
     }
     case "release": {
       const { cohort, promises, reason } = pendingCall;
-      await settled(group, group.state?.spec.programs === undefined ? settledTimeoutMs : ackTimeoutMs);
+      await settled(member, member.state?.spec.programs === undefined ? settledTimeoutMs : ackTimeoutMs);
       const response = await peers.call(node, methods.release, { cohort, promises, reason }, callTimeoutMs);
-      group.feed({ kind: "release-answer", node, ...response });
+      member.feed({ kind: "release-answer", node, ...response });
       return;
     }
     case "ask-unnamed-data": {
       const { promise } = pendingCall;
       const { json } = await peers.call(node, methods.promises, {}, loadTimeoutMs);
       const held = jsonAs(promiseViewsSchema, json).find((one) => one.promise === promise);
-      group.feed({ kind: "unnamed-data-answer", promise, hasData: held?.unnamedData !== undefined });
+      member.feed({ kind: "unnamed-data-answer", promise, hasData: held?.unnamedData !== undefined });
       return;
     }
     case "ask-load": {
       const { namespace, name, steps } = pendingCall;
       const request = { namespaces: [namespace], name, steps, containersMax: replicasMax };
       const { containers } = await peers.call(node, methods.pastUsage, request, loadTimeoutMs);
-      group.feed({ kind: "load-answer", node, containers });
+      member.feed({ kind: "load-answer", node, containers });
       return;
     }
     case "inquire": {
@@ -111,7 +111,7 @@ async function execute(
       const { reports, isPartial } = await peers.call(node, methods.inquire, request, callTimeoutMs);
       // A partial response may omit promises that the node has, so it does not complete the leader's query
       // for the node's promises.
-      group.feed({
+      member.feed({
         kind: "report",
         node,
         reports,
@@ -121,7 +121,7 @@ async function execute(
     }
     case "ask-clock": {
       const { wallMs } = await peers.call(node, methods.clock, {}, callTimeoutMs);
-      group.feed({ kind: "clock-answer", request: pendingCall.request, node, wallMs });
+      member.feed({ kind: "clock-answer", request: pendingCall.request, node, wallMs });
       return;
     }
     case "ack-report": {

@@ -7,7 +7,7 @@ import { isEverywhere } from "../../model/scheduling/constraints.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { findNodes, isUseful, listEligible, notSearched, type FindNodesPorts } from "./find-nodes.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Group, SearchEffect } from "./group.ts";
+import type { CohortMember, SearchEffect } from "./cohort-member.ts";
 import { holdersMax } from "../../core/cohort/options.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { Logger } from "../../ports/logger.ts";
@@ -23,8 +23,8 @@ const arrivalMs = { poll: 20, max: 2_000 };
 
 export class CohortSubscriptions {
   readonly #ports: SubscriptionPorts;
-  readonly #searching = new WeakSet<Group>();
-  readonly #inputs = new WeakMap<Group, readonly unknown[]>();
+  readonly #searching = new WeakSet<CohortMember>();
+  readonly #inputs = new WeakMap<CohortMember, readonly unknown[]>();
 
   constructor(ports: SubscriptionPorts) {
     this.#ports = ports;
@@ -32,21 +32,21 @@ export class CohortSubscriptions {
   }
 
   /** Subscribes on every member, not only on the leader, so that a new leader needs no lookup. */
-  stepped(group: Group): void {
+  stepped(member: CohortMember): void {
     if (!this.#ports.discovery.isPartial) return;
-    if (this.#searching.has(group) && !group.isLeader) this.#keep(group, []);
-    const owner = `cohort/${group.serial}`;
-    if (group.isClosed) return this.#ports.discovery.subscribe(owner, []);
-    const { state, peers, record } = group;
+    if (this.#searching.has(member) && !member.isLeader) this.#keep(member, []);
+    const owner = `cohort/${member.serial}`;
+    if (member.isClosed) return this.#ports.discovery.subscribe(owner, []);
+    const { state, peers, record } = member;
     const inputs = [peers.ids, state?.promises, state?.homes, state?.copies];
-    if (this.#inputs.get(group)?.every((input, at) => input === inputs[at]) === true) return;
-    this.#inputs.set(group, inputs);
+    if (this.#inputs.get(member)?.every((input, at) => input === inputs[at]) === true) return;
+    this.#inputs.set(member, inputs);
     const nodes = state === undefined ? record.voters : nodesOf(state);
     this.#ports.discovery.subscribe(owner, [...peers.ids, ...nodes]);
   }
 
-  async search(group: Group, effect: SearchEffect): Promise<void> {
-    if (effect.kind === "end-search") return this.#keep(group, []);
+  async search(member: CohortMember, effect: SearchEffect): Promise<void> {
+    if (effect.kind === "end-search") return this.#keep(member, []);
     const { discovery, clock, fleet, logger } = this.#ports;
     const { request, home } = effect;
     const { place, runtime } = request;
@@ -54,26 +54,26 @@ export class CohortSubscriptions {
       isEverywhere(place) ? listEligible(discovery, { place, runtime }) : findNodes(this.#ports, request);
     const { rows, coverage } =
       home === undefined ? await find().catch(() => notSearched) : { rows: [{ id: home }], coverage: 1 };
-    if (!group.isLeader) return;
+    if (!member.isLeader) return;
     const ids = rows.map(({ id }) => id);
     if (ids.length >= holdersMax)
       logger.warn(
         `everywhere has reached the limit of ${holdersMax} machines; further machines get no replica`,
-        { deployment: deploymentName(group.record) },
+        { deployment: deploymentName(member.record) },
       );
-    if (coverage > 0) this.#keep(group, ids);
+    if (coverage > 0) this.#keep(member, ids);
     const hasArrived = (): boolean =>
       new Set(ids).isSubsetOf(new Set(discovery.sample().map(({ id }) => id)));
     for (const end = clock.now() + arrivalMs.max; !hasArrived() && clock.now() < end;)
       await pause(clock, arrivalMs.poll);
-    group.fleetChanged(fleet());
-    group.feed({ kind: "searched", coverage });
+    member.fleetChanged(fleet());
+    member.feed({ kind: "searched", coverage });
   }
 
-  #keep(group: Group, ids: readonly NodeId[]): void {
-    if (ids.length === 0) this.#searching.delete(group);
-    else this.#searching.add(group);
-    this.#ports.discovery.subscribe(`search/${group.serial}`, ids);
+  #keep(member: CohortMember, ids: readonly NodeId[]): void {
+    if (ids.length === 0) this.#searching.delete(member);
+    else this.#searching.add(member);
+    this.#ports.discovery.subscribe(`search/${member.serial}`, ids);
   }
 
   promisesChanged(table: { entries(): readonly { readonly cohort: CohortRef }[] }): void {

@@ -9,14 +9,14 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { copyFrom, type ConfigRepository } from "./config-repository.ts";
 
 export interface ConfigPollerPorts {
   readonly repository: ConfigRepository;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly groups: { get(id: GroupId): Group | undefined };
+  readonly cohortMembers: { get(id: GroupId): CohortMember | undefined };
 }
 
 export const configPollIntervalMs = 10 * 60_000;
@@ -40,16 +40,16 @@ export class ConfigPoller {
     this.#ports = ports;
   }
 
-  stepped(group: Group): void {
-    const occasion = this.#isClosed ? undefined : pollKeyOf(group);
-    const known = this.#watched.get(group.id);
+  stepped(member: CohortMember): void {
+    const occasion = this.#isClosed ? undefined : pollKeyOf(member);
+    const known = this.#watched.get(member.id);
     if (known?.occasion === occasion) return;
     known?.cancel();
-    this.#watched.delete(group.id);
+    this.#watched.delete(member.id);
     if (occasion === undefined) return;
     const watched = { occasion, cancel: () => {} };
-    this.#watched.set(group.id, watched);
-    this.#schedulePoll(0, group.id, watched, 0);
+    this.#watched.set(member.id, watched);
+    this.#schedulePoll(0, member.id, watched, 0);
   }
 
   close(): void {
@@ -59,11 +59,11 @@ export class ConfigPoller {
   }
 
   #schedulePoll(delayMs: number, id: GroupId, watched: Watched, failures: number): void {
-    const { clock, groups, logger } = this.#ports;
+    const { clock, cohortMembers, logger } = this.#ports;
     const poll = async (): Promise<void> => {
-      const group = groups.get(id);
-      if (group === undefined) return void this.#watched.delete(id);
-      const failure = await this.#poll(group).catch(String);
+      const member = cohortMembers.get(id);
+      if (member === undefined) return void this.#watched.delete(id);
+      const failure = await this.#poll(member).catch(String);
       if (this.#watched.get(id) !== watched) return;
       if (failure === undefined) return this.#schedulePoll(configPollIntervalMs, id, watched, 0);
       logger.debug("failed to poll configs", { group: id, error: failure });
@@ -73,22 +73,22 @@ export class ConfigPoller {
   }
 
   /** Polls the store once and proposes any newer versions. Returns an error message on failure. */
-  async #poll(group: Group): Promise<string | undefined> {
-    if (group.state === undefined) return undefined;
-    const { spec, index } = group.state;
+  async #poll(member: CohortMember): Promise<string | undefined> {
+    if (member.state === undefined) return undefined;
+    const { spec, index } = member.state;
     const names = (spec.template.configs ?? []).map(({ name }) => name);
     const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
     const copies = newerCopiesFor(spec.template, newest.value.map(copyFrom));
     if (copies.length === 0) return undefined;
     const requestId = sha256Hex(`look ${index} ${copies.map(({ setMs }) => setMs).join()}`);
-    const response = await group.change(requestId, { kind: "configs", copies }, undefined);
+    const response = await member.change(requestId, { kind: "configs", copies }, undefined);
     return response.ok ? undefined : response.error.message;
   }
 }
 
 /** Returns a key that changes whenever the group should poll again, or undefined if it need not poll. */
-function pollKeyOf({ state, isLeader }: Group): string | undefined {
+function pollKeyOf({ state, isLeader }: CohortMember): string | undefined {
   if (state?.status !== "active" || !isLeader) return undefined;
   const { configs } = state.spec.template;
   if (configs === undefined || workloadOf(state.spec).kind === "one-off") return undefined;

@@ -8,7 +8,7 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { storedDocumentOf } from "../../model/storage/document-cohort.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
 import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
@@ -18,7 +18,7 @@ import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.t
 export interface DocumentMembersPorts extends LocatingPorts {
   readonly clock: Clock;
   readonly peers: Peers;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
 }
 
 type Request = v.InferOutput<typeof methods.readDocuments.request>;
@@ -29,9 +29,9 @@ export type MemberRead = Extract<Response, { readonly kind: "read" }> & { readon
 /** Long enough to transfer the largest document at 5 Mbit/s. */
 const transferTimeoutMs = 4_000;
 
-export function serveDocumentReads({ peers, groups }: DocumentMembersPorts): void {
+export function serveDocumentReads({ peers, cohortMembers }: DocumentMembersPorts): void {
   peers.handle(methods.readDocuments, (_from, { group, part, isStale }): Response => {
-    const member = groups.get(group);
+    const member = cohortMembers.get(group);
     // A stale read includes uncommitted entries, as recovery does: a lost leader may have acknowledged them.
     const state = isStale ? member?.remains()?.state : member?.state;
     if (member === undefined || state === undefined) return { kind: "unknown-group" };
@@ -72,7 +72,7 @@ export async function readFromCohort(
     const response = await peers.call(node, methods.readDocuments, request, timeoutMs).catch(failedCall);
     return response.kind === "read" ? ({ kind: "done", value: { ...response, isStale } } as const) : response;
   };
-  const voters = ports.groups.get(record.group)?.state?.voters ?? record.voters;
+  const voters = ports.cohortMembers.get(record.group)?.state?.voters ?? record.voters;
   const live = voters.filter((node) => mayRespond(view, node));
   if (2 * live.length > voters.length) {
     // A directory record omits the spec only if the spec is large.

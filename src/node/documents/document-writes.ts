@@ -144,7 +144,7 @@ export class DocumentWrites {
     const created = await bootstrapCohort(this.#ports, { ...request, volunteers: undefined, ...byField(by) });
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
-    const member = created.ok ? await this.#ports.groups.createdOf(request.deployment) : undefined;
+    const member = created.ok ? await this.#ports.cohortMembers.createdOf(request.deployment) : undefined;
     if (member?.record.epoch === epoch) await this.#ports.directory.confirm(member.record);
     return created;
   }

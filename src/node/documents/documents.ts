@@ -36,13 +36,13 @@ export class Documents implements DocumentsApi {
   }
 
   async list(namespace: string | undefined): Promise<readonly DocumentView[]> {
-    const { directory, groups } = this.#ports;
+    const { directory, cohortMembers } = this.#ports;
     // The list of all namespaces has what the live nodes know, so that the last machine can write a backup.
     const isComplete = namespace !== undefined;
     const ids = new Set(
       await directory.documentsOf(namespace, isComplete ? indexCheck(this.#ports) : undefined),
     );
-    for (const { record } of await groups.allCreated())
+    for (const { record } of await cohortMembers.allCreated())
       if (isDocument(record) && (namespace ?? record.namespace) === record.namespace)
         ids.add(record.deployment);
     const views: DocumentView[] = [];

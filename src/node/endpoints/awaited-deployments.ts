@@ -6,7 +6,7 @@ import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
 import type { Prerequisites, Standing } from "../../model/deployment/start-order.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -18,7 +18,7 @@ export interface AwaitedPorts {
 }
 
 interface Waiting {
-  readonly group: Pick<Group, "feed">;
+  readonly member: Pick<CohortMember, "feed">;
   /** The leader's Raft term. When it changes, the progress of all dependencies is reported again. */
   readonly term: number;
   readonly awaits: Prerequisites;
@@ -38,8 +38,8 @@ export class AwaitedDeployments {
    * Called after each step of a group, because this node may have gained or lost leadership, or the
    * deployment may have started or stopped waiting.
    */
-  stepped(group: Pick<Group, "id" | "state" | "isCurrentLeader" | "feed">): void {
-    const { id, state, isCurrentLeader } = group;
+  stepped(member: Pick<CohortMember, "id" | "state" | "isCurrentLeader" | "feed">): void {
+    const { id, state, isCurrentLeader } = member;
     const before = this.#waiting.get(id);
     const waits = isCurrentLeader && state !== undefined && awaitedIn(state).length > 0;
     if (!waits) {
@@ -54,7 +54,7 @@ export class AwaitedDeployments {
         return [deploymentIdOf(namespace, own), name];
       }),
     );
-    const waiting = { group, term, awaits, versions, names };
+    const waiting = { member, term, awaits, versions, names };
     for (const deployment of names.keys()) this.#ports.follow(deployment);
     if (before !== undefined) this.#stopWaiting(id, before);
     this.#waiting.set(id, waiting);
@@ -74,15 +74,15 @@ export class AwaitedDeployments {
   }
 }
 
-function notify({ group, names }: Waiting, followed: Followed): void {
+function notify({ member, names }: Waiting, followed: Followed): void {
   const deployment = names.get(followed.deployment);
   // Ignore endpoints that are not fresh: they came from a former leader of the dependency, which may have
   // been deleted since.
   if (deployment === undefined || !followed.isFresh) return;
   const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
-  if (followed.endpoints === undefined) return group.feed(other);
+  if (followed.endpoints === undefined) return member.feed(other);
   const { epoch, index, version } = followed.endpoints;
-  group.feed({ ...other, reported: { epoch, index, ...omitUndefined({ version }) } });
+  member.feed({ ...other, reported: { epoch, index, ...omitUndefined({ version }) } });
 }
 
 /** Returns the dependencies that a first start or a held update is waiting for. */

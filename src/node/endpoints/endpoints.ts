@@ -26,7 +26,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
 import { followingMessageSchema } from "../../wire/network/endpoint-updates.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { Directory, Witnessed } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -46,9 +46,9 @@ export interface FollowingPorts {
   readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
   readonly store: Store;
   readonly peers: Peers;
-  readonly groups: {
-    get(group: GroupId): Group | undefined;
-    of(deployment: DeploymentId): Group | undefined;
+  readonly cohortMembers: {
+    get(group: GroupId): CohortMember | undefined;
+    of(deployment: DeploymentId): CohortMember | undefined;
   };
   readonly directory: Pick<Directory, "put" | "lookUp">;
   /** `isSettled` is false while this node is still looking for the fleet's other nodes after a start. */
@@ -154,14 +154,14 @@ export class Following {
    * cohort's current state, or after the timeout. Only the leader receives the acks, so on any other node
    * this method resolves without waiting.
    */
-  async settled(group: Group, timeoutMs: number): Promise<void> {
+  async settled(member: CohortMember, timeoutMs: number): Promise<void> {
     if (this.#isClosed) return;
-    this.stepped(group);
+    this.stepped(member);
     const wait = this.#nextWait++;
     const until = this.#ports.clock.now() + timeoutMs;
     await new Promise<void>((resolve) => {
       this.#waits.set(wait, resolve);
-      this.#lane.feed({ kind: "settle", wait, group: group.id, until });
+      this.#lane.feed({ kind: "settle", wait, group: member.id, until });
     });
   }
 
@@ -169,10 +169,10 @@ export class Following {
    * Called after each step of a local cohort member, which may have a new state to publish or may have lost
    * leadership.
    */
-  stepped(group: Group): void {
-    const { id, state, isCurrentLeader, leader } = group;
-    this.#awaited.stepped(group);
-    this.#indexes?.stepped(group);
+  stepped(member: CohortMember): void {
+    const { id, state, isCurrentLeader, leader } = member;
+    this.#awaited.stepped(member);
+    this.#indexes?.stepped(member);
     const published = this.#leading.get(id);
     if (isCurrentLeader && state !== undefined) {
       if (published === state) return;
@@ -266,13 +266,13 @@ export class Following {
   }
 
   async #find(deployment: DeploymentId): Promise<void> {
-    const { directory, groups, membership } = this.#ports;
+    const { directory, cohortMembers, membership } = this.#ports;
     const failed = { record: "unknown", respondents: [] } as const;
     const { record: published, ...read } = await directory.lookUp(deployment).catch(() => failed);
     // In a fleet of two, the nodes that had the directory record and the voters may all be dead. If the
     // deployment has routes for programs such as the ingress, fall back to the copy of the record in this
     // node's cohort member.
-    const own = groups.of(deployment);
+    const own = cohortMembers.of(deployment);
     const named = own?.state?.status === "active" && own.state.spec.programs !== undefined ? own : undefined;
     const record = typeof published === "object" ? published : (named?.record ?? published);
     const isCertain = record !== undefined || (membership.isSettled && !this.#isDoubted(deployment, read));
@@ -282,8 +282,8 @@ export class Following {
   }
 
   #refer(to: NodeId, id: GroupId): void {
-    const group = this.#ports.groups.get(id);
-    const { state, leader } = group ?? {};
+    const member = this.#ports.cohortMembers.get(id);
+    const { state, leader } = member ?? {};
     this.#send([to], {
       kind: "hearsay",
       group: id,

@@ -3,7 +3,7 @@ import type { RecordRef } from "../../core/directory/record.ts";
 import { lineageOf, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Problem } from "../../model/problems/problem.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { indexRefOf } from "../fleet/directory/cohort-records.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 
@@ -41,25 +41,28 @@ export async function removeFromIndexes(
 export class IndexWriter {
   readonly #directory: Pick<Directory, "put">;
   /** Every member tracks the indexes' keys, so that a new leader can complete its predecessor's removal. */
-  readonly #seen = new WeakMap<Group, { readonly version: string; readonly keys: readonly string[] }>();
+  readonly #seen = new WeakMap<
+    CohortMember,
+    { readonly version: string; readonly keys: readonly string[] }
+  >();
 
   constructor(directory: Pick<Directory, "put">) {
     this.#directory = directory;
   }
 
-  stepped(group: Group): void {
-    const { state, isCurrentLeader } = group;
+  stepped(member: CohortMember): void {
+    const { state, isCurrentLeader } = member;
     if (state === undefined) return;
     const { spec, status, epoch, deployment: id } = state;
     const version = `${isCurrentLeader} ${status} ${epoch} ${state.specVersion}`;
-    const before = this.#seen.get(group);
+    const before = this.#seen.get(member);
     if (before?.version === version) return;
     const aliases = [...(spec.aliases ?? []), ...(spec.aliasMaps ?? []).map(({ name }) => name)];
     const programs = Object.keys(spec.programs ?? {});
     const listed = new Map(programs.map((program) => [programIndexOf(program).key, [deploymentName(spec)]]));
     if (aliases.length > 0) listed.set(aliasIndexOf(spec.namespace).key, aliases);
     const keys = [...new Set([...listed.keys(), ...(before?.keys ?? [])])].slice(0, 64);
-    this.#seen.set(group, { version, keys });
+    this.#seen.set(member, { version, keys });
     const order = { name: id, id, epoch, lineage: lineageOf(state), version: state.index };
     for (const key of isCurrentLeader ? keys : []) {
       const names = status === "active" ? listed.get(key) : undefined;

@@ -46,7 +46,7 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
     ...{ clock, store, logger },
     peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
     membership: { isSettled: true },
-    groups: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
+    cohortMembers: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,

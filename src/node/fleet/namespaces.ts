@@ -53,7 +53,7 @@ export interface NamespacesPorts extends PersistedRecordPorts {
   readonly peers: Pick<Peers, "self" | "handle" | "call">;
   readonly directory: Pick<Directory, "get" | "put" | "heldEntries" | "listen" | "directoryNodesOf">;
   /** The cohorts that this node is a member of. */
-  readonly groups: { allCreated(): Promise<readonly { readonly record: CohortRecord }[]> };
+  readonly cohortMembers: { allCreated(): Promise<readonly { readonly record: CohortRecord }[]> };
   readonly membership: Pick<Membership, "isSettled">;
 }
 
@@ -194,8 +194,8 @@ export class Namespaces implements NamespacesApi {
 
   async list(): Promise<readonly NamespaceView[]> {
     await this.#read();
-    const { directory, groups } = this.#ports;
-    const own = (await groups.allCreated()).map(({ record }) => record);
+    const { directory, cohortMembers } = this.#ports;
+    const own = (await cohortMembers.allCreated()).map(({ record }) => record);
     const views = await inBatches(
       { isPartial: this.#fleetRecord !== undefined },
       this.#known?.all ?? [],

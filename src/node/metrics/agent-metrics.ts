@@ -16,7 +16,7 @@ export interface AgentParts {
     summary(): PromiseTableSummary;
     entries(): readonly { readonly report: { readonly phase: InstancePhase } }[];
   };
-  readonly groups: { all(): readonly Cohort[] };
+  readonly cohortMembers: { all(): readonly Cohort[] };
 }
 
 /** The parts of a cohort that metrics need. */
@@ -26,7 +26,12 @@ interface Cohort {
   status(): GroupStatus;
 }
 
-export function agentMetrics({ status, left, promiseTable, groups }: AgentParts): readonly MetricFamily[] {
+export function agentMetrics({
+  status,
+  left,
+  promiseTable,
+  cohortMembers,
+}: AgentParts): readonly MetricFamily[] {
   const outages = promiseTable.outages?.current;
   return [
     {
@@ -74,7 +79,7 @@ export function agentMetrics({ status, left, promiseTable, groups }: AgentParts)
       "1 while placement prefers other nodes because of this node's outages.",
       Number(isUnreliable(outages)),
     ),
-    ...cohorts(groups.all()),
+    ...cohorts(cohortMembers.all()),
   ];
 }
 

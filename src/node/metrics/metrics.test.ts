@@ -194,7 +194,7 @@ test("agent metrics cover members, promises, reservations and cohorts", () => {
         released: new Set(),
       }),
     },
-    groups: { all: () => [group("web", true), group("db", false)] },
+    cohortMembers: { all: () => [group("web", true), group("db", false)] },
   });
   const value = (name: string, labels?: Record<string, string>) => valueOf(families, name, labels);
   expect(value("muster_build_info", { version: "1", commit: "c", node: "n1" })).toBe(1);

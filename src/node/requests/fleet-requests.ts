@@ -14,7 +14,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { nodeView } from "../cohorts/views/deployment-views.ts";
 import type { AgentPorts } from "../agent-ports.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
 import { agentMetrics, deadMembers } from "../metrics/agent-metrics.ts";
 import { deploymentMetrics, declaredDeployments } from "../metrics/deployment-metrics.ts";
@@ -66,7 +66,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly promiseTable: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
-  readonly groups: Pick<Groups, "all">;
+  readonly cohortMembers: Pick<CohortMembers, "all">;
   readonly directory: Pick<Directory, "guarded">;
   readonly view: FleetView;
   readonly invites: AgentPorts["invites"];
@@ -126,7 +126,7 @@ export class FleetRequests implements FleetApi {
   }
 
   status(): StatusView {
-    const { clock, promiseTable, groups, residentBytes, membership } = this.#ports;
+    const { clock, promiseTable, cohortMembers, residentBytes, membership } = this.#ports;
     const { refusal } = membership;
     const { discovery } = this.#ports;
     const { counts: counted, coverage } = discovery.isPartial ? discovery.census() : censusOf(this.#listed());
@@ -144,25 +144,30 @@ export class FleetRequests implements FleetApi {
       ...(size && { view: { size, members: discovery.sample().length, censusCoverage: coverage } }),
       ...omitUndefined({ refusal, admittedBy, relays: this.#relayNames(membership.record(id)) }),
       promises: promiseTable.held().length,
-      groups: groups.all().length,
+      groups: cohortMembers.all().length,
       rssBytes: residentBytes(),
     };
   }
 
   async metrics(): Promise<readonly MetricFamily[]> {
-    const { discovery, promiseTable, groups, directory, view, clock, otherMetrics } = this.#ports;
+    const { discovery, promiseTable, cohortMembers, directory, view, clock, otherMetrics } = this.#ports;
     const usage = await ownUsage(this.#ports, this.#options);
     // A failing disk must not hide the other metrics.
     const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
-    const ofDeployments = groups.all().filter(({ record }) => isDeployment(record));
+    const ofDeployments = cohortMembers.all().filter(({ record }) => isDeployment(record));
     return [
-      ...agentMetrics({ status: this.status(), left: discovery.census().counts.left, promiseTable, groups }),
+      ...agentMetrics({
+        status: this.status(),
+        left: discovery.census().counts.left,
+        promiseTable,
+        cohortMembers,
+      }),
       deadMembers(this.nodes()),
       declaredDeployments(directory.guarded().filter((record) => isDeployment(record))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
-      storeLeaders(groups.all(), directory.guarded(), this.nodes()),
-      missingStoreVoters(groups.all(), this.nodes()),
-      leaderlessDocuments(groups.all(), directory.guarded(), this.nodes()),
+      storeLeaders(cohortMembers.all(), directory.guarded(), this.nodes()),
+      missingStoreVoters(cohortMembers.all(), this.nodes()),
+      leaderlessDocuments(cohortMembers.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),
       ...containerMetrics(promiseTable.entries(), usage.containers),

@@ -13,15 +13,15 @@ import { storeKeyOf } from "../../model/storage/store.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
-import type { Group } from "../cohorts/group.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Turn } from "../turn/turn.ts";
 import { tooManyWrites } from "./store-messages.ts";
 
 export interface StoreMembersPorts {
   readonly peers: Peers;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly turn: Turn;
   readonly clock: Clock;
   readonly fleet: () => Members;
@@ -50,7 +50,7 @@ const noContent = new Uint8Array();
 
 export class StoreMembers {
   readonly #ports: StoreMembersPorts;
-  readonly #leaderStates = new WeakMap<Group, LeaderState>();
+  readonly #leaderStates = new WeakMap<CohortMember, LeaderState>();
 
   constructor(ports: StoreMembersPorts) {
     this.#ports = ports;
@@ -59,8 +59,8 @@ export class StoreMembers {
   }
 
   async #write({ group, requestId, change }: Write): Promise<Written> {
-    const { groups, turn, clock } = this.#ports;
-    const member = await groups.joined(group);
+    const { cohortMembers, turn, clock } = this.#ports;
+    const member = await cohortMembers.joined(group);
     if (member === undefined || member.standing.kind === "yielding") return { kind: "unknown-group" };
     if (!member.isCurrentLeader) return notLeader(member);
     const leaderState = this.#leaderStateOf(member);
@@ -97,7 +97,7 @@ export class StoreMembers {
    * Returns whether the write at `index` may be acknowledged. A sole voter first waits until another machine
    * has the write on disk, unless no other machine is available (invariant V4).
    */
-  async #isCopied(member: Group, index: number): Promise<boolean> {
+  async #isCopied(member: CohortMember, index: number): Promise<boolean> {
     const { clock, fleet, peers } = this.#ports;
     const end = clock.now() + copyMs;
     const isAwaited = (): boolean => {
@@ -116,7 +116,7 @@ export class StoreMembers {
   }
 
   async #read({ group, isStale, key, prefix = "", withContents, unlessVersion }: Read) {
-    const member = await this.#ports.groups.joined(group);
+    const member = await this.#ports.cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!isStale && !(await isConfirmed(member))) return notLeader(member);
     const state = isStale ? newestOf(member) : member.state;
@@ -128,7 +128,7 @@ export class StoreMembers {
     return { kind: "read", state: { ...store, values }, isDeleted: state.status !== "active" } as const;
   }
 
-  #leaderStateOf(member: Group): LeaderState {
+  #leaderStateOf(member: CohortMember): LeaderState {
     const leaderState = this.#leaderStates.get(member) ?? { rate: new WriteRate(), refusals: new Map() };
     this.#leaderStates.set(member, leaderState);
     return leaderState;
@@ -139,7 +139,7 @@ export class StoreMembers {
  * Confirms leadership with a quorum. Returns true if the member's state has every write that was acknowledged
  * before the call (invariant V2).
  */
-async function isConfirmed(member: Group): Promise<boolean> {
+async function isConfirmed(member: CohortMember): Promise<boolean> {
   return member.isCurrentLeader && (await member.confirmations.confirmLeadership()) && member.isCurrentLeader;
 }
 
@@ -147,7 +147,7 @@ async function isConfirmed(member: Group): Promise<boolean> {
  * Returns the state for a stale read. If the store has a sole voter, the state includes uncommitted entries,
  * because that voter may have died before announcing that its last entry is committed (invariant V5).
  */
-function newestOf(member: Group): CohortState | undefined {
+function newestOf(member: CohortMember): CohortState | undefined {
   return member.status().voters.length === 1 ? member.remains()?.state : member.state;
 }
 
@@ -161,6 +161,6 @@ function refusalOf(state: CohortState | undefined, change: StoreChange): Problem
   return changed.ok ? undefined : changed.error;
 }
 
-function notLeader({ leader }: Group) {
+function notLeader({ leader }: CohortMember) {
   return { kind: "not-steward", ...omitUndefined({ steward: leader }) } as const;
 }

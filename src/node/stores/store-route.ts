@@ -74,11 +74,11 @@ export class StoreRoute {
    * no other store is looked up.
    */
   async records(namespace: string | undefined, name?: string): Promise<readonly CohortRecord[]> {
-    const { directory, groups } = this.#ports;
+    const { directory, cohortMembers } = this.#ports;
     const isWanted = (cohort: { readonly name: string }): boolean =>
       name === undefined || cohort.name === storePrefix + name;
     const ids = new Set(await directory.storesOf(namespace, (entry) => entry.name === (name ?? entry.name)));
-    for (const { record } of await groups.allCreated())
+    for (const { record } of await cohortMembers.allCreated())
       if (isStore(record) && isWanted(record) && (namespace ?? record.namespace) === record.namespace)
         ids.add(record.deployment);
     const lookups = await inBatches(this.#ports.discovery, [...ids], async (id) => this.#lookUp(id));
@@ -93,7 +93,7 @@ export class StoreRoute {
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
     const { record, ...read } = await lookUp(this.#ports, id);
-    const state = record?.deleted === false ? this.#ports.groups.get(record.group)?.state : undefined;
+    const state = record?.deleted === false ? this.#ports.cohortMembers.get(record.group)?.state : undefined;
     const own = state?.status === "active" ? recordWithDeclaration(state) : undefined;
     return { record: own && record && own.version > record.version ? own : record, ...read };
   }
@@ -106,7 +106,7 @@ export class StoreRoute {
     const id = storeIdOf(store);
     // Wait for pending creations: just after a recovery, this node has its member of the old cohort and may
     // still be creating its member of the new cohort.
-    const own = (await this.#ports.groups.createdOf(id))?.record;
+    const own = (await this.#ports.cohortMembers.createdOf(id))?.record;
     const { record: published, ...read } = await this.#lookUp(id);
     // The directory nodes may not have the new cohort's record yet.
     const isNewer =

@@ -6,14 +6,14 @@
 import type { DeploymentName } from "../../model/ids.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Following } from "../endpoints/endpoints.ts";
 import { listDeploymentNames } from "./queries.ts";
 
 export interface LeaderlessPorts {
-  readonly groups: Pick<Groups, "all">;
+  readonly cohortMembers: Pick<CohortMembers, "all">;
   readonly directory: Pick<Directory, "get" | "lookUp">;
   readonly discovery: Pick<Discovery, "sample">;
   readonly following: Pick<Following, "current">;
@@ -29,11 +29,11 @@ export async function* unannouncedDeployments(
   ports: LeaderlessPorts,
   program: DeploymentName,
 ): AsyncGenerator<DeploymentName> {
-  const { groups, directory, discovery, following } = ports;
+  const { cohortMembers, directory, discovery, following } = ports;
   const isUnannounced = (name: DeploymentName): boolean =>
     following.current(idOfName(name))?.endpoints === undefined;
   const isNamed = ({ programs }: DeploymentSpec): boolean => programs?.[program] !== undefined;
-  for (const { state } of groups.all())
+  for (const { state } of cohortMembers.all())
     if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))
       yield deploymentName(state.spec);
   // Skip the expensive lookup of each deployment if all machines are up, because in that case every cohort

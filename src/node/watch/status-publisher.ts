@@ -12,8 +12,8 @@ import type { Logger } from "../../ports/logger.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { statusUpdatesMethod } from "../../wire/views/watch.ts";
-import type { Group } from "../cohorts/group.ts";
-import type { Groups } from "../cohorts/groups.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
+import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { FleetView } from "../cohorts/views/deployment-views.ts";
 import { MessageStream } from "../peers/message-stream.ts";
 import type { Peers } from "../peers/peers.ts";
@@ -31,7 +31,7 @@ export interface StatusPublisherPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly peers: Peers;
-  readonly groups: Pick<Groups, "all" | "allCreated" | "get">;
+  readonly cohortMembers: Pick<CohortMembers, "all" | "allCreated" | "get">;
   readonly view: FleetView;
 }
 
@@ -60,15 +60,15 @@ export class StatusPublisher {
 
   constructor(ports: StatusPublisherPorts) {
     this.#ports = ports;
-    const { peers, groups } = ports;
+    const { peers, cohortMembers } = ports;
     peers.handleStream(statusUpdatesMethod, (from, _header, duplex) => void this.#serve(from, duplex));
     peers.handle(methods.excerpt, (_from, { group, bookmark, tail }) => {
-      const state = groups.get(group)?.state;
+      const state = cohortMembers.get(group)?.state;
       return state === undefined ? {} : { excerpt: excerptOf(keptHistoryOf(state), bookmark, tail) };
     });
   }
 
-  stepped({ id }: Group): void {
+  stepped({ id }: CohortMember): void {
     for (const { due, notifier } of this.#listeners) {
       due.add(id);
       notifier.notify();
@@ -95,12 +95,12 @@ export class StatusPublisher {
 
   /** Yields a snapshot of all cohorts and then their changes, until `abort`. */
   async *frames(node: NodeId, abort: AbortController): AsyncGenerator<Frame> {
-    const { clock, groups } = this.#ports;
+    const { clock, cohortMembers } = this.#ports;
     const { signal } = abort;
     yield { bulletins: [], withdrawn: [], isWhole: false };
     // Wait for cohorts that are being created, so that the snapshot includes a deployment whose creation was
     // just acknowledged.
-    const due = new Set((await groups.allCreated()).map(({ id }) => id));
+    const due = new Set((await cohortMembers.allCreated()).map(({ id }) => id));
     const notifier = new Notifier(signal);
     const listener: Listener = {
       node,
@@ -145,8 +145,8 @@ export class StatusPublisher {
   }
 
   #leaderlessGroups(): Set<GroupId> {
-    const groups = this.#ports.groups.all().filter(isLeaderless);
-    return new Set(groups.map(({ id }) => id));
+    const members = this.#ports.cohortMembers.all().filter(isLeaderless);
+    return new Set(members.map(({ id }) => id));
   }
 
   #nextUpdates({ due, sent, leaderless: leaderlessGroups }: Listener): Omit<Frame, "isWhole"> {
@@ -169,14 +169,14 @@ export class StatusPublisher {
   }
 
   #statusUpdateOn(id: GroupId, wasLeaderless: boolean): StatusUpdate | undefined {
-    const { groups, view, peers } = this.#ports;
-    const group = groups.get(id);
-    const state = group?.state;
-    if (group === undefined || state === undefined || group.standing.kind === "set-aside") return undefined;
+    const { cohortMembers, view, peers } = this.#ports;
+    const member = cohortMembers.get(id);
+    const state = member?.state;
+    if (member === undefined || state === undefined || member.standing.kind === "set-aside") return undefined;
     if (workloadOf(state.spec).kind === "store") return undefined;
     const isDeleted = state.status === "deleted";
-    const isLeader = group.isCurrentLeader && !isDeleted;
-    if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(group))) return undefined;
+    const isLeader = member.isCurrentLeader && !isDeleted;
+    if (!isLeader && !isDeleted && !(wasLeaderless && isLeaderless(member))) return undefined;
     const cache = this.#cache.get(state);
     const statusUpdate =
       cache?.isSteward === isLeader ? cache : statusUpdateOf(state, view, { node: peers.self, isLeader });
@@ -204,8 +204,8 @@ export class StatusPublisher {
  * Returns whether the cohort has no usable leader. A leader that was just elected does not count, because it
  * cannot report the cohort's state yet.
  */
-function isLeaderless(group: Group): boolean {
-  return group.state !== undefined && (group.isLeader ? !group.isCurrentLeader : group.isLeaderless);
+function isLeaderless(member: CohortMember): boolean {
+  return member.state !== undefined && (member.isLeader ? !member.isCurrentLeader : member.isLeaderless);
 }
 
 function isSame(a: StatusUpdate, b: StatusUpdate | undefined): boolean {

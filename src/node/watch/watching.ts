@@ -8,7 +8,7 @@ import type { ReaderId } from "../../core/watch/protocol.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { usualWatchKinds, type WatchLine } from "../../model/watch/stream.ts";
-import type { Group } from "../cohorts/group.ts";
+import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { WatchDriver, type WatchDriverPorts } from "./watch-driver.ts";
 import { StatusPublisher, type StatusPublisherPorts } from "./status-publisher.ts";
 import { ValueLines, type ValueLinesPorts } from "./value-lines.ts";
@@ -100,8 +100,8 @@ export class Watching implements WatchApi {
   }
 
   /** Called when the cohort's state or this node's role in it may have changed. */
-  stepped(group: Group): void {
-    this.#publisher.stepped(group);
+  stepped(member: CohortMember): void {
+    this.#publisher.stepped(member);
   }
 
   /** `isLoadOnly` is true if only the free capacity of a machine has changed. */

@@ -17,7 +17,7 @@ async function opened(needsMs: Readonly<Record<NodeId, number>>) {
     return {};
   };
   const ports = {
-    ...{ record: async () => record, groups: { get: () => undefined }, logger: { debug() {} } },
+    ...{ record: async () => record, cohortMembers: { get: () => undefined }, logger: { debug() {} } },
     ...{ peers: { open }, view: { member: (id: NodeId) => ({ status: id in needsMs ? "alive" : "dead" }) } },
     discovery: { isPartial: false },
   } as unknown as HistoryPorts;

@@ -12,8 +12,8 @@ import { type Clock, pause } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { eventsMethod } from "../../../wire/rpc/streams.ts";
 import { historyEventSchema } from "../../../wire/cohort/log-entries.ts";
-import type { Group } from "../group.ts";
-import type { Groups } from "../groups.ts";
+import type { CohortMember } from "../cohort-member.ts";
+import type { CohortMembers } from "../cohort-members.ts";
 import { MessageStream } from "../../peers/message-stream.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { mayRespond } from "../views/deployment-views.ts";
@@ -24,14 +24,14 @@ import { locatedView, type LocatingPorts } from "../views/located-view.ts";
  * far behind.
  */
 export async function* followHistory(
-  group: Group,
+  member: CohortMember,
   { follow, sinceIndex, tail, signal }: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
   // Subscribe before reading the stored events, so that no event is missed.
-  const live = follow ? group.events.follow(signal) : undefined;
+  const live = follow ? member.events.follow(signal) : undefined;
   const first = live?.next();
   let last = 0;
-  const kept = (group.state?.history ?? []).filter(({ index }) => index >= sinceIndex);
+  const kept = (member.state?.history ?? []).filter(({ index }) => index >= sinceIndex);
   for (const event of lastOf(kept, tail)) {
     last = event.index;
     yield event;
@@ -49,7 +49,7 @@ function lastOf(events: readonly HistoryEvent[], count = Infinity): readonly His
 
 export interface HistoryPorts extends LocatingPorts {
   readonly clock: Clock;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly peers: Peers;
   readonly logger: Logger;
   /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
@@ -110,13 +110,13 @@ async function* followMembers(
   begin: StreamStart,
   query: HistoryQuery,
 ): AsyncGenerator<HistoryEvent> {
-  const { clock, groups, logger } = ports;
+  const { clock, cohortMembers, logger } = ports;
   let { source } = begin;
   // One log entry can produce several events. After a reconnect, the new source resends all events of the
   // last entry. `yieldedCount` is how many of them to skip.
   let index = query.sinceIndex;
   let yieldedCount = 0;
-  while (!query.signal.aborted && !groups.isClosed) {
+  while (!query.signal.aborted && !cohortMembers.isClosed) {
     let known = yieldedCount;
     try {
       for await (const event of source ?? []) {
@@ -143,11 +143,11 @@ async function* followMembers(
 }
 
 async function openMember(
-  { groups, peers, logger, view, discovery }: HistoryPorts,
+  { cohortMembers, peers, logger, view, discovery }: HistoryPorts,
   record: CohortRecord,
   query: HistoryQuery,
 ): Promise<Outcome<AsyncIterable<HistoryEvent>, Problem>> {
-  const here = groups.get(record.group);
+  const here = cohortMembers.get(record.group);
   if (here?.state !== undefined) return ok(followHistory(here, query));
   const { follow, sinceIndex, tail } = query;
   const header = { group: record.group, follow, sinceIndex, ...omitUndefined({ tail }) };

@@ -6,11 +6,11 @@ import {
 } from "../../../core/cohort/storage/slot-storage.ts";
 import type { StorageResponse } from "../../../model/storage/slot-storage.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
-import type { Group } from "../group.ts";
+import type { CohortMember } from "../cohort-member.ts";
 
 /** Returns undefined unless a quorum confirms that `member` leads, by a commit or by ReadIndex. */
 export async function serveStorageRequest(
-  member: Group,
+  member: CohortMember,
   change: StorageChange,
 ): Promise<StorageResponse | undefined> {
   const { state } = member;

@@ -62,7 +62,7 @@ function rig() {
   const deliver = (from: NodeId, group: GroupId, message: Message): void =>
     void delivered.push({ from, group, message });
   const alone = {
-    groups: { all: () => [] },
+    cohortMembers: { all: () => [] },
     membership: { record: () => undefined, lastDatagramAt: () => undefined },
   };
   const endOf = (id: NodeId): HeartbeatBatcher =>

@@ -44,7 +44,7 @@ function rig() {
   const watch = new PeerMonitor(
     {
       clock,
-      groups: { all: () => [{ peers }] },
+      cohortMembers: { all: () => [{ peers }] },
       membership: { record: (id) => records.get(id), lastDatagramAt: (id) => probed.get(id) },
       sendKeepalive: (id) => void greeted.push(id),
     },

@@ -34,7 +34,7 @@ const peerRefreshMs = 5_000;
 
 export interface PeerMonitorPorts {
   readonly clock: Clock;
-  readonly groups: {
+  readonly cohortMembers: {
     all(): readonly {
       readonly peers: Pick<GroupPeers, "ids" | "watched">;
       readonly leader?: NodeId | undefined;
@@ -89,7 +89,7 @@ export class PeerMonitor {
     if (this.#isClosed) return;
     this.#timer?.();
     this.#timer = undefined;
-    const { clock, groups } = this.#ports;
+    const { clock, cohortMembers } = this.#ports;
     const isRefreshDue = clock.now() >= this.#refreshAt;
     if (isRefreshDue) this.#refreshPeers();
     const healthy = new Set([...this.#peers].filter((id) => this.#isHealthy(id)));
@@ -97,18 +97,18 @@ export class PeerMonitor {
     const hasChanged =
       healthy.size !== this.#healthy.size || [...healthy].some((id) => !this.#healthy.has(id));
     if (hasChanged) this.#healthy = healthy;
-    if (hasChanged || isRefreshDue) for (const { peers } of groups.all()) peers.watched(this.#healthy);
+    if (hasChanged || isRefreshDue) for (const { peers } of cohortMembers.all()) peers.watched(this.#healthy);
     if (this.#peers.size > 0)
       this.#timer = clock.at(Math.max(again, clock.now() + minCheckIntervalMs), () => this.check());
   }
 
   #refreshPeers(): void {
-    const { clock, groups, discovery } = this.#ports;
+    const { clock, cohortMembers, discovery } = this.#ports;
     this.#refreshAt = clock.now() + peerRefreshMs;
     // With partial views, nearly every peer costs keepalives, so a follower monitors only its leader.
     const isPartial = discovery?.isPartial === true;
     const ids = new Set(
-      groups
+      cohortMembers
         .all()
         .flatMap(({ peers, leader = this.#self }) =>
           isPartial && leader !== this.#self ? leader : peers.ids,

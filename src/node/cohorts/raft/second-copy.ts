@@ -5,7 +5,7 @@
  */
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { Group } from "../group.ts";
+import type { CohortMember } from "../cohort-member.ts";
 
 const pollIntervalMs = 2;
 /** Maximum wait for a learner that is up. */
@@ -13,12 +13,12 @@ const replicationTimeoutMs = 1_000;
 
 export async function waitForSecondCopy(
   { clock, isUp }: { readonly clock: Clock; readonly isUp: (node: NodeId) => boolean },
-  group: Pick<Group, "status">,
+  member: Pick<CohortMember, "status">,
   index: number,
 ): Promise<void> {
   const end = clock.now() + replicationTimeoutMs;
   const isAwaited = (): boolean => {
-    const { voters, learners, match } = group.status();
+    const { voters, learners, match } = member.status();
     if (voters.length !== 1) return false;
     return learners.some((node) => isUp(node) && (match.get(node) ?? 0) < index);
   };

@@ -43,9 +43,9 @@ async function route(
 ): Promise<{ asked: NodeId[]; outcome: Awaited<ReturnType<typeof callLeader<string>>> }> {
   const clock = new QuickClock();
   const asked: NodeId[] = [];
-  const groups = { get: () => ({ leader }) };
+  const cohortMembers = { get: () => ({ leader }) };
   const outcome = await callLeader(
-    { clock, groups, peers: { leewayMs: 0 } },
+    { clock, cohortMembers, peers: { leewayMs: 0 } },
     record,
     1_000,
     async (node, timeoutMs) => {
@@ -115,7 +115,7 @@ test.each([
     const clock = new QuickClock();
     const ports = {
       clock,
-      groups: { get: () => undefined },
+      cohortMembers: { get: () => undefined },
       peers: { leewayMs: 0 },
       view: { member: () => undefined },
     };

@@ -19,7 +19,7 @@ export interface LeaderRoutePorts {
   readonly clock: Clock;
   readonly peers: { readonly leewayMs: number };
   /** Provides the leader according to the local member. */
-  readonly groups: { get(group: GroupId): { readonly leader: NodeId | undefined } | undefined };
+  readonly cohortMembers: { get(group: GroupId): { readonly leader: NodeId | undefined } | undefined };
 }
 
 export interface RouteFailure {
@@ -86,7 +86,7 @@ export async function callLeader<T>(
   const timeLeftMs = (): number =>
     baseDeadline + leewayMs + extensionMs({ tried, mayBeDone }) - ports.clock.now();
   for (;;) {
-    const local = ports.groups.get(record.group);
+    const local = ports.cohortMembers.get(record.group);
     const queue = [...(local?.leader === undefined ? [] : [local.leader]), ...record.voters];
     const queried = new Set<NodeId>();
     let unknownGroupCount = 0;

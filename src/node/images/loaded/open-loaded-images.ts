@@ -9,7 +9,7 @@ import { LoadedImages, type LoadedImagesPorts } from "./loaded-images.ts";
 /** `metaGossip` and `requests` are constructed later, so they are looked up on each use. */
 interface OtherModules extends Pick<LoadedImagesPorts, "peers" | "directory" | "membership"> {
   readonly ports: AgentPorts & Pick<LoadedImagesPorts, "discovery">;
-  readonly groups: { all(): readonly { readonly state: CohortState | undefined }[] };
+  readonly cohortMembers: { all(): readonly { readonly state: CohortState | undefined }[] };
   readonly metaGossip: { changed(): void };
   readonly requests: {
     readonly deployments: { list(namespace: undefined): Promise<readonly ListedDeployment[]> };
@@ -18,7 +18,7 @@ interface OtherModules extends Pick<LoadedImagesPorts, "peers" | "directory" | "
 }
 
 export function openLoadedImages(modules: OtherModules, options: AgentOptions): LoadedImages {
-  const { ports, peers, directory, membership, groups } = modules;
+  const { ports, peers, directory, membership, cohortMembers } = modules;
   return new LoadedImages(
     {
       ...ports,
@@ -29,7 +29,7 @@ export function openLoadedImages(modules: OtherModules, options: AgentOptions): 
       recordChanged: () => modules.metaGossip.changed(),
       deployments: () => modules.requests.deployments.list(undefined),
       desiredPins: () =>
-        groups
+        cohortMembers
           .all()
           .flatMap(({ state }) =>
             state?.status === "active" ? (state.pins.get(state.templateHash) ?? []) : [],

@@ -10,7 +10,7 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import type { CohortView, DeploymentView } from "../../../model/views.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { requestView } from "../../cohorts/routing/view-request.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { memberFreshness, unknownDeployment } from "../../cohorts/routing/no-leader.ts";
 import { callLeader, callLeaderForUser } from "../../cohorts/routing/leader-route.ts";
 import { cohortView, deploymentView, mayRespond } from "../../cohorts/views/deployment-views.ts";
@@ -21,7 +21,7 @@ import { locatedView, type LocatingPorts } from "../../cohorts/views/located-vie
 export interface DeploymentReadsPorts extends LocatingPorts {
   readonly clock: Clock;
   readonly peers: Peers;
-  readonly groups: Pick<Groups, "get">;
+  readonly cohortMembers: Pick<CohortMembers, "get">;
 }
 
 type Subject = "deployment" | "cohort";
@@ -76,12 +76,14 @@ export class DeploymentReads {
 
   /** Returns the leader's view of the cohort, or else the view of this node's cohort member. */
   async readCohort(record: CohortRecord): Promise<Outcome<CohortView, Problem>> {
-    const { groups, peers, view } = this.#ports;
+    const { cohortMembers, peers, view } = this.#ports;
     const fromLeader = await this.fromLeader(record, "cohort");
     if (fromLeader !== undefined) return ok(fromLeader);
-    const group = groups.get(record.group);
-    if (group?.state === undefined) return refused(await noLeader(this.#ports, record));
-    return ok(cohortView(group.state, group.status(), view, memberFreshness(peers.self, group.state.index)));
+    const member = cohortMembers.get(record.group);
+    if (member?.state === undefined) return refused(await noLeader(this.#ports, record));
+    return ok(
+      cohortView(member.state, member.status(), view, memberFreshness(peers.self, member.state.index)),
+    );
   }
 
   async #withoutLeader(record: CohortRecord): Promise<ListedDeployment> {
@@ -92,8 +94,8 @@ export class DeploymentReads {
   }
 
   #fromMember({ group }: CohortRecord): DeploymentView | undefined {
-    const { groups, peers, view } = this.#ports;
-    const state = groups.get(group)?.state;
+    const { cohortMembers, peers, view } = this.#ports;
+    const state = cohortMembers.get(group)?.state;
     return state && deploymentView(state, view, undefined, memberFreshness(peers.self, state.index));
   }
 

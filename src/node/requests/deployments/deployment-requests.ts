@@ -274,7 +274,7 @@ export class DeploymentRequests implements DeploymentsApi {
    * cohort, waits for the leader, and fails if none responds.
    */
   async #declaredIn(record: CohortRecord): Promise<Outcome<CurrentDeployment, Problem>> {
-    const state = this.#ports.groups.get(record.group)?.state;
+    const state = this.#ports.cohortMembers.get(record.group)?.state;
     if (state !== undefined) return ok(state);
     const response = await this.#reads.awaitLeader(record);
     return response.ok
@@ -285,7 +285,8 @@ export class DeploymentRequests implements DeploymentsApi {
   /** Returns the current spec from this node's cohort member, or else from the leader. */
   async #currentSpecOf(record: CohortRecord): Promise<CurrentDeployment | undefined> {
     return (
-      this.#ports.groups.get(record.group)?.state ?? (await this.#reads.fromLeader(record, "deployment"))
+      this.#ports.cohortMembers.get(record.group)?.state ??
+      (await this.#reads.fromLeader(record, "deployment"))
     );
   }
 

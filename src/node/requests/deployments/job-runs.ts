@@ -8,7 +8,7 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isKnown, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { runsView } from "../../cohorts/views/run-views.ts";
 import { callLeader } from "../../cohorts/routing/leader-route.ts";
 import { nodeNameOf } from "../../cohorts/views/deployment-views.ts";
@@ -17,10 +17,10 @@ import type { Peers } from "../../peers/peers.ts";
 import { noLeader } from "./no-leader.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 
-type Ports = Omit<Parameters<typeof callLeader>[0], "groups"> &
+type Ports = Omit<Parameters<typeof callLeader>[0], "cohortMembers"> &
   LocatingPorts & {
     readonly peers: Peers;
-    readonly groups: Pick<Groups, "get">;
+    readonly cohortMembers: Pick<CohortMembers, "get">;
     readonly seal: FileSeal;
   };
 
@@ -32,7 +32,7 @@ export async function runsOf(
   record: CohortRecord,
   known: ListedDeployment,
 ): Promise<Outcome<RunsView, Problem>> {
-  const { peers, groups, seal, clock } = ports;
+  const { peers, cohortMembers, seal, clock } = ports;
   if (!isKnown(known)) return refused(await noLeader(ports, record));
   if (workloadOf(known.spec).kind !== "job") return refused(noJobProblem(deploymentName(record)));
   const response = await callLeader(ports, record, clock.now() + deadlineMs, (node, timeoutMs) =>
@@ -41,7 +41,7 @@ export async function runsOf(
       (error: unknown) => ({ kind: "failed" as const, reason: String(error) }),
     ),
   );
-  const job = response.ok ? response.value : groups.get(record.group)?.state?.job;
+  const job = response.ok ? response.value : cohortMembers.get(record.group)?.state?.job;
   if (job === undefined) return refused(await noLeader(ports, record));
   const nodes = job.runs.flatMap((run) => run.nodes);
   const view = await locatedView(ports, [...new Set(nodes)]);

@@ -1,6 +1,6 @@
 /** Listing of the deployments that exist. */
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import type { ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { asDeclared } from "./as-declared.ts";
@@ -12,7 +12,7 @@ import { inBatches } from "../../fleet/directory/forwarder.ts";
 
 type Ports = Parameters<typeof lookUp>[0] & {
   readonly directory: Pick<Directory, "deploymentsOf">;
-  readonly groups: Pick<Groups, "allCreated">;
+  readonly cohortMembers: Pick<CohortMembers, "allCreated">;
 };
 
 /** Returns the directory records of a namespace's deployments, without deleted ones. */
@@ -24,7 +24,7 @@ export async function liveRecords(
   const ids = new Set(
     await ports.directory.deploymentsOf(namespace, complete ? indexCheck(ports) : undefined),
   );
-  for (const { record } of await ports.groups.allCreated())
+  for (const { record } of await ports.cohortMembers.allCreated())
     if (namespace === undefined || record.namespace === namespace) ids.add(record.deployment);
   const records = await inBatches(ports.discovery, [...ids], async (id) =>
     complete ? listedRecord(ports, id) : (await lookUp(ports, id)).record,

@@ -14,12 +14,12 @@ import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Directory, LookedUp, Witnessed } from "../../fleet/directory/directory.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
-import type { Group } from "../../cohorts/group.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMember } from "../../cohorts/cohort-member.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 
 export interface LookUpPorts {
-  readonly groups: Pick<Groups, "of" | "createdOf">;
+  readonly cohortMembers: Pick<CohortMembers, "of" | "createdOf">;
   readonly directory: Pick<Directory, "lookUp">;
   readonly discovery: Pick<Discovery, "sample" | "isPartial">;
 }
@@ -30,23 +30,23 @@ export interface LookUpPorts {
  * have been created again.
  */
 export async function lookUp(ports: LookUpPorts, deployment: DeploymentId): Promise<LookedUp> {
-  const group = ports.groups.of(deployment);
+  const member = ports.cohortMembers.of(deployment);
   // `isLiving` also checks the cohort's state, because a follower's copy of the record may not show a
   // deletion yet.
-  if (group?.leader !== undefined && isLiving(group)) return { record: group.record, respondents: [] };
+  if (member?.leader !== undefined && isLiving(member)) return { record: member.record, respondents: [] };
   const published = await ports.directory.lookUp(deployment);
   const { record } = published;
   if (record !== undefined && !record.deleted) return published;
   // The directory nodes may be unreachable or not updated yet. So if this node is in the cohort, prefer its
   // own copy of the record when the directory has none, or has only the tombstone of an earlier deployment
   // with the same name.
-  const own = await ports.groups.createdOf(deployment);
+  const own = await ports.cohortMembers.createdOf(deployment);
   if (own?.state === undefined) return published;
   if (record !== undefined && compareCohortRecords(own.record, record) <= 0) return published;
   return { ...published, record: isLiving(own) ? own.record : { ...own.record, deleted: true } };
 }
 
-function isLiving({ record, state }: Group): boolean {
+function isLiving({ record, state }: CohortMember): boolean {
   return !record.deleted && state?.status === "active";
 }
 

@@ -7,13 +7,13 @@ import { unknownReachProblem } from "../../../model/permissions/confinement.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { removeFromIndexes } from "../../endpoints/index-writer.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 import type { Keyring } from "../../identity/keyring.ts";
 
 interface LostDeploymentPorts extends LocatingPorts {
   readonly directory: Pick<Directory, "publish" | "put">;
-  readonly groups: Pick<Groups, "get">;
+  readonly cohortMembers: Pick<CohortMembers, "get">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly isSearching: () => boolean;
 }
@@ -24,9 +24,9 @@ interface LostDeploymentPorts extends LocatingPorts {
  * voter that no lookup finds.
  */
 export async function isLost(ports: LostDeploymentPorts, record: CohortRecord): Promise<boolean> {
-  const { groups, isSearching, discovery, keyring } = ports;
+  const { cohortMembers, isSearching, discovery, keyring } = ports;
   if (record.deleted || record.declaration !== undefined || isSearching()) return false;
-  if (groups.get(record.group)?.state !== undefined) return false;
+  if (cohortMembers.get(record.group)?.state !== undefined) return false;
   const view = await locatedView(ports, record.voters);
   const ifUnknown = discovery.isPartial ? "dead" : "left";
   return record.voters.every(

@@ -25,8 +25,8 @@ import { LateHandover } from "../../promises/late-handover.ts";
 import { waitForSecondCopy } from "../../cohorts/raft/second-copy.ts";
 import { followHistory } from "../../cohorts/history/history-stream.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
-import type { Group } from "../../cohorts/group.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMember } from "../../cohorts/cohort-member.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { MessageStream } from "../../peers/message-stream.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
@@ -41,7 +41,7 @@ export interface HandlerPorts extends Omit<OffersPorts, "promiseTable"> {
   readonly peers: Peers;
   readonly turn: Turn;
   readonly promiseTable: PromiseTableDriver;
-  readonly groups: Groups;
+  readonly cohortMembers: CohortMembers;
   readonly directory: Pick<Directory, "held">;
   readonly reporter: Reporter;
   readonly view: FleetView;
@@ -111,7 +111,7 @@ function installTableHandlers(ports: HandlerPorts): void {
 }
 
 function installCohortHandlers(ports: HandlerPorts): void {
-  const { peers, groups, turn, directory } = ports;
+  const { peers, cohortMembers, turn, directory } = ports;
   peers.handle(methods.clock, () => ({ wallMs: Math.max(0, Math.round(ports.clock.wallMs())) }));
   peers.handle(methods.cohortOf, (_from, { deployment }) => {
     const record = directory.held(deployment);
@@ -119,33 +119,33 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return record === undefined || record.deleted ? isNew : { group: record.group };
   });
   peers.handle(methods.report, async (from, { group, reports }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isLeader) return notLeader(member);
     member.reported(from, reports);
     return { kind: "taken" } as const;
   });
   peers.handle(methods.lease, async (from, { group, promises }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentLeader) return notLeader(member);
     return { kind: "granted", promises: [...(await member.leases.request(from, promises))] } as const;
   });
   peers.handle(methods.storage, async (node, { group, promise, request }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     const value = await serveStorageRequest(member, { kind: "storage", node, promise, request });
     return value === undefined ? notLeader(member) : ({ kind: "done", value } as const);
   });
   peers.handle(methods.foundCopies, async (_from, { deployment }) => localCopies(ports.disks, deployment));
   peers.handle(methods.claimLock, async (_from, { group, claim, isWaiting }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentLeader) return notLeader(member);
     return (await member.locks.request(claim, isWaiting)) ?? notLeader(member);
   });
   peers.handle(methods.leaveLock, async (_from, { group, leaving }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) return { kind: "unknown-group" } as const;
     if (!member.isCurrentLeader) return notLeader(member);
     member.feed({ kind: "lock-left", leaving });
@@ -153,7 +153,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
   });
   peers.handle(methods.change, async (_from, request) => {
     const { group, requestId, change, by } = request;
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     // Refuse changes while this lineage is being merged into one that supersedes it, because the merge would
     // discard them.
     if (member === undefined || member.standing.kind === "yielding")
@@ -169,18 +169,18 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return { kind: "problem", problem: outcome.error } as const;
   });
   peers.handle(methods.found, async (_from, { charter: record, snapshot, lead }) => {
-    await turn.unlessStoreFails(() => groups.bootstrap(record, snapshot, lead));
+    await turn.unlessStoreFails(() => cohortMembers.bootstrap(record, snapshot, lead));
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
     // Keep the group if another node has published its directory record in the meantime, because a user may
     // have been told that the deployment exists.
     const isPublished = ports.directory.held(deploymentOf(group))?.group === group;
-    if (!isPublished || from === peers.self) await groups.abandon(group, from);
+    if (!isPublished || from === peers.self) await cohortMembers.abandon(group, from);
     return {};
   });
   peers.handle(methods.remains, async (_from, { deployment }) => {
-    const member = await groups.createdOf(deployment);
+    const member = await cohortMembers.createdOf(deployment);
     const left = member?.remains();
     const held = [...heldOf(ports.promiseTable, deployment)];
     if (member === undefined || left === undefined) return { held };
@@ -188,20 +188,20 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return { held, newest: { group: member.id, term, index, decided, state: snapshotDataOf(state) } };
   });
   peers.handle(methods.lead, async (_from, { group }) => {
-    await (await groups.joined(group))?.lead();
+    await (await cohortMembers.joined(group))?.lead();
     return {};
   });
 }
 
 const reportPollIntervalMs = 5;
 
-async function waitForReports(clock: Clock, member: Group): Promise<void> {
+async function waitForReports(clock: Clock, member: CohortMember): Promise<void> {
   while (member.isAwaitingReports) await pause(clock, reportPollIntervalMs);
 }
 
-function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }: HandlerPorts): void {
+function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, clock }: HandlerPorts): void {
   peers.handle(methods.view, async (_from, { group, what }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (what === "deployment" && member !== undefined) await waitForReports(clock, member);
     const state = member?.state;
     // A cohort member that is still waiting for its first snapshot also reports the group as unknown.
@@ -215,11 +215,11 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
     return { kind: "view", json: JSON.stringify(response) } as const;
   });
   peers.handle(methods.history, async (_from, { deployment }) => {
-    const member = await groups.createdOf(deployment);
+    const member = await cohortMembers.createdOf(deployment);
     return member?.state === undefined ? {} : { history: storedHistoryOf(member.state, member.status()) };
   });
   peers.handle(methods.runs, async (_from, { group }) => {
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     const job = member?.state?.job;
     if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
     return member.isCurrentLeader ? ({ kind: "runs", job } as const) : notLeader(member);
@@ -227,12 +227,12 @@ function installViewHandlers({ peers, groups, view, ownPromises, logger, clock }
   peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
   peers.handleStream(
     eventsMethod,
-    (_from, header, stream) => void serveEvents(groups, logger, header, stream),
+    (_from, header, stream) => void serveEvents(cohortMembers, logger, header, stream),
   );
 }
 
 async function serveEvents(
-  groups: Groups,
+  cohortMembers: CohortMembers,
   logger: Logger,
   header: Uint8Array,
   duplex: Duplex,
@@ -240,7 +240,7 @@ async function serveEvents(
   const abort = new AbortController();
   try {
     const { group, ...query } = decodeAs(eventsHeaderSchema, header);
-    const member = await groups.joined(group);
+    const member = await cohortMembers.joined(group);
     if (member === undefined) {
       duplex.abort();
       return;
@@ -267,7 +267,7 @@ type ChangeResponse = v.InferOutput<typeof methods.change.response>;
  */
 async function relayed(
   { peers, logger }: HandlerPorts,
-  member: Group,
+  member: CohortMember,
   request: v.InferOutput<typeof methods.change.request>,
 ): Promise<ChangeResponse> {
   const { leader } = member;
@@ -280,8 +280,8 @@ async function relayed(
   }
 }
 
-function notLeader(group: Group): { kind: "not-steward"; steward?: NodeId } {
-  return { kind: "not-steward", ...omitUndefined({ steward: group.leader }) };
+function notLeader(member: CohortMember): { kind: "not-steward"; steward?: NodeId } {
+  return { kind: "not-steward", ...omitUndefined({ steward: member.leader }) };
 }
 
 /**
@@ -314,11 +314,11 @@ export class ConsensusInbox {
   }
 
   deliver(from: NodeId, group: GroupId, messages: readonly Message[]): void {
-    const { groups } = this.#ports;
-    const member = groups.get(group);
+    const { cohortMembers } = this.#ports;
+    const member = cohortMembers.get(group);
     if (member !== undefined) member.receive(from, messages);
-    else if (groups.isCreating(group))
-      void groups.joined(group).then(
+    else if (cohortMembers.isCreating(group))
+      void cohortMembers.joined(group).then(
         (createdMember) => createdMember?.receive(from, messages),
         () => undefined,
       );
@@ -350,7 +350,7 @@ export class ConsensusInbox {
     // Ignore a leader that the directory record does not list as a voter, because former voters may have
     // elected a second leader among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
     if (!record.voters.includes(leader)) return;
-    await this.#ports.groups.addLearner(record);
+    await this.#ports.cohortMembers.addLearner(record);
     this.#unknownGroups.delete(group);
   }
 }

@@ -16,7 +16,7 @@ import {
   type NamespaceUse,
 } from "../../../model/quota/quota.ts";
 import type { HeldUpdateView, RolloutView } from "../../../model/views.ts";
-import type { Groups } from "../../cohorts/groups.ts";
+import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { nodeNameOf, type FleetView } from "../../cohorts/views/deployment-views.ts";
 import { indexRefOf } from "../../fleet/directory/cohort-records.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
@@ -27,7 +27,7 @@ import { isDeployment } from "../../../model/deployment/workload.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface NamespaceUsePorts extends LookUpPorts {
-  readonly groups: LookUpPorts["groups"] & Pick<Groups, "allCreated">;
+  readonly cohortMembers: LookUpPorts["cohortMembers"] & Pick<CohortMembers, "allCreated">;
   readonly directory: Pick<Directory, "lookUp" | "get">;
   readonly discovery: Discovery;
   readonly fleet: () => Members;
@@ -98,7 +98,7 @@ export async function namespaceUse(ports: NamespaceUsePorts, namespace: string):
   const index = indexRefOf(namespace);
   const { entries, ...read } = await ports.directory.get(index);
   const ids = new Set(entries.filter((entry) => entry.isPresent).map(({ id }) => id));
-  for (const { record } of await ports.groups.allCreated())
+  for (const { record } of await ports.cohortMembers.allCreated())
     if (record.namespace === namespace && isDeployment(record)) ids.add(record.deployment);
   const findings = await Promise.all([...ids].map((id) => findDemand(ports, id)));
   const deployments = findings

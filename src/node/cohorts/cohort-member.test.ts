@@ -11,8 +11,8 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode } from "../../wire/encoding/codec.ts";
-import { Group } from "./group.ts";
-import { Groups } from "./groups.ts";
+import { CohortMember } from "./cohort-member.ts";
+import { CohortMembers } from "./cohort-members.ts";
 import { logDefaults } from "../log-options.ts";
 import { Turn } from "../turn/turn.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
@@ -65,7 +65,7 @@ async function answersTo(stored: StoredState, message: Message): Promise<readonl
 }
 
 interface Rig {
-  readonly member: Group;
+  readonly member: CohortMember;
   readonly turn: Turn;
   readonly sent: readonly Message[];
 }
@@ -77,7 +77,7 @@ function started(
 ): Rig {
   const sent: Message[] = [];
   const turn = new Turn({ store, clock, logger });
-  const member = new Group(
+  const member = new CohortMember(
     {
       turn,
       clock,
@@ -109,7 +109,7 @@ function started(
 async function sentBy(
   stored: StoredState,
   isBootstrapping: boolean,
-  act: (member: Group) => void,
+  act: (member: CohortMember) => void,
 ): Promise<readonly Message[]> {
   const { member, turn, sent } = started(stored, isBootstrapping);
   act(member);
@@ -216,7 +216,7 @@ describe("data written by a newer release", () => {
       commit: async (more) => void writes.push(...more),
     };
     const turn = new Turn({ store: disk, clock, logger });
-    const groups = new Groups(
+    const cohortMembers = new CohortMembers(
       {
         ...{ turn, clock, logger, store: disk, policy: createSpreadPolicy(createRng(1)) },
         ...{ send: () => {}, pendingCall: () => {}, publishRecord: () => {}, retire: () => {} },
@@ -228,10 +228,12 @@ describe("data written by a newer release", () => {
       },
       { self, log: logDefaults },
     );
-    await groups.load();
+    await cohortMembers.load();
     await turn.idle();
-    expect(groups.all().map(({ id, standing }) => [id, standing.kind])).toEqual([[group, "set-aside"]]);
-    expect(groups.addLearner({ ...record, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
+    expect(cohortMembers.all().map(({ id, standing }) => [id, standing.kind])).toEqual([
+      [group, "set-aside"],
+    ]);
+    expect(cohortMembers.addLearner({ ...record, group: `${hex("e")}.1.0000000a` })).rejects.toThrow(
       "must not be recreated",
     );
     expect(writes).toEqual([]);

@@ -1,5 +1,5 @@
 /**
- * The local member of one deployment's cohort. `Group` connects the Raft state machine to the cohort state
+ * The local member of one deployment's cohort. `CohortMember` connects the Raft state machine to the cohort state
  * machine: committed entries go to the cohort, proposals go to Raft, and the leader's effects become RPCs to
  * other nodes.
  *
@@ -48,7 +48,7 @@ import { LeaseRequests } from "./leader/lease-requests.ts";
 import { Snapshots } from "./raft/snapshots.ts";
 import { WaitingRequests } from "./leader/waiting-requests.ts";
 import { Confirmations } from "./leader/confirmations.ts";
-import type { GroupOptions } from "./group-options.ts";
+import type { CohortMemberOptions } from "./cohort-member-options.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 
 /** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
@@ -56,33 +56,33 @@ export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
 
 export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "end-search" }>;
 
-export interface GroupPorts {
-  readonly search?: (group: Group, effect: SearchEffect) => void;
+export interface CohortMemberPorts {
+  readonly search?: (member: CohortMember, effect: SearchEffect) => void;
   readonly turn: Turn;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly send: (group: GroupId, messages: readonly Message[]) => void;
-  readonly pendingCall: (group: Group, pendingCall: PendingCall) => void;
+  readonly pendingCall: (member: CohortMember, pendingCall: PendingCall) => void;
   readonly publishRecord: (record: CohortRecord) => void;
-  readonly retire: (group: Group) => void;
+  readonly retire: (member: CohortMember) => void;
   /** Called when the group's state or role may have changed. */
-  readonly stepped: (group: Group) => void;
+  readonly stepped: (member: CohortMember) => void;
   /**
    * Called when the local member has lost log entries that it had acknowledged, and must rejoin as a learner.
    * If `isOverruled` is true, the opposite happened: most other voters lost entries that this member has.
    */
-  readonly resetMember: (group: Group, isOverruled: boolean) => void;
+  readonly resetMember: (member: CohortMember, isOverruled: boolean) => void;
   /**
    * Asks the directory nodes whether a member that was elected before the bootstrap was confirmed may lead.
    * Never rejects.
    */
-  readonly confirm: (group: Group) => Promise<boolean>;
+  readonly confirm: (member: CohortMember) => Promise<boolean>;
   readonly policy: PlacementPolicy;
 }
 
-export class Group {
-  readonly #ports: GroupPorts;
-  readonly #options: GroupOptions;
+export class CohortMember {
+  readonly #ports: CohortMemberPorts;
+  readonly #options: CohortMemberOptions;
   readonly #consensus: ConsensusMachine;
   readonly #consensusLane: MachineLane<ConsensusInput, ConsensusEffect>;
   readonly #cohort: CohortMachine;
@@ -102,7 +102,7 @@ export class Group {
   /** The newest fleet state, if the cohort has not received it yet. */
   #deferredFleet: Members | undefined;
 
-  constructor(ports: GroupPorts, options: GroupOptions, stored: StoredState) {
+  constructor(ports: CohortMemberPorts, options: CohortMemberOptions, stored: StoredState) {
     this.#ports = ports;
     this.#options = options;
     this.#cohortRecord = options.record;

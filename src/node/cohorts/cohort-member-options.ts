@@ -4,7 +4,7 @@ import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { LogOptions } from "../log-options.ts";
 
-export interface GroupOptions {
+export interface CohortMemberOptions {
   readonly self: NodeId;
   readonly seed: number;
   /** Sequence number of this cohort member among all members that the agent has created since it started. */

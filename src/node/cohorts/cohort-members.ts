@@ -18,11 +18,11 @@ import { entrySchema, hardStateSchema, snapshotSchema } from "../../wire/cohort/
 import { cohortRecordSchema } from "../../wire/schemas/domain.ts";
 import { ByDeployment } from "./by-deployment.ts";
 import { FleetUpdates } from "./fleet-updates.ts";
-import { Group, type GroupPorts } from "./group.ts";
+import { CohortMember, type CohortMemberPorts } from "./cohort-member.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
 
-export interface GroupsPorts extends Omit<GroupPorts, "resetMember"> {
+export interface CohortMembersPorts extends Omit<CohortMemberPorts, "resetMember"> {
   readonly store: Store;
   readonly entropy: Entropy;
   readonly fleet: () => Members;
@@ -34,11 +34,11 @@ const storedCohortRecordSchema = v.object({ charter: cohortRecordSchema });
 /** A learner has no snapshot yet, only the directory record of the group that it is joining. */
 const storedSnapshotSchema = v.object({ snapshot: v.optional(snapshotSchema) });
 
-export class Groups {
+export class CohortMembers {
   readonly news: FleetUpdates;
-  readonly #ports: GroupsPorts;
+  readonly #ports: CohortMembersPorts;
   readonly #options: { readonly self: NodeId; readonly log: LogOptions };
-  readonly #groups = new ByDeployment<Group>();
+  readonly #members = new ByDeployment<CohortMember>();
   /** Groups that are being created. */
   readonly #joining = new Map<GroupId, Joining>();
   /**
@@ -48,10 +48,10 @@ export class Groups {
   #createdCount = 0;
   #isClosed = false;
 
-  constructor(ports: GroupsPorts, options: { readonly self: NodeId; readonly log: LogOptions }) {
+  constructor(ports: CohortMembersPorts, options: { readonly self: NodeId; readonly log: LogOptions }) {
     this.#ports = ports;
     this.#options = options;
-    this.news = new FleetUpdates({ clock: ports.clock, groups: () => this.#groups.values() });
+    this.news = new FleetUpdates({ clock: ports.clock, cohortMembers: () => this.#members.values() });
   }
 
   /** Opens every group that is on disk. */
@@ -93,8 +93,8 @@ export class Groups {
     };
   }
 
-  get(group: GroupId): Group | undefined {
-    return this.#groups.get(group);
+  get(group: GroupId): CohortMember | undefined {
+    return this.#members.get(group);
   }
 
   isCreating(group: GroupId): boolean {
@@ -102,10 +102,10 @@ export class Groups {
   }
 
   /** Returns the group. If it is still being created, expedites the creation and waits for it. */
-  async joined(group: GroupId): Promise<Group | undefined> {
+  async joined(group: GroupId): Promise<CohortMember | undefined> {
     const joining = this.#joining.get(group);
     joining?.feed({ kind: "needed" });
-    return joining?.created ?? this.#groups.get(group);
+    return joining?.created ?? this.#members.get(group);
   }
 
   /**
@@ -113,17 +113,17 @@ export class Groups {
    * true if replicas remain to be scheduled, so the member must start without delay.
    */
   lead(group: GroupId, isUrgent: boolean): void {
-    const member = this.#groups.get(group);
+    const member = this.#members.get(group);
     if (member === undefined) this.#joining.get(group)?.feed({ kind: "founded", isUrgent });
     else void member.lead();
   }
 
-  all(): readonly Group[] {
-    return [...this.#groups.values()];
+  all(): readonly CohortMember[] {
+    return [...this.#members.values()];
   }
 
   /** Returns all groups after pending creations have finished. */
-  async allCreated(): Promise<readonly Group[]> {
+  async allCreated(): Promise<readonly CohortMember[]> {
     await Promise.allSettled([...this.#joining.keys()].map((id) => this.joined(id)));
     return this.all();
   }
@@ -132,15 +132,15 @@ export class Groups {
    * Returns this node's group of the deployment. If the node has groups of several lineages, returns the one
    * that takes precedence.
    */
-  of(deployment: DeploymentId): Group | undefined {
-    let newest: Group | undefined;
-    for (const group of this.#groups.of(deployment))
-      if (newest === undefined || compareCohortRecords(group.record, newest.record) > 0) newest = group;
+  of(deployment: DeploymentId): CohortMember | undefined {
+    let newest: CohortMember | undefined;
+    for (const member of this.#members.of(deployment))
+      if (newest === undefined || compareCohortRecords(member.record, newest.record) > 0) newest = member;
     return newest;
   }
 
   /** Like `of`, but waits for pending creations first. */
-  async createdOf(deployment: DeploymentId): Promise<Group | undefined> {
+  async createdOf(deployment: DeploymentId): Promise<CohortMember | undefined> {
     for (const id of this.#joining.keys())
       if (id.startsWith(`${deployment}.`)) await this.joined(id).catch(() => undefined);
     return this.of(deployment);
@@ -158,11 +158,11 @@ export class Groups {
   }
 
   /** Creates a learner, which stays empty until the leader sends it the log. */
-  async addLearner(record: CohortRecord): Promise<Group> {
+  async addLearner(record: CohortRecord): Promise<CohortMember> {
     const value = encode({ charter: record });
     const writes: StoreWrite[] = [{ kind: "put", table: "snapshots", key: record.group, value }];
     const joining = this.#join(record, writes, joiningState(), false);
-    return joining?.created ?? defined(this.#groups.get(record.group), "the created member");
+    return joining?.created ?? defined(this.#members.get(record.group), "the created member");
   }
 
   /**
@@ -171,10 +171,10 @@ export class Groups {
    * acknowledged.
    */
   async drop(id: GroupId): Promise<void> {
-    const group = this.#groups.get(id);
-    if (group === undefined) return;
-    group.close();
-    this.#groups.delete(id);
+    const member = this.#members.get(id);
+    if (member === undefined) return;
+    member.close();
+    this.#members.delete(id);
     this.#ports.logger.debug("group dropped", { group: id });
     await this.#forget(id);
   }
@@ -184,12 +184,12 @@ export class Groups {
    * old state is deleted and the learner is written in one commit, because a crash between the two could make
    * the node look like a voter again.
    */
-  #resetMember({ id, record, state }: Group, isOverruled: boolean): void {
-    const group = this.#groups.get(id);
-    if (group === undefined) return;
+  #resetMember({ id, record, state }: CohortMember, isOverruled: boolean): void {
+    const member = this.#members.get(id);
+    if (member === undefined) return;
     if (isOverruled && state !== undefined) this.#ports.overruled(state);
-    group.close();
-    this.#groups.delete(id);
+    member.close();
+    this.#members.delete(id);
     const value = encode({ charter: record });
     const writes = [...deletionWrites(id), { kind: "put", table: "snapshots", key: id, value } as const];
     this.#join(record, writes, joiningState(), false)?.created.catch((error: unknown) =>
@@ -203,10 +203,10 @@ export class Groups {
    * voter.
    */
   async abandon(id: GroupId, by: NodeId): Promise<void> {
-    const group = this.#groups.get(id);
-    if (group === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
-    const { standing, leader } = group;
-    const hasVoted = group.status().term > bootstrapTerm;
+    const member = this.#members.get(id);
+    if (member === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
+    const { standing, leader } = member;
+    const hasVoted = member.status().term > bootstrapTerm;
     if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, steward: leader }, by))
       await this.drop(id);
   }
@@ -219,7 +219,7 @@ export class Groups {
   close(): void {
     this.#isClosed = true;
     this.news.close();
-    for (const group of this.#groups.values()) group.close();
+    for (const member of this.#members.values()) member.close();
   }
 
   /**
@@ -234,10 +234,10 @@ export class Groups {
   ): Joining | undefined {
     const { group } = record;
     assert(!this.#unreadable.has(group), "an unreadable group must not be recreated");
-    if (this.#groups.has(group)) return undefined;
+    if (this.#members.has(group)) return undefined;
     const existing = this.#joining.get(group);
     if (existing !== undefined) return existing;
-    const create = async (isToLead: boolean): Promise<Group> => {
+    const create = async (isToLead: boolean): Promise<CohortMember> => {
       if (this.#isClosed) throw new Error("the agent is shutting down");
       const opened = this.#open(record, stored, isBootstrapping);
       if (isToLead) await opened.lead();
@@ -267,16 +267,16 @@ export class Groups {
     });
   }
 
-  #open(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): Group {
-    const group = this.#create(record, stored, isBootstrapping);
-    group.start();
-    return group;
+  #open(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): CohortMember {
+    const member = this.#create(record, stored, isBootstrapping);
+    member.start();
+    return member;
   }
 
-  #create(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): Group {
-    assert(!this.#groups.has(record.group), "a group is opened once");
+  #create(record: CohortRecord, stored: StoredState, isBootstrapping: boolean): CohortMember {
+    assert(!this.#members.has(record.group), "a group is opened once");
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
-    const group = new Group(
+    const member = new CohortMember(
       { ...this.#ports, resetMember: (...of) => this.#resetMember(...of) },
       {
         ...this.#options,
@@ -288,8 +288,8 @@ export class Groups {
       },
       stored,
     );
-    this.#groups.set(record.group, group);
-    return group;
+    this.#members.set(record.group, member);
+    return member;
   }
 }
 
