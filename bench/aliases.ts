@@ -45,7 +45,7 @@ for (const hasAlias of [false, true]) {
   const replaced = world.running().filter(({ promise }) => !old.has(promise)).length;
   console.log({
     hasAlias,
-    followedPerNode: world.node(1).agent?.following.all().length,
+    followedPerNode: world.node(1).agent?.endpointsDriver.all().length,
     idlePerNodeAndSecond: (idle / nodes / (windowMs / 1_000)).toFixed(1),
     replaced,
     perReplacedReplica: Math.round((busy - idle) / replaced),

@@ -52,7 +52,7 @@ function deadTargets({ agent, life, name, routes }: SimulatedNode): readonly str
   // Skip services that have had no endpoint update since the agent started. Such services keep the routes
   // that the previous agent process installed.
   const advertised = [...routes.services.values()].filter(
-    ({ deployment }) => agent.following.current(deployment)?.endpoints !== undefined,
+    ({ deployment }) => agent.endpointsDriver.current(deployment)?.endpoints !== undefined,
   );
   return advertised.flatMap((service) =>
     service.replicas.flatMap(({ node }) => {

@@ -54,7 +54,7 @@ test("a deployment's private flag is persisted once a full disk has space again"
   const started = async (): Promise<KnownReach> => {
     const reach = new KnownReach({
       ...ports,
-      following: { follow: () => {}, unfollow: () => {} },
+      endpointsDriver: { follow: () => {}, unfollow: () => {} },
       overlay: { setPrivateDeployments: async (names) => void (reported = names) },
     });
     await reach.start();

@@ -106,10 +106,10 @@ test("a private replica is protected before it starts, and only its node opens t
 test("a former holder does not poll the directory for a deleted deployment", async () => {
   const holder = world.node(2);
   await runOn(holder, "brief");
-  const { deployments, following } = agentOf(holder);
+  const { deployments, endpointsDriver } = agentOf(holder);
   const { deployment } = defined(serviceOn(holder, "brief"), "a service");
   await settled(deployments.delete(keyOf("brief"), nextRequest()));
-  expect(await world.until(() => following.current(deployment) === undefined, 12_000)).toBe(true);
+  expect(await world.until(() => endpointsDriver.current(deployment) === undefined, 12_000)).toBe(true);
 });
 
 test("a stranger resolves aliases, and follows a new member of an alias map without another query", async () => {

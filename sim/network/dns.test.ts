@@ -21,7 +21,7 @@ async function resolve(world: World, node: SimulatedNode, name: string) {
   return world.settle(defined(node.agent, "an agent").network.resolve(name, "default"), 5_000);
 }
 
-const followed = (node: SimulatedNode): number => node.agent?.following.all().length ?? 0;
+const followed = (node: SimulatedNode): number => node.agent?.endpointsDriver.all().length ?? 0;
 
 test("a node that resolves a deployment subscribes to it for as long as it runs replicas, also across restarts", async () => {
   const world = new World({ seed: 5, nodes: 6, link: lanLink, runtimeFailures: 0, log: logDefaults });
@@ -114,7 +114,7 @@ test("a name resolves to the address families that its replicas listen on, even 
     expect(await types()).toBe("A");
     // The restarted agent scans the listeners again, and has no change to report to the cohort.
     const indexes = () =>
-      world.live.map(({ agent }) => agent?.following.all().map((one) => one.endpoints?.index));
+      world.live.map(({ agent }) => agent?.endpointsDriver.all().map((one) => one.endpoints?.index));
     const before = indexes();
     const [holder] = world.running();
     world.killAgent(defined(holder, "a replica").node);

@@ -51,9 +51,9 @@ async function leadingFleet(seed: number, nodes: number) {
     },
   });
   const lead = (node: SimulatedNode, takesMs: number): void => {
-    const following = defined(node.agent, "an agent").following;
-    following.follow(web);
-    following.listen(async ({ deployment, endpoints }) => {
+    const endpointsDriver = defined(node.agent, "an agent").endpointsDriver;
+    endpointsDriver.follow(web);
+    endpointsDriver.listen(async ({ deployment, endpoints }) => {
       if (deployment !== web) return;
       await new Promise<void>((resolve) => world.clock.at(world.clock.now() + takesMs, resolve));
       routes.set(node, endpoints?.replicas ?? []);
@@ -115,7 +115,7 @@ test("a node that does not acknowledge endpoints delays an update only once, and
   try {
     await ask(10, (options) => deployments.declare(specOf(10, 1), options));
     // The node stays alive for membership, but never finishes applying an endpoint update.
-    defined(world.node(5).agent, "an agent").following.listen(async () => new Promise<void>(() => {}));
+    defined(world.node(5).agent, "an agent").endpointsDriver.listen(async () => new Promise<void>(() => {}));
     const begun = world.clock.now();
     await ask(2, (options) => deployments.scale(key, 2, options));
     await world.run(3_000);

@@ -27,7 +27,7 @@ function truthOf(world: World, deployment: string): string {
 }
 
 function seenBy(world: World, node: SimulatedNode, deployment: string): string | undefined {
-  const followed = node.agent?.following.current(deployment);
+  const followed = node.agent?.endpointsDriver.current(deployment);
   if (followed?.isFresh !== true) return undefined;
   const nameOf = (id: string): string | undefined => world.nodes.find((one) => one.id === id)?.name;
   const replicas = followed.endpoints?.replicas ?? [];
@@ -65,16 +65,16 @@ test.each([...seeds(1, 3), 21])(
     try {
       const followers = world.nodes.slice(0, 3);
       // Subscribing works even before the deployment exists.
-      for (const { agent } of followers) agent?.following.follow(db);
+      for (const { agent } of followers) agent?.endpointsDriver.follow(db);
       await world.run(1_000);
-      expect(followers[0]?.agent?.following.current(db)).toEqual({
+      expect(followers[0]?.agent?.endpointsDriver.current(db)).toEqual({
         ...{ deployment: db, endpoints: undefined, isFresh: true },
       });
       await declare("web", 4);
       await declare("db", 3);
       expect(await world.until(isSeen(world, web), 500)).toBe(true);
       expect(await world.until(isSeen(world, db, followers), 500)).toBe(true);
-      expect(world.node(6).agent?.following.current(db)).toBeUndefined();
+      expect(world.node(6).agent?.endpointsDriver.current(db)).toBeUndefined();
       const leaderOf = (deployment: string): SimulatedNode =>
         defined(
           world.live.find(({ agent }) =>
@@ -91,7 +91,7 @@ test.each([...seeds(1, 3), 21])(
         const left = followers.filter(({ agent }) => agent !== undefined);
         expect(await world.until(isSeen(world, db, left), 4_000)).toBe(true);
         await world.startAgent(victim);
-        if (followers.includes(victim)) victim.agent?.following.follow(db);
+        if (followers.includes(victim)) victim.agent?.endpointsDriver.follow(db);
         expect(await world.until(isSeen(world, web), 4_000)).toBe(true);
       }
       // Pick a node other than the leader's, so that the restart goes unnoticed and causes no election.
@@ -99,8 +99,8 @@ test.each([...seeds(1, 3), 21])(
       world.killAgent(restarted);
       const starting = world.startAgent(restarted);
       const denied: string[] = [];
-      restarted.agent?.following.follow(db);
-      restarted.agent?.following.listen(({ deployment, endpoints, isFresh }) => {
+      restarted.agent?.endpointsDriver.follow(db);
+      restarted.agent?.endpointsDriver.listen(({ deployment, endpoints, isFresh }) => {
         if (isFresh && endpoints === undefined) denied.push(deployment);
       });
       await starting;
@@ -112,7 +112,7 @@ test.each([...seeds(1, 3), 21])(
       for (const { id } of world.nodes) if (id !== cut.id) world.net.cut(cut.id, id);
       // An isolated node is slow to declare all others dead.
       expect(await world.until(() => seenBy(world, cut, web) === undefined, 15_000)).toBe(true);
-      expect(cut.agent?.following.current(web)?.endpoints?.replicas.length).toBeGreaterThan(0);
+      expect(cut.agent?.endpointsDriver.current(web)?.endpoints?.replicas.length).toBeGreaterThan(0);
       world.net.healAll();
       expect(await world.until(isSeen(world, web), 15_000)).toBe(true);
       const { deployments } = defined(world.node(1).agent, "an agent");
@@ -121,7 +121,7 @@ test.each([...seeds(1, 3), 21])(
         5_000,
       );
       await world.run(1_000);
-      for (const { agent } of world.live) expect(agent?.following.current(web)).toBeUndefined();
+      for (const { agent } of world.live) expect(agent?.endpointsDriver.current(web)).toBeUndefined();
       expect(world.failures).toEqual([]);
     } finally {
       await world.close();
@@ -138,8 +138,8 @@ test.if(isLong)(
       const away = world.node(4);
       for (const { id } of world.nodes) if (id !== away.id) world.net.cut(away.id, id);
       await world.run(membershipDefaults.forgetAfterMs + 60_000);
-      expect(world.node(1).agent?.following.current(web)?.isFresh).toBe(true);
-      expect(away.agent?.following.current(web)?.isFresh).toBe(false);
+      expect(world.node(1).agent?.endpointsDriver.current(web)?.isFresh).toBe(true);
+      expect(away.agent?.endpointsDriver.current(web)?.isFresh).toBe(false);
       await declare("web", 3);
       world.net.healAll();
       expect(await world.until(isSeen(world, web), 5_000)).toBe(true);

@@ -6,7 +6,8 @@ import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { key, OneVolume } from "../storage/one-volume.ts";
 
 async function follow(fleet: OneVolume): Promise<void> {
-  for (const { agent } of fleet.world.nodes) agent?.following.follow(deploymentIdOf(key.namespace, key.name));
+  for (const { agent } of fleet.world.nodes)
+    agent?.endpointsDriver.follow(deploymentIdOf(key.namespace, key.name));
   await fleet.world.run(2 * deadGraceMs);
 }
 

@@ -50,7 +50,7 @@ test("replica addresses are recorded in the cohort's log and reach endpoint subs
     const shown = view?.ok === true ? view.value.replicas.map(({ ipv4 }) => ipv4) : [];
     expect(shown.toSorted()).toEqual([1, 2, 3, 4].map((index) => `10.208.${index}.2`));
     for (const { agent } of world.live) {
-      const followed = agent?.following.current(web);
+      const followed = agent?.endpointsDriver.current(web);
       expect(followed?.endpoints?.replicas.map(({ network }) => network?.ipv4)).toEqual(shown);
     }
     expect(world.failures).toEqual([]);

@@ -28,13 +28,13 @@ test("on a slow and lossy network, all nodes have the correct endpoints two seco
     const spec = { ...key, replicas: 6, template: singleContainer({ image: "web" }) };
     const declared = deployments.declare(spec, { requestId: "r1", createOnly: true });
     assert((await world.settle(declared, 10_000))?.ok === true, "it is declared");
-    for (const { agent } of world.nodes) agent?.following.follow(web);
+    for (const { agent } of world.nodes) agent?.endpointsDriver.follow(web);
     expect(await world.until(() => world.running().length === 6, 20_000)).toBe(true);
     await world.run(quietMs);
     const isTrueEverywhere = (): boolean => {
       const truth = world.running().map(({ replica, node }) => `${replica}@${node.id}`);
       return world.nodes.every(({ agent }) => {
-        const replicas = agent?.following.current(web)?.endpoints?.replicas ?? [];
+        const replicas = agent?.endpointsDriver.current(web)?.endpoints?.replicas ?? [];
         const named = replicas.map(({ replica, node }) => `${replica}@${node}`);
         return named.toSorted().join() === truth.toSorted().join();
       });

@@ -3,7 +3,7 @@ import { defined } from "../../src/model/assert.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
-import { readersMax } from "../../src/node/watch/watching.ts";
+import { readersMax } from "../../src/node/watch/watch-service.ts";
 import { seeds } from "../../test/rounds.ts";
 import { WatchClient, leaderStates } from "../checkers/watch.ts";
 import { featuresOf } from "../workloads/features.ts";

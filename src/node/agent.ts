@@ -14,7 +14,7 @@ import { datagramChannel, pushPullMethod } from "./fleet/membership/membership.t
 import type { CohortMember } from "./cohorts/cohort-member.ts";
 import { prepareShutdown, type ShutdownOptions } from "./requests/shutdown/prepare-shutdown.ts";
 import type { Requests } from "./requests/requests.ts";
-import { followingChannel } from "./endpoints/endpoints.ts";
+import { endpointsChannel } from "./endpoints/endpoints-driver.ts";
 import type { NodeApi } from "./node-api.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
 import { routingTag } from "../wire/membership/routing.ts";
@@ -40,7 +40,7 @@ export class Agent implements NodeApi {
   readonly containers: Requests["containers"];
   readonly network: Requests["network"];
   readonly volumes: Requests["volumes"];
-  readonly moves: Modules["moving"]["requests"];
+  readonly moves: Modules["volumeMoves"]["requests"];
   readonly quotas: Requests["quotas"];
   readonly configs: Modules["configs"]["requests"];
   readonly images: Modules["images"];
@@ -51,8 +51,8 @@ export class Agent implements NodeApi {
   readonly programs: NodeApi["programs"];
   readonly problems: NodeApi["problems"];
   readonly gauges: NodeApi["gauges"];
-  readonly following: Modules["following"];
-  readonly watch: Modules["watching"];
+  readonly endpointsDriver: Modules["endpointsDriver"];
+  readonly watch: Modules["watchService"];
   /** Whether the node has left with `forget`. The owner of the data directory then removes the keys. */
   shouldForget = false;
   readonly #modules: Modules;
@@ -79,7 +79,7 @@ export class Agent implements NodeApi {
     this.containers = modules.requests.containers;
     this.network = modules.requests.network;
     this.volumes = modules.requests.volumes;
-    this.moves = modules.moving.requests;
+    this.moves = modules.volumeMoves.requests;
     this.quotas = modules.requests.quotas;
     this.configs = modules.configs.requests;
     this.images = modules.images;
@@ -90,8 +90,8 @@ export class Agent implements NodeApi {
     this.programs = modules.promiseTable.sockets;
     this.problems = modules.promiseTable.problems;
     this.gauges = modules.meters.programs;
-    this.following = modules.following;
-    this.watch = modules.watching;
+    this.endpointsDriver = modules.endpointsDriver;
+    this.watch = modules.watchService;
   }
 
   /** Loads the stored state, adopts the running containers, and joins the fleet. */
@@ -106,7 +106,7 @@ export class Agent implements NodeApi {
     await modules.loadedImages.record.start();
     this.images.start();
     await modules.network?.start();
-    await modules.moving.start();
+    await modules.volumeMoves.start();
     await modules.promiseTable.start();
     await renewOwnImages(modules.promiseTable, this.#ports.images);
     await modules.cohortMembers.load();
@@ -130,7 +130,7 @@ export class Agent implements NodeApi {
     this.#fleetChanged();
     modules.recovery.start();
     modules.enteredVolumes.start();
-    modules.moving.open();
+    modules.volumeMoves.open();
     this.containers.past.start();
     this.containers.outputSweep.start();
   }
@@ -140,7 +140,7 @@ export class Agent implements NodeApi {
     if (this.#isClosed) return;
     const modules = this.#modules;
     this.#isClosed = true;
-    modules.watching.close();
+    modules.watchService.close();
     modules.metaGossip.close();
     this.fleet.close();
     this.containers.past.close();
@@ -148,7 +148,12 @@ export class Agent implements NodeApi {
     const networkClosed = modules.network?.close();
     modules.condition.close();
     modules.runtimes.close();
-    for (const part of [modules.recovery, modules.enteredVolumes, modules.moving, modules.following])
+    for (const part of [
+      modules.recovery,
+      modules.enteredVolumes,
+      modules.volumeMoves,
+      modules.endpointsDriver,
+    ])
       part.close();
     modules.cohortMembers.close();
     modules.requests.mail.close();
@@ -223,13 +228,14 @@ export class Agent implements NodeApi {
   }
 
   async #down(how: ShutdownOptions): Promise<void> {
-    const { promiseTable, condition, following, cohortMembers, membership, network, peers } = this.#modules;
+    const { promiseTable, condition, endpointsDriver, cohortMembers, membership, network, peers } =
+      this.#modules;
     const all = {
       ...this.#ports,
       discovery: this.discovery,
       promiseTable,
       condition,
-      following,
+      endpointsDriver,
       cohortMembers,
       membership,
       network,
@@ -283,13 +289,13 @@ export class Agent implements NodeApi {
   }
 
   #receivePost(from: NodeId, channel: string, payload: Uint8Array): void {
-    const { directory, following, requests, turn } = this.#modules;
+    const { directory, endpointsDriver, requests, turn } = this.#modules;
     if (channel === datagramChannel) return this.#receiveDatagram(undefined, payload);
     if (turn.isFull) return;
     try {
       if (requests.mail.receive(from, channel, payload)) return;
       if (channel === directoryChannel) directory.receive(from, payload);
-      else if (channel === followingChannel) following.receive(from, payload);
+      else if (channel === endpointsChannel) endpointsDriver.receive(from, payload);
     } catch (error) {
       this.#ports.logger.warn("message rejected", { from, channel, error: String(error) });
     }
@@ -298,7 +304,7 @@ export class Agent implements NodeApi {
   #promisesChanged(): void {
     this.#modules.metaGossip.changed();
     this.#modules.network?.promiseTableChanged();
-    this.#modules.moving.fence.promiseTableChanged();
+    this.#modules.volumeMoves.fence.promiseTableChanged();
   }
 
   #fleetEvent(event: MembershipEvent): void {
@@ -336,7 +342,7 @@ export class Agent implements NodeApi {
   }
 
   #fleetChanged(): void {
-    const { directory, following, cohortMembers, metaGossip, recovery, requests } = this.#modules;
+    const { directory, endpointsDriver, cohortMembers, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
     requests.mail.fleetChanged();
     const { isPartial } = this.discovery;
@@ -346,7 +352,7 @@ export class Agent implements NodeApi {
     this.watch.fleetChanged(isLoadOnly);
     if (isLoadOnly) return cohortMembers.news.loadChanged(snapshot);
     metaGossip.changed();
-    following.fleetChanged(snapshot);
+    endpointsDriver.fleetChanged(snapshot);
     if (!isPartial) directory.liveChanged([...snapshot.alive, ...snapshot.suspect].map(({ id }) => id));
     cohortMembers.news.changed(snapshot);
     recovery.fleetChanged(snapshot);

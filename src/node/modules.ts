@@ -33,7 +33,7 @@ import { OwnCondition } from "./fleet/node-settings/own-condition.ts";
 import { CloneDetector, cloneCheckMethod } from "./fleet/membership/clone-detector.ts";
 import { withEffectiveStatus } from "./fleet/membership/fleet-state.ts";
 import { Recovery } from "./bootstrap/recovery.ts";
-import { Following } from "./endpoints/endpoints.ts";
+import { EndpointsDriver } from "./endpoints/endpoints-driver.ts";
 import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { Network } from "./network/network.ts";
@@ -47,9 +47,9 @@ import { Meters } from "./metrics/meters.ts";
 import type { Peers } from "./peers/peers.ts";
 import { Reporter } from "./promises/reporter.ts";
 import { Turn } from "./turn/turn.ts";
-import { Watching } from "./watch/watching.ts";
+import { WatchService } from "./watch/watch-service.ts";
 import type { FleetView } from "./cohorts/views/deployment-views.ts";
-import { Moving } from "./moving/moving.ts";
+import { VolumeMoves } from "./moving/volume-moves.ts";
 import { openReplication, type ReplicationParts } from "./replication/open-replication.ts";
 import type { Replication } from "./replication/replication.ts";
 import { Stores } from "./stores/stores.ts";
@@ -94,7 +94,7 @@ export class Modules {
   readonly loadedImages: LoadedImages;
   readonly blobSharing: BlobSharing;
   readonly reporter: Reporter;
-  readonly following: Following;
+  readonly endpointsDriver: EndpointsDriver;
   readonly namespaces: Namespaces;
   readonly access: Access;
   readonly quotas: Quotas;
@@ -103,14 +103,14 @@ export class Modules {
   readonly cohortMembers: CohortMembers;
   readonly recovery: Recovery;
   readonly requests: Requests;
-  readonly moving: Moving;
+  readonly volumeMoves: VolumeMoves;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
   readonly stores: Stores;
   readonly documents: Documents;
   readonly csi: CsiVolumes;
   readonly configs: Configs;
-  readonly watching: Watching;
+  readonly watchService: WatchService;
   readonly #options: AgentOptions;
   readonly #subscriptions: CohortSubscriptions;
   readonly #agent: ModuleEvents;
@@ -168,7 +168,7 @@ export class Modules {
       peers,
       directory,
     };
-    this.following = new Following(recordPorts, { self: options.id, seed: seed() });
+    this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
     // Image layers are unpacked with empty files in place of device nodes while any user has the editor role.
@@ -208,21 +208,22 @@ export class Modules {
         quotas: this.quotas,
         csiVolumes: this.csi,
         withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
-        following: this.following,
+        endpointsDriver: this.endpointsDriver,
         network: this.network,
         reporter: this.reporter,
         recovery: this.recovery,
         recover: (...of) => this.recovery.recoverManually(...of),
         otherMetrics: () => [...this.meters.families(), this.blobSharing.metric(), ...ports.processMetrics()],
-        refuseMoving: (volume) => this.moving.refuseMoving(volume),
+        refuseMoving: (volume) => this.volumeMoves.refuseMoving(volume),
         down: agent.down,
       },
       options,
     );
     const { deployments } = this.requests;
-    this.moving = new Moving({ ...parts, fleet, deployments, change: deployments.change.bind(deployments) });
+    const change = deployments.change.bind(deployments);
+    this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
-    this.watching = this.#createWatching(view);
+    this.watchService = this.#createWatchService(view);
     peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
   }
@@ -264,9 +265,9 @@ export class Modules {
         ...dependencies,
         turn: this.turn,
         loads: this.loadedImages.resolver,
-        forwarded: (terms) => this.moving.fence.forwarded(terms),
+        forwarded: (terms) => this.volumeMoves.fence.forwarded(terms),
         csiRefusal: (terms) => this.csi.refuseAward(terms),
-        postponed: (terms) => this.moving.fence.postponed(terms),
+        postponed: (terms) => this.volumeMoves.fence.postponed(terms),
         sharesPorts: () => this.network?.block !== undefined,
         ...(this.ports.discovery.isPartial && { promisesMax: smallBlockPromisesMax }),
         namesAt: async () => this.network?.dnsServerAddress(),
@@ -302,7 +303,7 @@ export class Modules {
     const directory = this.directory;
     const ports = { ...this.ports, ...dependencies, turn: this.turn };
     const settled = async (member: CohortMember, timeoutMs: number) =>
-      this.following.settled(member, timeoutMs);
+      this.endpointsDriver.settled(member, timeoutMs);
     return new CohortMembers(
       {
         ...ports,
@@ -315,9 +316,9 @@ export class Modules {
         overruled: (known) => this.recovery.overruled(known),
         stepped: (member) => {
           this.#subscriptions.stepped(member);
-          this.following.stepped(member);
+          this.endpointsDriver.stepped(member);
           this.configs.copyWatch.stepped(member);
-          this.watching.stepped(member);
+          this.watchService.stepped(member);
         },
         confirm: async (member) => this.recovery.confirm(member),
       },
@@ -358,10 +359,10 @@ export class Modules {
   #createNetwork(): Network | undefined {
     const { overlay } = this.ports;
     if (overlay === undefined) return undefined;
-    const { membership, following, promiseTable, namespaces, peers } = this;
+    const { membership, endpointsDriver, promiseTable, namespaces, peers } = this;
     const parts = {
       membership,
-      following,
+      endpointsDriver,
       promiseTable,
       namespaces,
       peers,
@@ -384,24 +385,24 @@ export class Modules {
     return openReplication({ ...parts, deploymentsOf, access, network }, this.#options);
   }
 
-  #createWatching(view: FleetView): Watching {
+  #createWatchService(view: FleetView): WatchService {
     const { peers, cohortMembers, directory, membership, namespaces, requests } = this;
-    const watching = new Watching({
+    const watchService = new WatchService({
       ...this.ports,
       peers,
       cohortMembers,
       directory,
       membership,
       view,
-      following: this.following,
+      endpointsDriver: this.endpointsDriver,
       fleetPrefix: this.#options.fleetPrefix,
       stores: this.stores.route,
       nodes: (members) => requests.fleet.nodes(members),
       namespaceViews: async () => namespaces.list(),
       usage: async (members) => requests.containers.usage("fleet", members && { members }),
     });
-    namespaces.listen(() => watching.namespacesChanged());
-    return watching;
+    namespaces.listen(() => watchService.namespacesChanged());
+    return watchService;
   }
 
   #createImages(): NodeImages {

@@ -27,7 +27,7 @@ const wholes = {
   beatsSchema: "beats",
   directoryMessageSchema: "directory",
   eitherMessageSchema: "directory",
-  followingMessageSchema: "following",
+  endpointsMessageSchema: "following",
   relayRequestSchema: "detour",
   detourSchema: "detour",
   relayResponseSchema: "detour-answer",

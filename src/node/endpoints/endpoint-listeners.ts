@@ -13,7 +13,7 @@ import { withTimeout } from "../turn/with-timeout.ts";
  * Called for each change. The returned promise is awaited before the change is acknowledged to the
  * deployment's leader. The leader stops a removed replica only after that ack.
  */
-export type FollowingListener = (followed: Followed) => void | Promise<void>;
+export type EndpointsListener = (followed: Followed) => void | Promise<void>;
 
 export interface EndpointListenersPorts {
   readonly clock: Clock;
@@ -27,8 +27,8 @@ const ackTimeoutMs = 2_000;
 
 export class EndpointListeners {
   readonly #ports: EndpointListenersPorts;
-  readonly #listeners = new Set<FollowingListener>();
-  readonly #last = new Set<FollowingListener>();
+  readonly #listeners = new Set<EndpointsListener>();
+  readonly #last = new Set<EndpointsListener>();
   /**
    * Deployments whose listeners are still running. `isNews` is true if another change has arrived meanwhile,
    * and `debts` lists the acks to send once that later change is applied.
@@ -39,7 +39,7 @@ export class EndpointListeners {
     this.#ports = ports;
   }
 
-  listen(listener: FollowingListener): () => void {
+  listen(listener: EndpointsListener): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
@@ -48,7 +48,7 @@ export class EndpointListeners {
    * Adds a listener that runs after the `listen` listeners have applied a change. The added listener must
    * enforce its own timeout. While it runs, the ack waits, but later changes do not.
    */
-  listenLast(listener: FollowingListener): void {
+  listenLast(listener: EndpointsListener): void {
     this.#last.add(listener);
   }
 
@@ -99,7 +99,7 @@ export class EndpointListeners {
   }
 }
 
-function notify(listeners: ReadonlySet<FollowingListener>, followed: Followed): readonly Promise<void>[] {
+function notify(listeners: ReadonlySet<EndpointsListener>, followed: Followed): readonly Promise<void>[] {
   return [...listeners].flatMap((listener) => {
     try {
       return listener(followed) ?? [];

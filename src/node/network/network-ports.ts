@@ -6,7 +6,7 @@ import type { Overlay } from "../../ports/overlay.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { Following } from "../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../endpoints/endpoints-driver.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ListenedFamiliesPorts } from "./services/listened-families.ts";
 import type { OverlayMembershipPorts } from "./peers/overlay-membership.ts";
@@ -21,7 +21,10 @@ export interface NetworkPorts
   readonly overlay: Overlay;
   readonly gossip: OverlayMembershipPorts["gossip"] & HostNetworkMonitorPorts["gossip"];
   readonly membership: NatTraversalPorts["membership"] & Pick<Membership, "isCutOff" | "cachedMembersDeadAt">;
-  readonly following: Pick<Following, "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting">;
+  readonly endpointsDriver: Pick<
+    EndpointsDriver,
+    "all" | "current" | "listen" | "follow" | "unfollow" | "isConnecting"
+  >;
   readonly promiseTable: ListenedFamiliesPorts["promiseTable"] & Pick<PromiseTableDriver, "endpointsChanged">;
   readonly fabric: ListenedFamiliesPorts["fabric"];
   readonly runtime: ListenedFamiliesPorts["runtime"];

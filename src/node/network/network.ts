@@ -24,7 +24,7 @@ import type {
 } from "../../ports/overlay.ts";
 import { withEffectiveStatus } from "../fleet/membership/fleet-state.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
-import type { Followed } from "../endpoints/endpoints.ts";
+import type { Followed } from "../endpoints/endpoints-driver.ts";
 import { NameService } from "../names/name-service.ts";
 import { ResolvedDeployments } from "./dns/resolved-deployments.ts";
 import { formatBlock } from "./blocks/address-blocks.ts";
@@ -202,7 +202,7 @@ export class Network {
    * (`dnsServerAddress`).
    */
   async start(): Promise<void> {
-    const { following, namespaces, overlay } = this.#ports;
+    const { endpointsDriver, namespaces, overlay } = this.#ports;
     // Restore the taint before the block is gossiped, so that no record lacks it.
     await this.nat.start();
     await this.#own.start();
@@ -212,10 +212,10 @@ export class Network {
     this.#cleanup.start([...blocks.keys()]);
     overlay.watchPaths(() => void this.#pathsChanged());
     namespaces.listen(() => void this.#passes.changed());
-    this.#stopListening = following.listen((followed) => this.#followedChanged(followed));
+    this.#stopListening = endpointsDriver.listen((followed) => this.#followedChanged(followed));
     await this.#resolved.start();
     await this.#reach.start();
-    for (const followed of following.all()) void this.#followedChanged(followed);
+    for (const followed of endpointsDriver.all()) void this.#followedChanged(followed);
   }
 
   /**
@@ -382,7 +382,7 @@ export class Network {
     this.tunnels?.sweep(this.#services.known().flatMap((id) => holdersOf(this.#services.endpoints(id))));
     this.promiseTableChanged();
     for (const deployment of this.#services.known())
-      if (this.#ports.following.current(deployment) === undefined)
+      if (this.#ports.endpointsDriver.current(deployment) === undefined)
         void this.#followedChanged({ deployment, endpoints: undefined, isFresh: true });
   }
 
@@ -424,13 +424,13 @@ export class Network {
 
   #readTable(): void {
     this.#isTableDirty = false;
-    const { clock, discovery, following } = this.#ports;
+    const { clock, discovery, endpointsDriver } = this.#ports;
     const before = discovery.isPartial ? this.#replicas.deployments : undefined;
     // The follower of a deleted deployment polls the directory.
     const isDeleted = (id: DeploymentId) => discovery.isPartial && this.#services.endpoints(id) === undefined;
     this.#services.mark(this.#replicas.refresh(clock.now(), isDeleted));
     for (const deployment of before?.symmetricDifference(this.#replicas.deployments) ?? []) {
-      following[before?.has(deployment) === true ? "unfollow" : "follow"](deployment);
+      endpointsDriver[before?.has(deployment) === true ? "unfollow" : "follow"](deployment);
       this.#publish(deployment);
     }
     this.#listened.promiseTableChanged();

@@ -3,14 +3,14 @@ import type { Instant } from "../../core/machine.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Overlay } from "../../ports/overlay.ts";
-import type { Following } from "../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../endpoints/endpoints-driver.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 
 export interface StartupCleanupPorts {
   readonly clock: Clock;
   readonly discovery: Pick<Discovery, "subscribe">;
   readonly overlay: Pick<Overlay, "settled">;
-  readonly following: Pick<Following, "all">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "all">;
 }
 
 const retryMs = 5_000;
@@ -48,7 +48,7 @@ export class StartupCleanup {
   async runIfDue(): Promise<void> {
     if (this.#isDone) return;
     const forMs = this.#ports.clock.now() - this.#startedAt;
-    const isFresh = (): boolean => this.#ports.following.all().every((followed) => followed.isFresh);
+    const isFresh = (): boolean => this.#ports.endpointsDriver.all().every((followed) => followed.isFresh);
     if (forMs < settleMaxMs && !(forMs >= settleMs && isFresh())) return;
     await this.#ports.overlay.settled();
     this.#ports.discovery.subscribe("former peers", []);

@@ -9,14 +9,14 @@ import { idOfName } from "../../wire/encoding/digest.ts";
 import type { CohortMembers } from "../cohorts/cohort-members.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
-import type { Following } from "../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../endpoints/endpoints-driver.ts";
 import { listDeploymentNames } from "./queries.ts";
 
 export interface LeaderlessPorts {
   readonly cohortMembers: Pick<CohortMembers, "all">;
   readonly directory: Pick<Directory, "get" | "lookUp">;
   readonly discovery: Pick<Discovery, "sample">;
-  readonly following: Pick<Following, "current">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current">;
 }
 
 const lookupConcurrency = 32;
@@ -29,9 +29,9 @@ export async function* unannouncedDeployments(
   ports: LeaderlessPorts,
   program: DeploymentName,
 ): AsyncGenerator<DeploymentName> {
-  const { cohortMembers, directory, discovery, following } = ports;
+  const { cohortMembers, directory, discovery, endpointsDriver } = ports;
   const isUnannounced = (name: DeploymentName): boolean =>
-    following.current(idOfName(name))?.endpoints === undefined;
+    endpointsDriver.current(idOfName(name))?.endpoints === undefined;
   const isNamed = ({ programs }: DeploymentSpec): boolean => programs?.[program] !== undefined;
   for (const { state } of cohortMembers.all())
     if (state?.status === "active" && isNamed(state.spec) && isUnannounced(deploymentName(state.spec)))

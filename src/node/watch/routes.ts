@@ -21,7 +21,7 @@ import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
-import type { Followed, Following } from "../endpoints/endpoints.ts";
+import type { Followed, EndpointsDriver } from "../endpoints/endpoints-driver.ts";
 import { indexPollMs, programIndexOf } from "../endpoints/index-writer.ts";
 import { missingDirectoryNodes } from "../requests/deployments/look-up.ts";
 import { Notifier } from "./notifier.ts";
@@ -48,8 +48,8 @@ export interface RoutesPorts extends LeaderlessPorts {
   readonly logger: Logger;
   readonly discovery: Discovery;
   readonly membership: Pick<Membership, "isSettled">;
-  readonly following: Pick<
-    Following,
+  readonly endpointsDriver: Pick<
+    EndpointsDriver,
     "all" | "current" | "follow" | "unfollow" | "listenLast" | "doubtAbsenceOf" | "isConnecting"
   >;
   readonly fleetPrefix: string;
@@ -87,8 +87,8 @@ export class Routes {
     // Derive the first stream number from the clock, so that an ack meant for an earlier agent run is
     // unlikely to match a stream of this run.
     this.#lastStream = Math.floor(ports.clock.wallMs()) % streamsMax;
-    ports.following.listenLast((followed) => this.#changed(followed));
-    ports.following.doubtAbsenceOf((deployment, read) => this.#isAbsenceUncertain(deployment, read));
+    ports.endpointsDriver.listenLast((followed) => this.#changed(followed));
+    ports.endpointsDriver.doubtAbsenceOf((deployment, read) => this.#isAbsenceUncertain(deployment, read));
   }
 
   get size(): number {
@@ -96,7 +96,7 @@ export class Routes {
   }
 
   open({ program, have, signal }: RoutesQuery): AsyncIterable<readonly WatchLine[]> {
-    const { clock, following } = this.#ports;
+    const { clock, endpointsDriver } = this.#ports;
     do this.#lastStream = (this.#lastStream + 1) % streamsMax;
     while (this.#readers.has(this.#lastStream));
     const stream = this.#lastStream;
@@ -108,7 +108,7 @@ export class Routes {
       signal.removeEventListener("abort", leave);
       this.#readers.delete(stream);
       reader.clientWaits.close();
-      for (const deployment of reader.subscribed) following.unfollow(deployment);
+      for (const deployment of reader.subscribed) endpointsDriver.unfollow(deployment);
       for (const { end } of reader.waits) end();
     };
     const reader: Reader = {
@@ -123,7 +123,7 @@ export class Routes {
       clientWaits: new ClientWaits({ clock, expired: () => this.#updateAllRoutes([reader]) }),
     };
     this.#readers.set(stream, reader);
-    for (const deployment of reader.subscribed) following.follow(deployment);
+    for (const deployment of reader.subscribed) endpointsDriver.follow(deployment);
     this.#updateAllRoutes([reader]);
     signal.addEventListener("abort", leave);
     if (signal.aborted) leave();
@@ -166,7 +166,7 @@ export class Routes {
 
   #updateAllRoutes(readers: readonly Reader[]): void {
     const machines = this.#machines();
-    for (const followed of this.#ports.following.all())
+    for (const followed of this.#ports.endpointsDriver.all())
       for (const reader of readers) this.#updateRoute(reader, followed, machines);
   }
 
@@ -187,10 +187,10 @@ export class Routes {
    */
   #updateRoute(reader: Reader, followed: Followed, machines: Machines): DeploymentName | undefined {
     const { deployment, endpoints, isFresh } = followed;
-    const { discovery, following } = this.#ports;
-    if (following.isConnecting(deployment)) return undefined;
+    const { discovery, endpointsDriver } = this.#ports;
+    if (endpointsDriver.isConnecting(deployment)) return undefined;
     const isKept = discovery.isPartial && endpoints?.programs?.[reader.program] !== undefined;
-    if (isFresh && !isKept && reader.subscribed.delete(deployment)) following.unfollow(deployment);
+    if (isFresh && !isKept && reader.subscribed.delete(deployment)) endpointsDriver.unfollow(deployment);
     // The deployment's state is unknown, so the client keeps its current route.
     if (endpoints === undefined && !isFresh) return undefined;
     reader.awaited.delete(deployment);
@@ -262,7 +262,7 @@ export class Routes {
    * their routes are queued for the client, or after `discoveryTimeoutMs`.
    */
   #discoverLeaderless(reader: Reader, left: AbortSignal): () => boolean {
-    const { clock, following, discovery, directory } = this.#ports;
+    const { clock, endpointsDriver, discovery, directory } = this.#ports;
     const endAt = clock.now() + discoveryTimeoutMs;
     let isOver = false;
     // Recompute the routes, because a node that is only known from the member cache, and has not been reached
@@ -276,8 +276,8 @@ export class Routes {
         reader.names.set(deployment, name);
         reader.subscribed.add(deployment);
         reader.awaited.add(deployment);
-        following.follow(deployment);
-        const followed = following.current(deployment);
+        endpointsDriver.follow(deployment);
+        const followed = endpointsDriver.current(deployment);
         if (followed !== undefined) this.#updateRoute(reader, followed, this.#machines());
       }
       isOver = true;
@@ -294,7 +294,7 @@ export class Routes {
   }
 
   async *#lines(reader: Reader, left: AbortSignal): AsyncGenerator<readonly WatchLine[]> {
-    const { clock, following, membership } = this.#ports;
+    const { clock, endpointsDriver, membership } = this.#ports;
     let beatAt = clock.now();
     let unsureText: string | undefined;
     let isDiscoveryDone: (() => boolean) | undefined;
@@ -305,7 +305,7 @@ export class Routes {
         const lines: WatchLine[] = [...reader.feed.take()];
         const isBeatDue = clock.now() >= beatAt;
         if (isBeatDue || unsureText === undefined) {
-          const doubted = [...reader.names].filter(([id]) => following.current(id)?.isFresh !== true);
+          const doubted = [...reader.names].filter(([id]) => endpointsDriver.current(id)?.isFresh !== true);
           const unsure = doubted.map(([, name]) => name).toSorted();
           if (unsureText === undefined ? isDiscoveryDone?.() === true : unsure.join() !== unsureText) {
             unsureText = unsure.join();

@@ -81,7 +81,8 @@ describe("published ports", () => {
     const { id, rollout } = await editor.client.inspect({ namespace: "shop", name: "grown" });
     await waitFor("all nodes have the port claim", () =>
       node.world.live.every(
-        ({ agent }) => agent?.following.current(id)?.endpoints?.portsClaimedMs?.[0] === rollout?.declaredMs,
+        ({ agent }) =>
+          agent?.endpointsDriver.current(id)?.endpoints?.portsClaimedMs?.[0] === rollout?.declaredMs,
       ),
     );
   });

@@ -70,7 +70,7 @@ const pieceSchema = v.object({
   gone: v.pipe(v.array(countSchema), v.maxLength(replicasMax)),
 });
 
-export const followingMessageSchema = v.variant("kind", [
+export const endpointsMessageSchema = v.variant("kind", [
   v.object({ kind: v.literal("tell"), pieces: v.pipe(v.array(pieceSchema), v.maxLength(groupsMax)) }),
   v.object({ kind: v.literal("took"), versions: versionsSchema }),
   v.object({ kind: v.literal("leads"), versions: versionsSchema, isAll: v.boolean() }),

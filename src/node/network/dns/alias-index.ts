@@ -2,7 +2,7 @@
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import type { Clock } from "../../../ports/clock.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { aliasIndexOf, indexPollMs } from "../../endpoints/index-writer.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
@@ -14,7 +14,7 @@ const watchedMax = 4_096;
 export interface AliasIndexPorts {
   readonly clock: Clock;
   readonly directory: Pick<Directory, "get">;
-  readonly following: Pick<Following, "current">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current">;
   readonly resolved: Pick<ResolvedDeployments, "request" | "all">;
   readonly hasReplicas: () => boolean;
 }
@@ -43,12 +43,12 @@ export class AliasIndex {
 
   /** Follows the deployments that join a watched alias, from now until `close`. */
   poll(): void {
-    const { clock, following, resolved, hasReplicas } = this.#ports;
+    const { clock, endpointsDriver, resolved, hasReplicas } = this.#ports;
     this.close = clock.at(clock.now() + indexPollMs, () => this.poll());
     this.#reads.clear();
     if (!hasReplicas() || this.#watched.size > watchedMax) this.#watched.clear();
     for (const id of hasReplicas() ? resolved.all.keys() : []) {
-      const { namespace = "", aliasMaps = [] } = following.current(id)?.endpoints ?? {};
+      const { namespace = "", aliasMaps = [] } = endpointsDriver.current(id)?.endpoints ?? {};
       for (const { name } of aliasMaps) this.#watched.set(`${namespace}/${name}`, [namespace, name]);
     }
     for (const [namespace, alias] of this.#watched.values())

@@ -9,7 +9,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import type { NameDirectory, NamedAlias, NamedDeployment } from "../../names/name-directory.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
 import type { ResolvedDeployments } from "./resolved-deployments.ts";
@@ -29,7 +29,7 @@ const findTimeoutMs = 2_000;
 
 export interface FollowedNamesPorts {
   readonly clock: Clock;
-  readonly following: Pick<Following, "current" | "listen" | "isConnecting">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current" | "listen" | "isConnecting">;
   readonly resolved: Pick<ResolvedDeployments, "request">;
   readonly reach: Pick<KnownReach, "aliased" | "mapped" | "hasAliasBelow">;
   readonly aliases: Pick<AliasTable, "get" | "at">;
@@ -98,11 +98,11 @@ export class FollowedNames implements NameDirectory {
     deployment: DeploymentId,
     name: string,
   ): Promise<NamedDeployment | undefined> {
-    const { following, resolved, namespaces } = this.#ports;
+    const { endpointsDriver, resolved, namespaces } = this.#ports;
     // The cached entry is stale if the deployment is no longer followed.
-    const known = following.current(deployment) === undefined ? undefined : this.#named(deployment);
+    const known = endpointsDriver.current(deployment) === undefined ? undefined : this.#named(deployment);
     if (known === undefined && !(await namespaces.has(namespace))) return undefined;
-    if (known === undefined || following.isConnecting(deployment))
+    if (known === undefined || endpointsDriver.isConnecting(deployment))
       return this.#follow(deployment, `${namespace}/${name}`);
     resolved.request(deployment);
     return known;
@@ -113,18 +113,18 @@ export class FollowedNames implements NameDirectory {
    * not to exist. `title` names the deployment in the error message.
    */
   async #follow(deployment: DeploymentId, title: string): Promise<NamedDeployment | undefined> {
-    const { following, resolved, untilApplied, clock, tunnels } = this.#ports;
+    const { endpointsDriver, resolved, untilApplied, clock, tunnels } = this.#ports;
     resolved.request(deployment);
     const timeoutError = (): Error => new Error(`timed out looking up ${title}`);
     const beginning = this.#ports.beginning();
     if (beginning !== undefined) await withTimeout(clock, findTimeoutMs, beginning, timeoutError);
     const isKnown = (): boolean => {
-      const followed = following.current(deployment);
+      const followed = endpointsDriver.current(deployment);
       return followed !== undefined && (followed.isFresh || followed.endpoints !== undefined);
     };
     if (!isKnown())
       await withTimeout(clock, findTimeoutMs, this.#whenKnown(deployment, isKnown), timeoutError);
-    if (tunnels !== undefined) await tunnels.open(holdersOf(following.current(deployment)?.endpoints));
+    if (tunnels !== undefined) await tunnels.open(holdersOf(endpointsDriver.current(deployment)?.endpoints));
     await untilApplied();
     return this.#named(deployment);
   }
@@ -199,9 +199,9 @@ export class FollowedNames implements NameDirectory {
 
   /** Resolves once the deployment's endpoints, or its absence, are known. */
   #whenKnown(deployment: DeploymentId, isKnown: () => boolean): Promise<void> {
-    const { following } = this.#ports;
+    const { endpointsDriver } = this.#ports;
     return new Promise((resolve) => {
-      const stop = following.listen((followed) => {
+      const stop = endpointsDriver.listen((followed) => {
         if (followed.deployment !== deployment || !isKnown()) return;
         stop();
         resolve();

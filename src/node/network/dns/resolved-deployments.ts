@@ -7,7 +7,7 @@ import * as v from "valibot";
 import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { idSchema } from "../../../wire/schemas/scalars.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 /** Above this limit, the least recently resolved deployment is evicted. */
@@ -20,7 +20,7 @@ const absentMs = 30_000;
 const sweepIntervalMs = 10_000;
 
 export interface ResolvedDeploymentsPorts extends PersistedRecordPorts {
-  readonly following: Pick<Following, "follow" | "unfollow" | "current">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "follow" | "unfollow" | "current">;
   readonly hasReplicas: () => boolean;
   /** Called periodically, after unneeded deployments have been unfollowed. */
   readonly swept: () => void;
@@ -58,8 +58,8 @@ export class ResolvedDeployments {
 
   /** Records a lookup, and starts following the deployment if necessary. */
   request(deployment: DeploymentId): void {
-    const { clock, following } = this.#ports;
-    if (!this.#resolvedAt.delete(deployment)) following.follow(deployment);
+    const { clock, endpointsDriver } = this.#ports;
+    if (!this.#resolvedAt.delete(deployment)) endpointsDriver.follow(deployment);
     this.#resolvedAt.set(deployment, clock.now());
     const [oldest] = this.#resolvedAt.keys();
     if (this.#resolvedAt.size > resolvedMax && oldest !== undefined) this.#forget(oldest);
@@ -67,7 +67,7 @@ export class ResolvedDeployments {
 
   #forget(deployment: DeploymentId): void {
     this.#resolvedAt.delete(deployment);
-    this.#ports.following.unfollow(deployment);
+    this.#ports.endpointsDriver.unfollow(deployment);
   }
 
   #scheduleSweep(): void {
@@ -82,10 +82,10 @@ export class ResolvedDeployments {
   }
 
   #sweep(): void {
-    const { clock, following, hasReplicas } = this.#ports;
+    const { clock, endpointsDriver, hasReplicas } = this.#ports;
     const isIdle = !hasReplicas();
     for (const [deployment, resolvedAt] of this.#resolvedAt) {
-      const followed = following.current(deployment);
+      const followed = endpointsDriver.current(deployment);
       const isAbsent = followed?.endpoints === undefined && followed?.isFresh === true;
       if ((isIdle || isAbsent) && clock.now() >= resolvedAt + absentMs) this.#forget(deployment);
     }

@@ -10,7 +10,7 @@ import { deploymentName } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Overlay } from "../../../ports/overlay.ts";
 import { idSchema, nameSchema, reachEntries } from "../../../wire/schemas/scalars.ts";
-import type { Followed, Following } from "../../endpoints/endpoints.ts";
+import type { Followed, EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../../turn/persisted-record.ts";
 
 const recordSchema = v.array(
@@ -30,7 +30,7 @@ type Known = Pick<
 >;
 
 export interface KnownReachPorts extends PersistedRecordPorts {
-  readonly following: Pick<Following, "follow" | "unfollow">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "follow" | "unfollow">;
   readonly overlay: Pick<Overlay, "setPrivateDeployments">;
 }
 
@@ -102,7 +102,7 @@ export class KnownReach {
   update({ deployment, endpoints, isFresh }: Followed): void {
     if (isFresh) {
       this.#unconfirmed.delete(deployment);
-      if (this.#verifying.delete(deployment)) this.#ports.following.unfollow(deployment);
+      if (this.#verifying.delete(deployment)) this.#ports.endpointsDriver.unfollow(deployment);
     }
     const before = this.#known.get(deployment);
     const known = endpoints === undefined ? undefined : knownOf(endpoints);
@@ -129,7 +129,7 @@ export class KnownReach {
   #verify(): void {
     for (const deployment of this.#unconfirmed) {
       this.#verifying.add(deployment);
-      this.#ports.following.follow(deployment);
+      this.#ports.endpointsDriver.follow(deployment);
     }
     this.#unconfirmed.clear();
   }

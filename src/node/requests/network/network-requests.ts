@@ -25,7 +25,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { nodeNetworkViewSchema } from "../../../wire/views/network.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { resolveName } from "./resolve-name.ts";
 import type { Network } from "../../network/network.ts";
@@ -38,7 +38,7 @@ export interface NetworkRequestsPorts extends TracesPorts {
   readonly network: Network | undefined;
   readonly fabric: Pick<Fabric, "portHolder" | "list">;
   readonly membership: Pick<Membership, "record" | "remembered" | "through">;
-  readonly following: Pick<Following, "current">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current">;
   readonly peers: Peers;
 }
 

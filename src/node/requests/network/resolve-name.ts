@@ -11,7 +11,7 @@ import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import type { DnsRecord } from "../../../wire/network/dns-message.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Namespaces } from "../../fleet/namespaces.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { FleetNames } from "../../names/fleet-names.ts";
 import type { NamedAlias, NamedDeployment } from "../../names/name-directory.ts";
 import { addressOfReverse, reverseNameOf } from "../../names/reverse-names.ts";
@@ -23,7 +23,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 export interface NameRequestsPorts {
   readonly names: FollowedNames;
   readonly discovery: Pick<Discovery, "sample">;
-  readonly following: Pick<Following, "current">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current">;
   readonly namespaces: Pick<Namespaces, "open">;
 }
 
@@ -57,7 +57,7 @@ export async function resolveName(
   if (alias !== undefined && records.length === 0) return refused(aliasProblem(query, alias));
   const members = alias?.members.map((member) => ({ ...member, namespace: alias.namespace }));
   const [owner, ...others] = members ?? ownersOf(ports.names, name, records);
-  const known = owner && ports.following.current(deploymentIdOf(owner.namespace, owner.name));
+  const known = owner && ports.endpointsDriver.current(deploymentIdOf(owner.namespace, owner.name));
   if (owner === undefined || known?.endpoints === undefined)
     return refused(
       (await portProblem(ports.names, name, from)) ?? unknownProblem(query, name, from, resolution),
@@ -86,11 +86,11 @@ export async function resolveName(
 }
 
 function deploymentView(
-  { following, discovery, namespaces }: NameRequestsPorts,
+  { endpointsDriver, discovery, namespaces }: NameRequestsPorts,
   { namespace, name, replicas }: Pick<NamedDeployment, "namespace" | "name" | "replicas">,
   from: string,
 ): Pick<NameView, "callers" | "callerPorts" | "replicas"> {
-  const endpoints = following.current(deploymentIdOf(namespace, name))?.endpoints;
+  const endpoints = endpointsDriver.current(deploymentIdOf(namespace, name))?.endpoints;
   if (endpoints === undefined) return { replicas: [] };
   const nodes = new Map<NodeId, string>(discovery.sample().map((one) => [one.id, one.name]));
   const listed = [...endpoints.replicas, ...(endpoints.unready ?? [])];

@@ -6,7 +6,7 @@ import type { FleetApi } from "../../../api/fleet.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
 import type { OwnCondition } from "../../fleet/node-settings/own-condition.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 import { withdrawAllReplicas } from "./withdraw-replicas.ts";
 import type { Network } from "../../network/network.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
@@ -22,7 +22,7 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHan
   readonly discovery: Discovery;
   readonly condition: OwnCondition;
   readonly promiseTable: PromiseTableDriver;
-  readonly following: Following;
+  readonly endpointsDriver: EndpointsDriver;
   readonly imageCopies: Pick<ImageCopies, "handOver">;
   readonly network: Pick<Network, "leave"> | undefined;
 }

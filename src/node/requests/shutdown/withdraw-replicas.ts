@@ -5,12 +5,12 @@
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
-import type { Following } from "../../endpoints/endpoints.ts";
+import type { EndpointsDriver } from "../../endpoints/endpoints-driver.ts";
 
 export interface WithdrawPorts {
   readonly clock: Clock;
   readonly promiseTable: Pick<PromiseTableDriver, "entries" | "withdraw">;
-  readonly following: Pick<Following, "current" | "follow">;
+  readonly endpointsDriver: Pick<EndpointsDriver, "current" | "follow">;
 }
 
 /** The same timeout that a leader uses when it waits for nodes to update their routes. */
@@ -23,16 +23,16 @@ const pollIntervalMs = 20;
 const propagationMs = 100;
 
 export async function withdrawAllReplicas(
-  { clock, promiseTable, following }: WithdrawPorts,
+  { clock, promiseTable, endpointsDriver }: WithdrawPorts,
   self: NodeId,
   reason: string,
 ): Promise<void> {
   const deployments = new Set(promiseTable.entries().map(({ terms }) => terms.deployment));
   if (deployments.size === 0) return;
-  for (const deployment of deployments) following.follow(deployment);
+  for (const deployment of deployments) endpointsDriver.follow(deployment);
   promiseTable.withdraw(reason);
   const isOut = (deployment: DeploymentId): boolean => {
-    const followed = following.current(deployment);
+    const followed = endpointsDriver.current(deployment);
     const replicas = followed?.endpoints?.replicas ?? [];
     return followed?.isFresh === true && !replicas.some(({ node }) => node === self);
   };
@@ -40,6 +40,8 @@ export async function withdrawAllReplicas(
   while (![...deployments].every(isOut) && clock.now() < end) await pause(clock, pollIntervalMs);
   // Programs such as the ingress acknowledge route changes only to the deployment's leader. This node cannot
   // see those acks, so it waits a fixed time.
-  const isRouted = [...deployments].some((one) => following.current(one)?.endpoints?.programs !== undefined);
+  const isRouted = [...deployments].some(
+    (one) => endpointsDriver.current(one)?.endpoints?.programs !== undefined,
+  );
   await pause(clock, isRouted ? withdrawTimeoutMs : propagationMs);
 }

@@ -16,7 +16,7 @@ import { DocumentNames } from "./document-names.ts";
 
 export const readersMax = 100;
 
-export type WatchingPorts = StatusPublisherPorts &
+export type WatchServicePorts = StatusPublisherPorts &
   RoutesPorts &
   ValueLinesPorts &
   Omit<WatchDriverPorts, "publisher">;
@@ -27,8 +27,8 @@ const stopping: Problem = {
   next: "continue on another node, or on this one after it restarts",
 };
 
-export class Watching implements WatchApi {
-  readonly #ports: WatchingPorts;
+export class WatchService implements WatchApi {
+  readonly #ports: WatchServicePorts;
   readonly #publisher: StatusPublisher;
   readonly #routes: Routes;
   readonly #values: ValueLines;
@@ -36,7 +36,7 @@ export class Watching implements WatchApi {
   readonly #drivers = new Map<string | undefined, WatchDriver>();
   #isClosed = false;
 
-  constructor(ports: WatchingPorts) {
+  constructor(ports: WatchServicePorts) {
     this.#ports = ports;
     this.#routes = new Routes(ports);
     this.#publisher = new StatusPublisher(ports);

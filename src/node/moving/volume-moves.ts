@@ -19,17 +19,17 @@ import { LedgerLane, type LedgerLanePorts } from "./ledger-lane.ts";
 import { MoveRequests, type MoveRequestsPorts } from "./move-requests.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 
-export type MovingPorts = Omit<
+export type VolumeMovesPorts = Omit<
   ArrivalsPorts & DeparturesPorts & FencePorts & LedgerLanePorts & MoveRequestsPorts,
   "ledger" | "copies" | "departures" | "viewOf" | "standing" | "perform" | "stepped"
 > & { readonly keyring: Pick<Keyring, "isForgotten">; readonly fleet: () => Members };
 
 const cleanupIntervalMs = 3_600_000;
 
-export class Moving {
+export class VolumeMoves {
   readonly requests: MoveRequests;
   readonly fence: Fence;
-  readonly #ports: MovingPorts;
+  readonly #ports: VolumeMovesPorts;
   readonly #ledger: LedgerLane;
   readonly #copies: VolumeCopies;
   readonly #departures: Departures;
@@ -38,7 +38,7 @@ export class Moving {
   #cancelCleanup: (() => void) | undefined;
   #otherEnds: readonly string[] = [];
 
-  constructor(ports: MovingPorts) {
+  constructor(ports: VolumeMovesPorts) {
     this.#ports = ports;
     const { peers } = ports;
     const ledger = (this.#ledger = new LedgerLane({

@@ -25,7 +25,7 @@ import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { Store } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
-import { followingMessageSchema } from "../../wire/network/endpoint-updates.ts";
+import { endpointsMessageSchema } from "../../wire/network/endpoint-updates.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { Directory, Witnessed } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
@@ -33,14 +33,14 @@ import type { Peers } from "../peers/peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
 import { Turn, type Work } from "../turn/turn.ts";
 import { AwaitedDeployments } from "./awaited-deployments.ts";
-import { EndpointListeners, type FollowingListener } from "./endpoint-listeners.ts";
+import { EndpointListeners, type EndpointsListener } from "./endpoint-listeners.ts";
 import { IndexWriter } from "./index-writer.ts";
 
 export type { Followed };
 
-export const followingChannel = "following";
+export const endpointsChannel = "following";
 
-export interface FollowingPorts {
+export interface EndpointsDriverPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
@@ -55,8 +55,8 @@ export interface FollowingPorts {
   readonly membership: { readonly isSettled: boolean };
 }
 
-export class Following {
-  readonly #ports: FollowingPorts;
+export class EndpointsDriver {
+  readonly #ports: EndpointsDriverPorts;
   readonly #self: NodeId;
   readonly #machine: EndpointsMachine;
   readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
@@ -78,7 +78,7 @@ export class Following {
   #nextWait = 1;
   #isClosed = false;
 
-  constructor(ports: FollowingPorts, { self, seed }: { readonly self: NodeId; readonly seed: number }) {
+  constructor(ports: EndpointsDriverPorts, { self, seed }: { readonly self: NodeId; readonly seed: number }) {
     const { clock, discovery } = ports;
     this.#ports = ports;
     this.#self = self;
@@ -129,7 +129,7 @@ export class Following {
   }
 
   /** Adds a listener, and returns a function that removes it. */
-  listen(listener: FollowingListener): () => void {
+  listen(listener: EndpointsListener): () => void {
     return this.#listeners.listen(listener);
   }
 
@@ -137,7 +137,7 @@ export class Following {
    * Adds a listener that runs after the `listen` listeners, so that programs learn of a replica only once
    * this node can route to it.
    */
-  listenLast(listener: FollowingListener): void {
+  listenLast(listener: EndpointsListener): void {
     this.#listeners.listenLast(listener);
   }
 
@@ -214,7 +214,7 @@ export class Following {
 
   /** Handles a message from a peer. Throws WireError if the payload is malformed. */
   receive(from: NodeId, payload: Uint8Array): void {
-    this.#deliver(from, decodeAs(followingMessageSchema, payload));
+    this.#deliver(from, decodeAs(endpointsMessageSchema, payload));
   }
 
   close(): void {
@@ -262,7 +262,7 @@ export class Following {
   #send(to: readonly NodeId[], message: EndpointsMessage): void {
     if (to.includes(this.#self)) this.#deliver(this.#self, message);
     const others = to.filter((node) => node !== this.#self);
-    if (others.length > 0) this.#ports.peers.postEach(others, followingChannel, message);
+    if (others.length > 0) this.#ports.peers.postEach(others, endpointsChannel, message);
   }
 
   async #find(deployment: DeploymentId): Promise<void> {
