@@ -212,7 +212,7 @@ test.each([
     await fleet.write((agent, requestId) => agent.deployments.scale(key, 0, { requestId }));
     await world.run(15_000);
     const agent = defined(from.agent, "an agent");
-    if (!isTold) agent.deployments.givingUp.volumeRemoved = async () => {};
+    if (!isTold) agent.deployments.dataAbandonment.volumeRemoved = async () => {};
     await world.settle(agent.volumes.remove(owner, "data"), 10_000);
     if (!isTold)
       await fleet.write(({ deployments }, requestId) =>

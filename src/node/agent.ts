@@ -129,7 +129,7 @@ export class Agent implements NodeApi {
     modules.network?.open();
     this.#fleetChanged();
     modules.recovery.start();
-    modules.enteredVolumes.start();
+    modules.registeredVolumes.start();
     modules.volumeMoves.open();
     this.containers.past.start();
     this.containers.outputSweep.start();
@@ -150,13 +150,13 @@ export class Agent implements NodeApi {
     modules.runtimes.close();
     for (const part of [
       modules.recovery,
-      modules.enteredVolumes,
+      modules.registeredVolumes,
       modules.volumeMoves,
       modules.endpointsDriver,
     ])
       part.close();
     modules.cohortMembers.close();
-    modules.requests.mail.close();
+    modules.requests.raftTransport.close();
     modules.csi.close();
     modules.blobSharing.close();
     modules.configs.close();
@@ -293,7 +293,7 @@ export class Agent implements NodeApi {
     if (channel === datagramChannel) return this.#receiveDatagram(undefined, payload);
     if (turn.isFull) return;
     try {
-      if (requests.mail.receive(from, channel, payload)) return;
+      if (requests.raftTransport.receive(from, channel, payload)) return;
       if (channel === directoryChannel) directory.receive(from, payload);
       else if (channel === endpointsChannel) endpointsDriver.receive(from, payload);
     } catch (error) {
@@ -308,7 +308,7 @@ export class Agent implements NodeApi {
   }
 
   #fleetEvent(event: MembershipEvent): void {
-    if (event.kind === "self-elsewhere") void this.#modules.twins.check(event.addresses);
+    if (event.kind === "self-elsewhere") void this.#modules.cloneDetector.check(event.addresses);
     if (
       event.kind === "self-elsewhere" ||
       event.kind === "message-rejected" ||
@@ -344,7 +344,7 @@ export class Agent implements NodeApi {
   #fleetChanged(): void {
     const { directory, endpointsDriver, cohortMembers, metaGossip, recovery, requests } = this.#modules;
     const snapshot = this.#modules.fleetSnapshot();
-    requests.mail.fleetChanged();
+    requests.raftTransport.fleetChanged();
     const { isPartial } = this.discovery;
     // A subscribed member may enter or leave the leaf set without changing the snapshot.
     if (isPartial) directory.leafSetChanged(this.#modules.membership.leafSet());

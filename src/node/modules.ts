@@ -86,10 +86,10 @@ export class Modules {
   readonly peers: Peers;
   readonly reachability: Reachability;
   readonly directory: Directory;
-  readonly enteredVolumes: RegisteredVolumes;
+  readonly registeredVolumes: RegisteredVolumes;
   readonly promiseTable: PromiseTableDriver;
   readonly metaGossip: MetaGossip;
-  readonly twins: CloneDetector;
+  readonly cloneDetector: CloneDetector;
   readonly images: NodeImages;
   readonly loadedImages: LoadedImages;
   readonly blobSharing: BlobSharing;
@@ -131,7 +131,7 @@ export class Modules {
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = this.#openFleet(metered, seed);
     const { peers, discovery, transport } = opened;
-    this.transport = opened.detours;
+    this.transport = opened.relayTransport;
     this.membership = opened.membership;
     this.peers = peers;
     this.routing = opened.routing;
@@ -148,7 +148,7 @@ export class Modules {
     const cohortMembers = (this.cohortMembers = this.#createCohortMembers({ policy, fleet }));
     this.loadedImages = openLoadedImages(this, options);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
-    this.enteredVolumes = data.volumes;
+    this.registeredVolumes = data.volumes;
     const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
       this.network?.portsOfOthers(deployment, wanted) ?? [];
     const cohortRecordOf = async (id: string): Promise<CohortRecord | undefined> =>
@@ -156,7 +156,7 @@ export class Modules {
     this.promiseTable = this.#createTable({ ...data, portsOfOthers, cohortRecordOf });
     this.promiseTable.mounts.register(new RemoteMounter(ports));
     this.metaGossip = this.#createMetaGossip();
-    this.twins = this.#createTwins();
+    this.cloneDetector = this.#createCloneDetector();
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.reporter = this.#createReporter(cohortRecordOf);
@@ -195,7 +195,7 @@ export class Modules {
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
     this.documents = new Documents(bootstrapPorts);
     this.csi = new CsiVolumes(
-      { ...parts, stores: this.stores, mayBeCopy: () => this.twins.mayBeCopy },
+      { ...parts, stores: this.stores, mayBeCopy: () => this.cloneDetector.mayBeCopy },
       options,
     );
     const repository = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
@@ -224,7 +224,7 @@ export class Modules {
     this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
-    peers.handleRaw(cloneCheckMethod, async (from, payload) => this.twins.respond(from, payload));
+    peers.handleRaw(cloneCheckMethod, async (from, payload) => this.cloneDetector.respond(from, payload));
     peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
   }
 
@@ -257,7 +257,7 @@ export class Modules {
     const questions = {
       peers: this.peers,
       cohortMembers: this.cohortMembers,
-      mayBeCopy: () => this.twins.mayBeCopy || !this.membership.isSettled,
+      mayBeCopy: () => this.cloneDetector.mayBeCopy || !this.membership.isSettled,
     };
     return new PromiseTableDriver(
       {
@@ -307,7 +307,7 @@ export class Modules {
     return new CohortMembers(
       {
         ...ports,
-        send: (group, messages) => this.requests.mail.send(group, messages),
+        send: (group, messages) => this.requests.raftTransport.send(group, messages),
         pendingCall: (member, pendingCall) =>
           void runPendingCall({ peers, logger, settled }, member, pendingCall),
         search: (member, effect) => void this.#subscriptions.search(member, effect),
@@ -418,7 +418,7 @@ export class Modules {
     );
   }
 
-  #createTwins(): CloneDetector {
+  #createCloneDetector(): CloneDetector {
     return new CloneDetector(
       {
         ...this.ports,

@@ -13,7 +13,7 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   /** Reaches members behind NAT too. */
   readonly transport: NatTransport;
   /** Like `transport`, but relays around broken links. */
-  readonly detours: RelayTransport;
+  readonly relayTransport: RelayTransport;
   readonly membership: Membership;
   readonly reachability: Reachability;
 }
@@ -36,12 +36,12 @@ export function openFleet(
     options.id,
   );
   const ports = { ...given, transport };
-  const detours: RelayTransport = new RelayTransport({
+  const relayTransport: RelayTransport = new RelayTransport({
     ...ports,
     through: (id) => reachability.detourTo(id),
   });
   const membership: Membership = new Membership(
-    { ...ports, detours, locate: async (id) => opened.discovery.locate(id) },
+    { ...ports, relayTransport, locate: async (id) => opened.discovery.locate(id) },
     {
       ...options,
       meta: gossipedMeta(options, options.capacity),
@@ -49,7 +49,7 @@ export function openFleet(
       membership: stretchedDefaults(options.failureTimeoutFactor ?? 1),
     },
   );
-  const opened = openDiscovery({ ...ports, transport: detours, membership }, options, seed);
+  const opened = openDiscovery({ ...ports, transport: relayTransport, membership }, options, seed);
   const reachability = new Reachability({ ...ports, ...opened, membership }, options);
-  return { ...opened, transport, detours, membership, reachability };
+  return { ...opened, transport, relayTransport, membership, reachability };
 }

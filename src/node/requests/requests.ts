@@ -25,7 +25,7 @@ export type RequestsPorts = Omit<
     FleetRequestsPorts &
     HandlerPorts &
     Pick<HeartbeatBatcherPorts, "membership">,
-  "deployments" | "gate" | "givingUp" | "inspect" | "ownPromises" | "runs"
+  "deployments" | "gate" | "dataAbandonment" | "inspect" | "ownPromises" | "runs"
 >;
 
 export interface Requests {
@@ -35,7 +35,7 @@ export interface Requests {
   readonly quotas: QuotaRequests;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
-  readonly mail: RaftTransport;
+  readonly raftTransport: RaftTransport;
 }
 
 /** Creates the modules and registers their RPC handlers, so the node serves its peers from this call on. */
@@ -44,7 +44,7 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
   const ports = {
     ...dependencies,
     deployments,
-    givingUp: deployments.givingUp,
+    dataAbandonment: deployments.dataAbandonment,
     inspect: deployments.inspect.bind(deployments),
     runs: deployments.runs.bind(deployments),
     ownPromises: (): Promise<readonly PromiseView[]> =>
@@ -63,6 +63,6 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),
     fleet: new FleetRequests(ports, options),
-    mail: new RaftTransport(ports),
+    raftTransport: new RaftTransport(ports),
   };
 }

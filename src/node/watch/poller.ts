@@ -14,7 +14,7 @@ export interface PollerOptions {
 export class Poller {
   readonly #ports: { readonly clock: Clock; readonly logger: Logger };
   readonly #options: PollerOptions;
-  #running: { readonly abort: AbortController; readonly bell: Notifier; hasReason: boolean } | undefined;
+  #running: { readonly abort: AbortController; readonly notifier: Notifier; hasReason: boolean } | undefined;
 
   constructor(ports: { readonly clock: Clock; readonly logger: Logger }, options: PollerOptions) {
     this.#ports = ports;
@@ -35,14 +35,14 @@ export class Poller {
   trigger(): void {
     if (this.#running === undefined) return;
     this.#running.hasReason = true;
-    this.#running.bell.notify();
+    this.#running.notifier.notify();
   }
 
   async #run(): Promise<void> {
     const { clock, logger } = this.#ports;
     const abort = new AbortController();
     const { signal } = abort;
-    const running = (this.#running = { abort, bell: new Notifier(signal), hasReason: false });
+    const running = (this.#running = { abort, notifier: new Notifier(signal), hasReason: false });
     const isTriggered = (): boolean => running.hasReason;
     while (!signal.aborted) {
       const nextAt = clock.now() + this.#options.intervalMs;
@@ -54,8 +54,8 @@ export class Poller {
       }
       await pause(clock, this.#options.minPauseMs, signal);
       if (isTriggered()) continue;
-      const cancel = clock.at(nextAt, () => running.bell.notify());
-      await running.bell.wait();
+      const cancel = clock.at(nextAt, () => running.notifier.notify());
+      await running.notifier.wait();
       cancel();
     }
   }

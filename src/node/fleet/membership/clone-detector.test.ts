@@ -13,7 +13,7 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
   const clock: Clock = { now: () => now, wallMs: () => now, at: () => () => {} };
   const say = (message: string): void => void output.push(message);
   const logger: Logger = { error: say, warn: say, info: say, debug: () => {}, child: () => logger };
-  const twins = new CloneDetector(
+  const cloneDetector = new CloneDetector(
     {
       clock,
       logger,
@@ -24,7 +24,7 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
     { id, addresses: [address] },
   );
   now = upForMs;
-  return { twins, said: output };
+  return { cloneDetector, said: output };
 }
 
 test.each([
@@ -33,8 +33,8 @@ test.each([
   ["the node with the greater address if both started together", 5_000, 5_900, "second"],
 ] as const)("the copy is %s", async (_what, firstMs, secondMs, copy) => {
   const second = machine("b:1", secondMs, () => new Uint8Array());
-  const first = machine("a:1", firstMs, (payload) => second.twins.respond(id, payload));
-  await first.twins.check(["b:1"]);
+  const first = machine("a:1", firstMs, (payload) => second.cloneDetector.respond(id, payload));
+  await first.cloneDetector.check(["b:1"]);
   const [ended, stays] = copy === "first" ? [first, second] : [second, first];
   expect(ended.said).toEqual([`copy of ${copy === "first" ? "b:1" : "a:1"}`]);
   expect(stays.said).toEqual([expect.stringContaining("a clone of this machine"), "original"]);
@@ -44,11 +44,11 @@ test("nothing is reported when no other machine responds", async () => {
   const gone = machine("a:1", 1, () => {
     throw new TransportError("failed", { code: "unreachable", peer: id });
   });
-  await gone.twins.check(["b:1"]);
+  await gone.cloneDetector.check(["b:1"]);
   expect(gone.said).toEqual([]);
 });
 
 test("a request from a machine with a different identity is refused", () => {
-  const { twins } = machine("a:1", 1, () => new Uint8Array());
-  expect(() => twins.respond("b".repeat(32), new Uint8Array())).toThrow("this node's own identity");
+  const { cloneDetector } = machine("a:1", 1, () => new Uint8Array());
+  expect(() => cloneDetector.respond("b".repeat(32), new Uint8Array())).toThrow("this node's own identity");
 });

@@ -62,7 +62,7 @@ const searchMs = 10_000;
 export interface MembershipPorts {
   readonly transport: Transport;
   /** Like `transport`, but relays around broken links. */
-  readonly detours?: Pick<Transport, "post">;
+  readonly relayTransport?: Pick<Transport, "post">;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly store: Store;
@@ -465,14 +465,18 @@ export class Membership {
 
   /** Sends a datagram, or a post if either end is outbound-only, or the message is too large or needs a relay. */
   #send(to: Address, id: NodeId | undefined, message: Message): void {
-    const { transport, detours = transport } = this.#ports;
+    const { transport, relayTransport = transport } = this.#ports;
     const payload = encodeMembership(message);
     const needsDetour = message.kind === "subscription" && this.isCutOff(id ?? "");
     const fitsUdp = !needsDetour && !this.own.isOutboundOnly && payload.byteLength <= datagramBytesMax;
     if (id === undefined || (fitsUdp && !isRelayed({ id, addresses: [to] })))
       return transport.datagram(to, payload);
     // A ping tests the direct path, so it never takes a detour.
-    (message.kind === "ping" ? transport : detours).post(this.#peerAt(to, id), datagramChannel, payload);
+    (message.kind === "ping" ? transport : relayTransport).post(
+      this.#peerAt(to, id),
+      datagramChannel,
+      payload,
+    );
   }
 
   /** Returns all addresses of the member at `to`, because a firewall may block all but one of them. */

@@ -100,7 +100,7 @@ const conflictsMax = 15;
 const attemptsMax = 10;
 
 export class DeploymentRequests implements DeploymentsApi {
-  readonly givingUp: DataAbandonment;
+  readonly dataAbandonment: DataAbandonment;
   readonly gate: QuotaGate;
   readonly #admission: Admission;
   readonly #ports: DeploymentRequestsPorts;
@@ -114,7 +114,7 @@ export class DeploymentRequests implements DeploymentsApi {
   constructor(ports: DeploymentRequestsPorts) {
     this.#ports = ports;
     this.#reads = new DeploymentReads(ports);
-    this.givingUp = new DataAbandonment({
+    this.dataAbandonment = new DataAbandonment({
       ...ports,
       records: (namespace) => liveRecords(this.#ports, namespace),
       liveRecordOf: (key) => this.#liveRecordOf(key),
@@ -392,7 +392,7 @@ export class DeploymentRequests implements DeploymentsApi {
     node: string,
     options: ForgetDataOptions,
   ): Promise<Outcome<AbandonedView, Problem>> {
-    return this.givingUp.forgetData(key, node, options);
+    return this.dataAbandonment.forgetData(key, node, options);
   }
 
   verifyCopies(key: DeploymentKey, replica: number | undefined, options: WriteOptions) {
@@ -410,7 +410,7 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   giveUpNode(node: NodeId, options: WriteOptions): ReturnType<DataAbandonment["giveUpNode"]> {
-    return this.givingUp.giveUpNode(node, options);
+    return this.dataAbandonment.giveUpNode(node, options);
   }
 
   list(namespace: string | undefined, options?: ListOptions): Promise<readonly ListedDeployment[]> {

@@ -37,7 +37,7 @@ export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly logger: Logger;
   /** Throws ProblemError while the volume is being moved to or from this node. */
   readonly refuseMoving: (volume: MoveSetVolume) => void;
-  readonly givingUp: Pick<DataAbandonment, "volumeRemoved">;
+  readonly dataAbandonment: Pick<DataAbandonment, "volumeRemoved">;
 }
 
 const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of all nodes; run ${commandName("remove-data")} on the machine that has the volume`;
@@ -162,7 +162,7 @@ export class NodeVolumes implements VolumesApi {
     );
     const left = [...plain, ...(await withProblemErrors(this.#copies.list()))];
     // The volume is already gone, so a failed notification does not fail the request.
-    await this.#ports.givingUp.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
+    await this.#ports.dataAbandonment.volumeRemoved({ ...key, volume }, left).catch((error: unknown) => {
       this.#ports.logger.warn("failed to notify deployments that a volume was removed", {
         volume,
         error: String(error),
