@@ -114,7 +114,7 @@ test("the limits reference matches the constants in the code", () => {
     "Size of a YAML or JSON file": sourceLengthMax,
     "Length of a Compose value after interpolation": filledLengthMax,
     "Total size of the files embedded in a service": embeddedBytesMax,
-    "Processes and threads, unless `pids` is set": pidsDefault,
+    "Processes and threads of a container, unless `pids` is set": pidsDefault,
     "Events per deployment": historyMax,
     "Versions in `rollout history`": versionsMax,
     "Total size of the versions in `rollout history`": versionLengthMax,
