@@ -17,10 +17,13 @@ function hasAnchor(path: string, anchor: string): boolean {
   return [...text.matchAll(/^#+ (.*)$/gm)].some((match) => anchorOf(match[1] ?? "") === anchor);
 }
 
+/** Returns the targets of the links in a text. */
+const linksIn = (text: string): readonly string[] =>
+  [...text.matchAll(/\]\(([^)\s]+)\)/g)].map((match) => match[1] ?? "");
+
 test("no link in the docs is broken", () => {
   const breaches = documents.flatMap((path) =>
-    [...proseOf(path).matchAll(/\]\(([^)\s]+)\)/g)].flatMap((match) => {
-      const link = match[1] ?? "";
+    linksIn(proseOf(path)).flatMap((link) => {
       if (/^[a-z]+:/.test(link)) return [];
       const [file = "", anchor] = link.split("#");
       const target = file === "" ? path : normalize(join(dirname(path), file));
@@ -31,6 +34,31 @@ test("no link in the docs is broken", () => {
     }),
   );
   expect(breaches).toEqual([]);
+});
+
+const contents = textOf("docs/README.md");
+/** The pages that every user reads, which are the numbered list in the index. */
+const manual = (contents.match(/^\d+\. .*/gm) ?? []).flatMap(linksIn).map((link) => join("docs", link));
+
+test("the manual has 18 pages, and under 15,000 words", () => {
+  expect(manual).toHaveLength(18);
+  expect(manual.flatMap((path) => textOf(path).trim().split(/\s+/)).length).toBeLessThan(15_000);
+});
+
+test("each page of the manual ends with a link to the next", () => {
+  const linked = manual.slice(0, -1).map((path) => {
+    const [link = ""] = linksIn(/\nNext: .*\n$/.exec(textOf(path))?.[0] ?? "");
+    return join(dirname(path), link);
+  });
+  expect(linked).toEqual(manual.slice(1));
+});
+
+test("the index links to every page or to its folder", () => {
+  const linked = new Set(linksIn(contents).map((link) => join("docs", link)));
+  const missing = list("docs/*/**/*.md").filter(
+    (path) => !linked.has(path) && !linked.has(`${dirname(path)}/`),
+  );
+  expect(missing).toEqual([]);
 });
 
 test("files that documents name exist", () => {
