@@ -130,9 +130,9 @@ export class Modules {
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
     const opened = this.#openFleet(metered, seed);
-    const { peers, discovery, transport } = opened;
+    const { peers, discovery, transport, membership } = opened;
     this.transport = opened.relayTransport;
-    this.membership = opened.membership;
+    this.membership = membership;
     this.peers = peers;
     this.routing = opened.routing;
     this.reachability = opened.reachability;
@@ -160,14 +160,7 @@ export class Modules {
     this.blobSharing = this.#createBlobSharing(dependencies);
     this.images = this.#createImages();
     this.reporter = this.#createReporter(cohortRecordOf);
-    const recordPorts = {
-      ...ports,
-      cohortMembers,
-      cohortRecordOf,
-      membership: this.membership,
-      peers,
-      directory,
-    };
+    const recordPorts = { ...ports, cohortMembers, cohortRecordOf, membership, peers, directory };
     this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
     this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
