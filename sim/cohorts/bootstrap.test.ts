@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
 import { rounds } from "../../test/rounds.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
@@ -113,6 +114,19 @@ function expectOnly(world: World, requestId: string): void {
   expect(new Set(cohorts.map(({ id }) => id)).size).toBe(1);
   expect(world.running()).toHaveLength(1);
 }
+
+test("a voter ignores the rollback of a creation that it knows to be published", async () => {
+  const play = async (world: World): Promise<void> => {
+    await declared(world);
+    const { peers } = defined(world.node(1).agent, "the bootstrap node's agent");
+    const voter = defined(world.nodes.slice(1).find(isNewlyCreated), "another voter");
+    const [group = ""] = voter.disk.records.get("snapshots")?.keys() ?? [];
+    expect(await world.settle(peers.call(voter.id, methods.abandon, { group }, 1_000), 1_000)).toEqual({});
+    expect(await world.until(() => !isNewlyCreated(voter), 100, 1)).toBe(false);
+  };
+  // One node of four is not a voter, so the bootstrap node publishes the record before it responds.
+  await withFleet(1, play, 4);
+});
 
 test("an unacknowledged creation yields to a deployment that was accepted later", async () => {
   const play = async (world: World): Promise<void> => {

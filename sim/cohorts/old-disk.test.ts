@@ -97,6 +97,8 @@ test.each(seeds(1, 4))(
       for (const replicas of [1, 2, 3, 6]) await scale(replicas, `after ${replicas}`);
       const states = world.live.map(({ agent }) => agent?.cohorts()[0]?.state);
       expect(states.map((state) => state?.spec.replicas)).toEqual([6, 6]);
+      // Log indexes were reused, so subscribers need a new epoch to tell the new entries from the lost ones.
+      for (const state of states) expect(state?.epoch).toBeGreaterThan(1);
       expect(states[0]?.history).toEqual(defined(states[1], "the learner's state").history);
       expect(output.some((line) => line.includes("changes accepted after that point are lost"))).toBe(true);
       expect(world.failures).toEqual([]);

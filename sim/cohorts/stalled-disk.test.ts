@@ -74,3 +74,21 @@ test.each([
 function holds(world: World, node: SimulatedNode): boolean {
   return world.running().some((running) => running.node === node);
 }
+
+test("a node serves requests again after its slow disk has made a directory request time out", async () => {
+  const world = new World({ seed: 1, nodes: 1, link: lanLink, runtimeFailures: 0, log: logDefaults });
+  try {
+    await world.boot();
+    const node = world.node(1);
+    const { namespaces } = defined(node.agent, "an agent");
+    await world.settle(namespaces.admit("shop"), 1_000);
+    const setOpen = (isOpen: boolean) => world.settle(namespaces.set("shop", isOpen).catch(String), 10_000);
+    node.syncMs = [3_000, 3_000];
+    expect(await setOpen(true)).toContain("its disk is too slow");
+    node.syncMs = [1, 1];
+    await world.run(5_000);
+    expect(await setOpen(false)).toMatchObject({ ok: true });
+  } finally {
+    await world.close();
+  }
+});

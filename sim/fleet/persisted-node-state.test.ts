@@ -1,11 +1,13 @@
 import { expect, test } from "bun:test";
 import * as v from "valibot";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
+import { MemberCache } from "../../src/node/fleet/membership/member-cache.ts";
 import { KnownBlocks } from "../../src/node/network/blocks/known-blocks.ts";
 import { KnownReach } from "../../src/node/network/services/known-reach.ts";
 import { PersistedRecord } from "../../src/node/turn/persisted-record.ts";
 import type { Logger } from "../../src/ports/logger.ts";
 import type { StoreWrite } from "../../src/ports/store.ts";
+import { usualMeta } from "../large-fleets/core-fleet.ts";
 import { VirtualClock } from "../world/virtual-clock.ts";
 
 const id = "a".repeat(32);
@@ -46,6 +48,22 @@ test("other nodes' address blocks are persisted once a full disk has space again
   disk.isFull = false;
   await run(10_000);
   expect(await new KnownBlocks(ports).read()).toEqual(blocks);
+});
+
+test("a member's arrival and departure are persisted once a full disk has space again", async () => {
+  const { disk, run, ports } = machine();
+  const cache = new MemberCache(ports);
+  const isCachedAfter = async (change: () => void): Promise<boolean> => {
+    disk.isFull = true;
+    change();
+    await run(10_000);
+    disk.isFull = false;
+    await run(10_000);
+    return (await ports.store.get("members", id)) !== undefined;
+  };
+  const member = { id, name: "n1", addresses: [], incarnation: 0, status: "alive", meta: usualMeta } as const;
+  expect(await isCachedAfter(() => cache.write(member))).toBe(true);
+  expect(await isCachedAfter(() => cache.remove(id))).toBe(false);
 });
 
 test("a deployment's private flag is persisted once a full disk has space again", async () => {

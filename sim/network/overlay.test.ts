@@ -200,6 +200,25 @@ test("a dead node is removed from all other nodes' services after about a second
   expect(worst).toBeLessThan(3_000);
 });
 
+test("a restarted node stops routing to a cached member after 10 s, although no gossip mentions that member", async () => {
+  const world = await fleetOf(3);
+  try {
+    await world.run(1_000);
+    world.powerOff(world.node(3));
+    for (const node of world.live) world.killAgent(node);
+    await world.startAgent(world.node(1));
+    // The later start keeps the network's periodic pass from coinciding with the deadline.
+    await world.run(2_000);
+    await world.startAgent(world.node(2));
+    await world.run(7_900);
+    expect(peersOf(world.node(1))).toEqual(["n2", "n3"]);
+    await world.run(150);
+    expect(peersOf(world.node(1))).toEqual(["n2"]);
+  } finally {
+    await world.close();
+  }
+});
+
 test("a broken link removes each of its two nodes from the other's services, and does not affect a third node", async () => {
   const world = await fleetOf(3);
   try {

@@ -26,6 +26,22 @@ test("a lost secondary pauses writes under 5 s, and is current within 5 s of its
   expect(await fleet.failOver()).toEqual(["first", "second"]);
 });
 
+test("a copy keeps all synced writes if the power fails as soon as its resync has made it consistent", async () => {
+  await using fleet = await OneVolume.start();
+  const { secondary, world } = fleet;
+  world.powerOff(secondary);
+  await fleet.write("second");
+  await world.startAgent(secondary);
+  for (const state of ["inconsistent", "consistent"])
+    expect(await world.until(() => copyOn(secondary).metadata.state === state, 10_000, 0.5)).toBe(true);
+  // A power cut keeps a random part of the unsynced writes. Make it keep none.
+  const { image } = copyOn(secondary);
+  image.overwrite(image.snapshot());
+  world.powerOff(secondary);
+  expect(copyOn(secondary).metadata.state).toBe("consistent");
+  expect([...image.filesOf("data").keys()]).toEqual(["first", "second"]);
+});
+
 test("a secondary that dies or reboots while the volume is idle does not stay current", async () => {
   await using fleet = await OneVolume.start();
   const { secondary, world } = fleet;

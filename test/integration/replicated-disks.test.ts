@@ -52,6 +52,21 @@ if (canRun("replicated disks", [...diskPrograms, "python3"])) {
     },
   );
 
+  test("a power cut loses no block of a resync once the copy is marked as consistent", async () => {
+    await using pair = await qemuPair();
+    const { b } = pair;
+    b.disks = new QemuDisks({ root: b.root, isBuffered: true });
+    await pair.mount();
+    await pair.write("early");
+    await b.disks.writeMetadata(id, { ...metadata, state: "inconsistent" });
+    await pair.compare();
+    await b.disks.writeMetadata(id, metadata);
+    const before = await b.imageDigest();
+    await b.cyclePower();
+    expect((await b.disks.list())[0]?.metadata.state).toBe("consistent");
+    expect(await b.imageDigest()).toBe(before);
+  });
+
   test("a flush alone waits for the secondary", async () => {
     await using pair = await qemuPair();
     const { b } = pair;

@@ -252,6 +252,9 @@ describe("node loss", () => {
 
   test("a node unknown to the membership protocol counts as dead after the grace period", () => {
     const harness = running();
+    // From this start, the elapsed time at the deadline rounds to less than the grace period.
+    harness.pass(5_000.2 - harness.now);
+    expect(harness.now + options.unknownGraceMs - harness.now).toBeLessThan(options.unknownGraceMs);
     harness.feed({
       kind: "members",
       alive: ["a", "b"].map((id) => ({ id, name: id, free: { cpuMillis: 0, memoryBytes: 0 } })),

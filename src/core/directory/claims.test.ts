@@ -25,6 +25,14 @@ test("a claim succeeds after the timeout when directory nodes do not respond", (
   expect(claims.takeFinished(300, nothing)).toEqual([{ requestId: 7, record: own.record, isCertain: false }]);
 });
 
+test("a directory node refuses a claim if it has a rival's published record, even one that would lose the merge", () => {
+  const directoryNode = new Claims({ claimMs: 5_000, getTimeoutMs: 300 });
+  expect(directoryNode.admit(own.record, other.record, 0)).toEqual({
+    record: other.record,
+    isPublished: true,
+  });
+});
+
 test("after a pause, the claiming node reads the queued responses before it decides", () => {
   const claims = asked();
   expect(claims.takeFinished(1_500, nothing)).toEqual([]);

@@ -487,6 +487,12 @@ test("the later of two cohort updates from one leader wins, in any order of arri
   expect(hear(at(10, "hdd"))).toEqual(["disk=hdd"]);
 });
 
+test("a cohort update from the leader of an earlier term is ignored", () => {
+  const harness = new Harness().admit(web).up();
+  for (const term of [3, 2]) harness.feed({ kind: "cohort-changed", cohort: { ...cohort, term } });
+  expect(harness.machine.get(web.id)?.cohort.term).toBe(3);
+});
+
 test("promises are transferred to the cohort that succeeds their own", () => {
   const harness = new Harness().admit(web).up();
   const next: CohortRef = { ...cohort, group: "next", voters: ["n2"], groupsBefore: ["g"] };

@@ -154,6 +154,18 @@ test("a member without state responds to a leader", async () => {
   expect(sent).toMatchObject([{ kind: "append-response", rejected: true }]);
 });
 
+test("a learner counts as leaderless once its leader has been unresponsive for 5 s", async () => {
+  const { member, turn } = started(joiningState(), false);
+  member.receive(candidate, [{ ...envelope, kind: "heartbeat", commit: 0, readSequence: 0 }]);
+  await turn.idle();
+  using now = spyOn(clock, "now");
+  now.mockReturnValue(5_000);
+  expect(member.isLeaderless).toBe(false);
+  now.mockReturnValue(5_001);
+  expect(member.isLeaderless).toBe(true);
+  member.close();
+});
+
 test("the first leader skips the election in the process that bootstrapped the group, and campaigns after a restart", async () => {
   const first = await sentBy(initialState(), true, (member) => member.lead());
   expect(first).toMatchObject([

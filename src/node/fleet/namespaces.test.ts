@@ -1,7 +1,9 @@
-import { expect, test } from "bun:test";
+import { expect, spyOn, test } from "bun:test";
+import * as v from "valibot";
 import type { NamespaceEntry } from "../../core/directory/kinds/namespaces.ts";
 import type { RecordKind } from "../../core/directory/kinds/table.ts";
 import { entriesIn, recordOf, type RecordRef } from "../../core/directory/record.ts";
+import { defined } from "../../model/assert.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { groupIdOf } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
@@ -32,7 +34,7 @@ function diskOf(records: Map<string, Uint8Array>): Pick<Store, "get" | "commit">
  */
 function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())) {
   const web = { name: "web", id: self, epoch: 1, version: 0, lineage: "a", isPresent: true };
-  const state = { index, shop: [web], cohorts: new Array<CohortRecord>() };
+  const state = { index, shop: [web], cohorts: new Array<CohortRecord>(), directoryNode: self };
   const known = (): readonly NamespaceEntry[] => namespacesIn([...(state.index ?? [])]);
   const entries = <K extends RecordKind>({ kind, key }: RecordRef<K>) =>
     entriesIn(
@@ -44,14 +46,19 @@ function fleet(index: Map<string, number> | undefined, store = diskOf(new Map())
   const listeners: (() => void)[] = [];
   const namespaces = new Namespaces({
     ...{ clock, store, logger },
-    peers: { self, handle: quiet, call: async () => Promise.reject(new Error("nobody is there")) },
+    peers: {
+      self,
+      handle: quiet,
+      call: async (_to, { response }) =>
+        v.parse(response, { versions: [...defined(state.index, "a response")] }),
+    },
     membership: { isSettled: true },
     cohortMembers: { allCreated: async () => state.cohorts.map((record) => ({ record })) },
     directory: {
       get: async (ref) => ({ entries: entries(ref), isComplete: state.index !== undefined, respondents: [] }),
       heldEntries: entries,
       listen: (_key, listener) => void listeners.push(listener),
-      directoryNodesOf: () => [self],
+      directoryNodesOf: () => [state.directoryNode],
       put: async (ref, entry) => {
         for (const one of entriesIn("namespaces", recordOf<RecordKind>(ref, [entry])))
           state.index?.set(
@@ -115,6 +122,26 @@ test("a directory node applies a change to its own copy immediately", async () =
   expect(opened).toEqual([["blog", "shop"], ["blog"]]);
   namespaces.close();
 });
+
+test.each([
+  ["this node", self],
+  ["another node", "b".repeat(32)],
+])(
+  "a poll publishes a closed namespace again if the directory on %s has missed it",
+  async (_where, directoryNode) => {
+    using timers = spyOn(clock, "at");
+    const { namespaces, state } = fleet(new Map());
+    state.directoryNode = directoryNode;
+    await namespaces.start();
+    const [, poll] = defined(timers.mock.lastCall, "the timer of the first poll");
+    await namespaces.admit("shop");
+    // The directory knows the namespace only from a deployment's record, and so has it as open.
+    state.index = new Map([["shop", 0]]);
+    poll();
+    await new Promise(setImmediate);
+    expect(state.index.get("shop")).toBe(1);
+  },
+);
 
 test("an isolated node uses the namespaces from its last run, and does not treat them as new", async () => {
   const unknowing = fleet(undefined);

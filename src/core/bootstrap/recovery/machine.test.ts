@@ -214,6 +214,35 @@ test("R8: a member with newer state requests a new epoch five times, and a node 
   expect(node.feed({ kind: "outranked", steward: b, cohort: promiseeOf(own) })).toEqual(["tell-steward"]);
 });
 
+/** Runs two scans on a node with a promise but no member, and returns the effects at the end of each. */
+function scanPromiseTwice(current: OutlineLog): readonly (readonly string[])[] {
+  const node = new Harness();
+  const promised = [{ promisee: promiseeOf(own), guarded: cohortRecordOf(current) }];
+  node.feed({ kind: "start" });
+  return [1, 2].map(() => {
+    node.wait();
+    node.feed({ kind: "surveyed", members: [], promised });
+    node.respond({ kind: "report-again" });
+    return node.feed({ kind: "surveyed", members: [], promised });
+  });
+}
+
+test("L2: a node without a member releases the promises of a deleted cohort in its second scan", () => {
+  expect(scanPromiseTwice(changed(own, { kind: "delete" }))).toEqual([[], ["release"]]);
+});
+
+test("L2: a node without a member starts the merge of a deposed cohort in its second scan", () => {
+  expect(scanPromiseTwice(rival)).toEqual([[], ["look"]]);
+});
+
+test("R2: a member that yields to a deleted cohort releases its promises", () => {
+  const node = new Harness(memberOf(own, "headless"));
+  const deleted = changed(recoveredLog(own, [b], "e0000000"), { kind: "delete" });
+  node.feed({ kind: "deposed", group, holding: cohortRecordOf(deleted) });
+  node.respond({ kind: "look" });
+  expect(node.polled("not-steward")).toEqual(["release", "event yielded", "drop"]);
+});
+
 test("L4: a leader that the other half has removed hands over, and keeps leading if the handover fails", () => {
   const otherHalf = (): Harness => {
     const node = new Harness(memberOf(own, "steward"));
