@@ -3,6 +3,7 @@
  * docs/internals/protocols/bootstrap.md). The check applies only if no disk was rolled back. A voter may never
  * have received the state, because a bootstrap waits only for a majority.
  */
+import { findCause } from "../../src/model/causes/parse.ts";
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { GroupId } from "../../src/model/ids.ts";
 import type { World } from "../world/world.ts";
@@ -44,5 +45,5 @@ export class LostStateChecker {
 }
 
 function blamedIn(cause: string): readonly string[] {
-  return /((?:\w+, )*\w+) (?:has|have) forgotten it/.exec(cause)?.[1]?.split(", ") ?? [];
+  return findCause(cause, "voters-empty", "voters-lost-and-empty")?.fields.empty.split(", ") ?? [];
 }

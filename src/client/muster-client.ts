@@ -2,6 +2,7 @@
  * The typed API client, which mirrors NodeApi. Errors that NodeApi returns as values are thrown as
  * ProblemError, and a missing agent as AgentUnreachable.
  */
+import { withEventReason, withReason } from "../format/event-cause.ts";
 import type { ContainerChoice, LogQuery, ReplicaLogLine } from "../api/containers.ts";
 import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "../api/deployments.ts";
 import type { TraceRequest } from "../api/network.ts";
@@ -270,14 +271,16 @@ export class MusterClient {
           throw new ProblemError(problem);
         }
         const event: HistoryEvent = JSON.parse(line.slice("data: ".length));
-        yield event;
+        // An agent of 0.3.0 sends only `cause`.
+        yield withReason(event);
       }
     }
   }
 
   /** Opens one stream to one agent. Use `watchFleet` to reconnect automatically. */
-  watch(request: WatchRequest, signal: AbortSignal) {
-    return this.#values("POST /v1/watch", { body: request }, signal);
+  async *watch(request: WatchRequest, signal: AbortSignal) {
+    for await (const line of this.#values("POST /v1/watch", { body: request }, signal))
+      yield withEventReason(line);
   }
 
   /** Acknowledges the route message with the sequence number `n`, and all earlier messages. */

@@ -1,4 +1,5 @@
 /** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/problems/diagnosis.ts. */
+import { findCause, parseCause } from "../model/causes/parse.ts";
 import { commandOf } from "../model/problems/advice-text.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import { unreachable } from "../model/assert.ts";
@@ -24,7 +25,7 @@ type Key = Pick<DeploymentView, "namespace" | "name">;
 
 /**
  * A suggested fix: either one from the diagnosis (`Help`), or one that `hintsOf` derives from the problem's
- * text.
+ * cause.
  */
 export type SuggestedFix =
   Help | { readonly kind: "raise-memory" } | { readonly kind: "fix-dependency"; readonly name: string };
@@ -32,12 +33,12 @@ export type SuggestedFix =
 /** Returns the problem's suggested fixes, made more specific where its message or cause allows. */
 export function hintsOf(problem: DeploymentProblem): readonly SuggestedFix[] {
   if (problem.kind === "version-failed") {
-    const name = /^(\S+) (?:has failed|was taken back)/.exec(problem.cause)?.[1];
+    const name = findCause(problem.cause, "dependency-failed", "dependency-rolled-back")?.fields.name;
     return problem.helps.map((help) =>
       help.kind === "apply-again" && name !== undefined ? { kind: "fix-dependency", name } : help,
     );
   }
-  const isOomKill = "restarts" in problem && problem.message?.endsWith("killed: out of memory") === true;
+  const isOomKill = "restarts" in problem && findCause(problem.message, "oom-killed") !== undefined;
   return isOomKill ? [{ kind: "raise-memory" }, ...problem.helps] : problem.helps;
 }
 
@@ -82,14 +83,12 @@ export function details(
 
 /** Returns key-value rows: each problem, followed by its hint. */
 export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
-  return details(problems).flatMap(({ problem, what }): [string, string][] => {
+  // A reported problem needs no prefix here, because the row has the label "problem".
+  const format = (one: Symptom): string => (one.kind === "reported" ? one.message : formatSymptom(one));
+  return details(problems, format).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
-    // Drop the prefix "problem: " from a problem that a program reported, because the row's label repeats it.
-    const row: [string, string] = [
-      "problem",
-      problem.kind === "reported" ? what.replace(/^problem: /, "") : what,
-    ];
+    const row: [string, string] = ["problem", what];
     return next === "" ? [row] : [row, ["next", next]];
   });
 }
@@ -163,7 +162,7 @@ export function formatBriefProblems(
  */
 export function formatPlainSymptom(symptom: Symptom): string {
   if (symptom.kind !== "backoff") return formatSymptom(symptom);
-  const isPullFailure = /^(\S+: )?cannot get the image/.test(symptom.message ?? "");
+  const isPullFailure = findCause(symptom.message, "image-pull-failed") !== undefined;
   return formatReplicaProblem(isPullFailure ? "cannot start" : "keeps restarting", symptom);
 }
 
@@ -285,10 +284,10 @@ function formatRefusedData({
 
 /** Turns a result of `misfit`, such as `without disk=ssd`, into a phrase whose subject is the node. */
 function formatMisfit(misfit: string): string {
-  return `is ${misfit}`
-    .replace(/^is without /, "does not have ")
-    .replace(/^is with (?=\S+$)/, "has ")
-    .replace(/^is tainted /, "has the taint ");
+  const cause = parseCause(misfit);
+  if (cause.code === "label-missing") return `does not have ${cause.fields.label}`;
+  if (cause.code === "label-present") return `has ${cause.fields.label}`;
+  return cause.code === "tainted" ? `has the taint ${cause.fields.taint}` : `is ${misfit}`;
 }
 
 function formatVolumes({ volumes = [] }: { readonly volumes?: readonly string[] }): string {

@@ -1,13 +1,13 @@
 import { expect, test } from "bun:test";
+import { samples } from "../model/causes/testing/samples.ts";
 import { cpuMsOf } from "../../test/cpu-time.ts";
 import { readFileSync } from "node:fs";
-import { join } from "node:path";
 import { World } from "../core/cohort/testing/simulated-fleet.ts";
 import { badVersion, specOf } from "../core/cohort/testing/simulated-node.ts";
 import { historyKinds, type HistoryEvent, type HistoryKind } from "../model/cohort/event.ts";
 import { formatCause, formatKind, formatReason, formatSchedulingReasons } from "./event-cause.ts";
 
-/** Words that must not reach users. If a test finds one, reword the new cause; if it is already released, add a rule. */
+/** Words that must not reach users. If a test finds one, reword the new cause; if it is already released, add a shown text. */
 const retired =
   /\b(steward|guardians?|charter|founded|anew|nobody|taken back|comes back|for good|goes on|given? (the data )?up|(a|no|its) place|room|at work|well|wanted|asked|votes|leads|holds|heard|yielded|beg[aiu]ns?|nothing of it|less to do|declared|declaration)\b/;
 
@@ -63,22 +63,8 @@ test("a simulated cohort's history is displayed without retired words", () => {
   expect(inRetiredWords(history)).toEqual([]);
 });
 
-test("every cause and reason in the cohort's source is displayed without retired words", () => {
-  const literals = filesIn(join(import.meta.dir, "../core/cohort"), "**/*.ts")
-    .filter((file) => !file.endsWith(".test.ts"))
-    .flatMap((file) => [
-      ...readFileSync(file, "utf8").matchAll(/\b(?:cause|reason)(?::| =)[^"`\n;]*\s(["`])(.*?)\1/g),
-    ])
-    .map(([, , text = ""]) =>
-      text.replace(/\$\{(failed|\w+\((back|failed)\))\}/g, "version 1").replace(/\$\{.*?\}(?!\)\})/g, "1"),
-    )
-    // A single word is a tag, such as the cause of a run.
-    .filter((text) => text.includes(" "));
-  expect(literals.length).toBeGreaterThan(40);
-  const isPlain = (cause: string): boolean =>
-    historyKinds.some((kind) => !retired.test(formatCause({ kind, cause })));
-  // The conflict line is assembled from fragments, so it has its own case below.
-  expect(literals.filter((cause) => !isPlain(cause))).toEqual([expect.stringContaining("To have the other")]);
+test("every row of the table of causes is displayed without retired words", () => {
+  expect(samples.map(({ text }) => formatReason(text)).filter((text) => retired.test(text))).toEqual([]);
 });
 
 test.each<[HistoryKind, string, string]>([

@@ -1,26 +1,29 @@
 /**
- * Parses the facts that a history event has only in its `cause` text. The text is stable enough to match,
- * because all releases must write identical histories. If a cause is not recognized, the timeline is less
- * detailed but still correct.
+ * The facts that a history event has only in its cause. If a cause is unknown, the timeline is less detailed but
+ * still correct.
  */
+import type { CauseCode } from "../../model/causes/table.ts";
+import { findCause, isCause, parseCause } from "../../model/causes/parse.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
-import { requestedRestartCause, haltCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatExitReason } from "../event-cause.ts";
 
 export function isDeath({ kind, heardMs, cause }: HistoryEvent): boolean {
   return (
-    kind === "broken" &&
-    (heardMs === undefined ? cause.endsWith(" is dead") : !cause.endsWith(" has left the fleet"))
+    kind === "broken" && (heardMs === undefined ? isCause(cause, "node-dead") : !isCause(cause, "node-left"))
   );
 }
 
 /** Returns whether the event starts a rolling update, which lasts until an `updated` event. */
 export function beginsUpdate({ kind, cause }: HistoryEvent): boolean {
-  return kind === "resumed" || (kind === "declared" && cause.includes(" replicas of "));
+  return (
+    kind === "resumed" ||
+    (kind === "declared" &&
+      isCause(cause, "new-version", "restart", "new-image", "new-config", "rollback", "change-adopted"))
+  );
 }
 
 export function isRestart({ kind, cause }: HistoryEvent): boolean {
-  return kind === "declared" && cause.startsWith("restart of ");
+  return kind === "declared" && isCause(cause, "restart");
 }
 
 /**
@@ -29,12 +32,22 @@ export function isRestart({ kind, cause }: HistoryEvent): boolean {
  */
 export function previousExit({ kind, cause }: HistoryEvent): string | undefined {
   if (kind !== "starting" && kind !== "running") return undefined;
-  const end = /^(ended|exited) with /.test(cause) ? cause : /^restart \d+: (.*)/s.exec(cause)?.[1];
-  return end?.endsWith(requestedRestartCause) === true || end?.endsWith(haltCause) === true ? undefined : end;
+  if (findCause(cause, "restart-requested", "machine-shutdown") !== undefined) return undefined;
+  const parsed = parseCause(cause);
+  if (parsed.code === "restarted") return parsed.fields.exit;
+  return isCause(withoutRestartLimit(cause), "exited", "reported-exit") ? cause : undefined;
+}
+
+function withoutRestartLimit(cause: string): string {
+  return findCause(cause, "restart-limit")?.fields.cause ?? cause;
 }
 
 export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
-  return kind === "completed" && /with [1-9]|killed/.test(cause);
+  if (kind !== "completed") return false;
+  const exit = findCause(cause, "exited", "reported-exit", "exited-with-output");
+  return exit === undefined
+    ? findCause(cause, "oom-killed", "slow-stop") !== undefined
+    : Number(exit.fields.code) > 0;
 }
 
 /**
@@ -42,13 +55,23 @@ export function hasEndedBadly({ kind, cause }: HistoryEvent): boolean {
  * so that repeated restarts have the same text.
  */
 export function causeDetail(event: HistoryEvent): string {
-  return /^(reported|admitted by the node|restart \d+)$/.test(event.cause)
-    ? ""
-    : formatCause(event).replace(/^restart \d+: /, "");
+  const cause = parseCause(event.cause);
+  if (cause.code === "restarted") return formatExitReason(cause.fields.exit ?? "");
+  return cause.code === "reported" || cause.code === "admitted" ? "" : formatCause(event);
 }
+
+/** The causes whose shown text begins with a verb. */
+const predicates: readonly CauseCode[] = [
+  "exited",
+  "reported-exit",
+  "exit-unobserved",
+  "exit-on-leave",
+  "ended-without-code",
+  "slow-stop",
+];
 
 /** Joins a subject and an exit cause into a sentence, such as `replica 0 exited with 1`. */
 export function formatExit(who: string, cause: string): string {
   const shown = formatExitReason(cause);
-  return `${who}${/^(exited|ended|was) /.test(shown) ? "" : " failed:"} ${shown}`;
+  return `${who}${isCause(withoutRestartLimit(cause), ...predicates) ? "" : " failed:"} ${shown}`;
 }

@@ -2,6 +2,7 @@
  * Builds an incident's headline. In order of precedence, it describes node deaths, failures and exits,
  * changes by users, or moves.
  */
+import { isCause } from "../../model/causes/parse.ts";
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -9,7 +10,7 @@ import { previousExit, formatExit, hasEndedBadly, isDeath, isRestart } from "./c
 import type { Incident, Lane, NodeNames } from "./incident.ts";
 import type { EventGroup } from "./event-groups.ts";
 import { formatStep } from "./steps.ts";
-import { formatCause } from "../event-cause.ts";
+import { formatCause, formatExitReason } from "../event-cause.ts";
 
 export interface Headline extends Pick<Incident, "kind" | "isBad"> {
   readonly words: string;
@@ -118,14 +119,15 @@ function ofExits({ events }: Material): Headline | undefined {
   }
   const last = exits.at(-1);
   if (last === undefined) return undefined;
-  const plain = ({ cause }: HistoryEvent): string => cause.replace(/^ended with/, "exited with");
-  const alike = exits.filter((one) => plain(one) === plain(last));
+
+  const alike = exits.filter((one) => formatExitReason(one.cause) === formatExitReason(last.cause));
   const who = replicasOf(alike);
-  const words = formatExit(who, plain(last));
+  // The text of `slow-stop` has a verb in the singular.
+  const needsEach = isCause(last.cause, "slow-stop") && alike.some(({ replica }) => replica !== last.replica);
   return {
     kind: "exit",
     isBad: true,
-    words: who.startsWith("replicas") ? words.replace(`${who} was `, `${who} were `) : words,
+    words: formatExit(needsEach ? `each of ${who}` : who, last.cause),
     times: alike.length,
   };
 }

@@ -1,9 +1,9 @@
 /** Computes each replica's states over the course of an incident. */
+import { isCause } from "../../model/causes/parse.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { hasEndedBadly } from "./causes.ts";
 import type { Lane, NodeNames, Segment } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
-import { moveCause } from "../../model/cohort/promise.ts";
 
 const states = new Map<string, Segment["state"]>([
   ["broken", "lost"],
@@ -37,7 +37,7 @@ export function lanesOf(moments: readonly TimedEvent[], names: NodeNames): reado
 }
 
 function stateOf(moment: TimedEvent): Segment["state"] | undefined {
-  if (moment.cause === moveCause) return "ended";
+  if (isCause(moment.cause, "stopped-for-move")) return "ended";
   return hasEndedBadly(moment) ? "failing" : states.get(moment.kind);
 }
 

@@ -1,10 +1,10 @@
 /** Formats each event of an incident as a sentence. */
+import { findCause, isCause } from "../../model/causes/parse.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
-import { moveCause } from "../../model/cohort/promise.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
 
 /**
@@ -63,7 +63,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${node} refused ${replica}${why}`;
     case "starting":
     case "running": {
-      if (event.cause === moveCause) return `${replica} on ${node} is ${moveCause}`;
+      if (isCause(event.cause, "stopped-for-move")) return `${replica} on ${node} is ${news}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
       const end = previousExit(event);
       return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
@@ -79,14 +79,14 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "limited":
       return `${replica} hit a limit on ${node}${why}`;
     case "backoff":
-      return event.cause === moveCause
-        ? `${replica} on ${node} is ${moveCause}`
+      return isCause(event.cause, "stopped-for-move")
+        ? `${replica} on ${node} is ${news}`
         : formatExit(`${replica} on ${node}`, event.cause);
     case "completed":
       return `${replica} on ${node} has finished${why}`;
     case "replacing": {
-      const version = /^replaced by (version \d+) of the spec$/.exec(event.cause)?.[1];
-      return `${replica} on ${node} is being replaced${version === undefined ? why : ` with ${version}`}`;
+      const version = findCause(event.cause, "outdated")?.fields.version;
+      return `${replica} on ${node} is being replaced${version === undefined ? why : ` with version ${version}`}`;
     }
     case "kept":
       return `${replica} stays on ${node}${why}`;
@@ -102,7 +102,9 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "moving":
     case "moved":
     case "stayed": {
-      const cause = formatCause(event).replace("moves here once this", () => `moves to ${node} once that`);
+      const moved = findCause(event.cause, "primary-move-started")?.fields.replica;
+      const cause =
+        moved === undefined ? news : `replica ${moved} moves to ${node} once that copy is current`;
       return `${cause}${event.by === undefined ? "" : `, requested by ${event.by}`}`;
     }
     case "founded":

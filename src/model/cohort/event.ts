@@ -65,8 +65,12 @@ export interface HistoryEvent {
   readonly node?: NodeId;
   readonly replica?: number;
   readonly promise?: PromiseId;
-  /** The human-readable reason. */
+  /** The stored text of the cause, which the hash covers. */
   readonly cause: string;
+  /** The code of the cause. The API derives `reason` and `message` from the redacted `cause`; neither is stored. */
+  readonly reason?: string;
+  /** The shown text of the cause. */
+  readonly message?: string;
   /**
    * For `broken` after a node's death: when the leader last had contact with that node, on the clock of
    * `atMs`.

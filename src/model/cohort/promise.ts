@@ -1,4 +1,5 @@
 /** A promise: a node's durable commitment to run one replica of one template. */
+import { isCause } from "../causes/parse.ts";
 import type { RunTerms } from "../jobs/job.ts";
 import type { Lineage } from "./cohort-record.ts";
 import type { ReplicaNetwork } from "../network/endpoints.ts";
@@ -94,7 +95,7 @@ export const sidecarStopCause = "stopped because the other containers have ended
 
 /** Returns whether the node stopped the container for a reason that is unrelated to its process. */
 export function isPlannedEnd(cause: string | undefined): boolean {
-  return cause === haltCause || cause === moveCause || cause === sidecarStopCause;
+  return isCause(cause, "machine-shutdown", "stopped-for-move", "sidecar-stopped");
 }
 
 export interface ContainerReport extends VmStart {

@@ -2,9 +2,9 @@
  * Verification of one deployment's exported events. Exports overlap and are joined in any order, so events are
  * linked by their hashes, and not by their positions in the file.
  */
+import { isRedacted } from "../causes/redact.ts";
 import type { HistoryEvent } from "../cohort/event.ts";
 import type { DeploymentName } from "../ids.ts";
-import { otherDeployment, withheld } from "../permissions/redaction.ts";
 import {
   contentOf,
   hashOf,
@@ -53,7 +53,7 @@ function findingAt(kind: Finding["kind"], { number, line }: Link, text: string):
 }
 
 function mismatchOf(event: Link): Finding {
-  return event.cause.includes(withheld) || event.cause.includes(otherDeployment)
+  return isRedacted(event.cause)
     ? findingAt("unverified", event, "is redacted; export the events as an operator")
     : findingAt("damaged", event, "does not match its hash");
 }

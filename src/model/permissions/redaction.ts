@@ -1,6 +1,4 @@
-/**
- * Redaction for viewers: hides the parts of a spec that may contain passwords, and messages that quote them.
- */
+/** Redaction for viewers: hides the parts of a spec that may contain passwords. */
 import type { Probe, ProbeAction, Probes, StopHook } from "../container/probe.ts";
 import { withoutHashes } from "./password-hash.ts";
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
@@ -39,20 +37,6 @@ export function hasWithheld({ template, programs = {} }: DeploymentSpec): boolea
     return text;
   });
   return isFound;
-}
-
-/**
- * Redacts quoted probe output, and runtime errors that quote a command. Histories store such messages as
- * plain text, so everything from the start of the quote is removed.
- */
-export function withheldQuotes(text: string): string {
-  return text
-    .replace(/((?:probe|probe failed): exited with \d+: )[^]*/, `$1${withheld}`)
-    .replace(/((?:probe|probe failed): )(?!exited with \d|HTTP \d|no answer in \d)[^]*/, `$1${withheld}`)
-    .replace(
-      /(cannot (?:create|start) the container: |cannot run the hook before the stop: |exec: )[^]*/,
-      `$1${withheld}`,
-    );
 }
 
 type Change = (text: string) => string;

@@ -1,6 +1,7 @@
 /** The diagnosis of replicated volumes and their copies. */
+import { isCause } from "../causes/parse.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import { growthProblemPrefix, type CopiesView, type VolumeWarning } from "../storage/replication.ts";
+import type { CopiesView, VolumeWarning } from "../storage/replication.ts";
 import type { DeploymentView } from "../views.ts";
 import type { DeploymentProblem, Help } from "./diagnosis.ts";
 import type { DeploymentName } from "../ids.ts";
@@ -172,7 +173,7 @@ function needOfResync(sinceMs: number, nowMs: number): DeploymentProblem["needs"
 
 /** A leader of release 0.3.0 sends only `problem`. */
 function growthProblemOf({ growthProblem, problem }: CopiesView): string | undefined {
-  return growthProblem ?? (problem?.startsWith(growthProblemPrefix) === true ? problem : undefined);
+  return growthProblem ?? (isCause(problem, "cannot-grow") ? problem : undefined);
 }
 
 /** Returns `problem` without its part about growth. */

@@ -3,6 +3,7 @@
  * diagnosis. A deployment is healthy if it has no problem. src/format/deployment-status.ts formats the problems
  * as text.
  */
+import { isCause } from "../causes/parse.ts";
 import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";
 import { openRunOf, type OpenRun } from "../jobs/open-run.ts";
@@ -14,7 +15,7 @@ import { cycleThrough } from "../deployment/start-order.ts";
 import { networkProblems } from "./network-diagnosis.ts";
 import { outlineOf, type Outline } from "./template-outline.ts";
 import { deploymentName } from "../deployment/spec.ts";
-import { requestedRestartCause, isPlannedEnd, isReadyOrDone, moveCause } from "../cohort/promise.ts";
+import { isPlannedEnd, isReadyOrDone } from "../cohort/promise.ts";
 import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
 import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
@@ -345,7 +346,7 @@ function ofReplica(
   if (phase === "broken" && isAwaited === true) return undefined;
   if (phase === "broken")
     return problem({ kind: "lost", ...about(replica) }, "attention", { kind: "start-node", nodeName });
-  if (containers.some((one) => one.phase !== "running" && one.message === moveCause))
+  if (containers.some((one) => one.phase !== "running" && isCause(one.message, "stopped-for-move")))
     return problem({ kind: "moving", ...about(replica) }, need, { kind: "read-events", deployment });
   // A replica that is about to be replaced, or may be surplus, never needs user action.
   const finalNeed = replica.templateHash === view.templateHash && !isSurplus ? "person" : "attention";
@@ -438,7 +439,7 @@ function hasEndedByItself({ phase, isInit, exitCode, lastEnd }: ContainerView): 
     !isInit &&
     phase !== "completed" &&
     exitCode !== undefined &&
-    lastEnd !== requestedRestartCause &&
+    !isCause(lastEnd, "restart-requested") &&
     !isPlannedEnd(lastEnd)
   );
 }

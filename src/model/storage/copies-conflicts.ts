@@ -1,9 +1,10 @@
 /** The fields of a spec that cannot be combined with `copies: 2`. */
+import { isCause } from "../causes/parse.ts";
 import type { SleepConflictFields } from "../deployment/sleep-conflicts.ts";
 import { type DeploymentSpec, type ReplicaTemplate, deploymentName } from "../deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf } from "../deployment/template.ts";
 import type { Problem } from "../problems/problem.ts";
-import { growthProblemPrefix, storageBytesDefault } from "./replication.ts";
+import { storageBytesDefault } from "./replication.ts";
 import { advise } from "../problems/advice-text.ts";
 
 export type CopiesFields = SleepConflictFields & Pick<DeploymentSpec, "replicas" | "scale">;
@@ -102,7 +103,7 @@ export function resizeProblem(
     declared.storageBytes ?? storageBytesDefault,
   ];
   const staysReplicated = spec.template.copies !== undefined && declared.template.copies !== undefined;
-  const cannotGrow = slots.some(({ problem }) => problem?.startsWith(growthProblemPrefix));
+  const cannotGrow = slots.some(({ problem }) => isCause(problem, "cannot-grow"));
   if (slots.length === 0 || cannotGrow || !staysReplicated || wanted >= size) return undefined;
   return {
     code: "conflict",

@@ -1,6 +1,7 @@
 /**
  * The request for offers that precedes a new cohort. It finds the nodes that can be voters or run replicas.
  */
+import { findCause } from "../../model/causes/parse.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
 import { resourceRefusal } from "../../core/placement/quote.ts";
@@ -117,7 +118,9 @@ export async function requestOffers(
   // waiting for others cannot help.
   const isHopeless = !ports.discovery.isPartial && refusals.some(({ reason }) => reason === "port-taken");
   const lacksOverlay = (id: NodeId): boolean =>
-    refusals.some(({ node, detail }) => node === id && detail === `tainted ${noOverlayTaint}`);
+    refusals.some(
+      ({ node, detail }) => node === id && findCause(detail, "tainted")?.fields.taint === noOverlayTaint,
+    );
   const members = [...new Map([...found, ...ports.discovery.sample()].map((one) => [one.id, one])).values()];
   const awaited = members
     .map((member) => withEffectiveStatus(member, ports.peers.self))

@@ -1,7 +1,7 @@
 /** This node's durable record of the outages in which it broke promises. */
+import { isCause } from "../../model/causes/parse.ts";
 import { endpointIdOf } from "../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView, SupervisorInput } from "../../core/supervisor/protocol.ts";
-import { haltCause } from "../../model/cohort/promise.ts";
 import {
   decayed,
   withOutage,
@@ -48,7 +48,8 @@ export class OwnOutages {
           one.kind === "promise" &&
           one.desired === "running" &&
           (one.phase === "running" ||
-            (one.phase !== "completed" && one.containers.some(({ lastEnd }) => lastEnd === haltCause))) &&
+            (one.phase !== "completed" &&
+              one.containers.some(({ lastEnd }) => isCause(lastEnd, "machine-shutdown")))) &&
           !present.has(endpointIdOf(one.terms)),
       );
   }

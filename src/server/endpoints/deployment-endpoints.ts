@@ -1,4 +1,5 @@
 /** Endpoints that create, change and inspect deployments. */
+import { withReason } from "../../format/event-cause.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -307,7 +308,7 @@ export const deploymentEndpoints = [
     headers: [resume],
     // The event ID is a Raft log index. A log entry may hold several events, so a client that resumes at an
     // ID gets all events of that entry again.
-    response: events("event", ({ index }) => `${index}`),
+    response: events("event", ({ index }) => `${index}`, { afterRedaction: withReason }),
     async handle({ api, key, given: { follow, since, tail }, headers, signal }) {
       // A reconnecting client repeats its original URL, so the Last-Event-ID header takes precedence over the
       // query.

@@ -1,4 +1,5 @@
 /** The watch endpoints, which stream changes to the fleet's state. */
+import { withEventReason } from "../../format/event-cause.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { programName } from "../../model/deployment/programs.ts";
 import { hasRole, type Caller } from "../../model/permissions/caller.ts";
@@ -115,7 +116,10 @@ const watchQuery = closedObject({
  * Route messages are not redacted: each goes only to the program that the route is for, and a proxy needs the
  * password hashes that routes contain.
  */
-const watchLines = lines("watchLine", { isVerbatim: (line) => "route" in line });
+const watchLines = lines("watchLine", {
+  isVerbatim: (line) => "route" in line,
+  afterRedaction: withEventReason,
+});
 
 export const watchEndpoints = [
   endpoint({

@@ -130,27 +130,31 @@ export function json<Name extends ResponseName>(
   };
 }
 
-/**
- * Returns a responder that streams one JSON value per line. `isVerbatim` selects the lines that are sent
- * without redaction.
- */
+interface StreamOptions<Item> {
+  /** Selects the items that are sent without redaction. */
+  readonly isVerbatim?: (item: Item) => boolean;
+  /** Adds fields that must be derived from the redacted item. */
+  readonly afterRedaction?: (item: Item) => Item;
+}
+
+/** Returns a responder that streams one JSON value per line. */
 export function lines<Name extends ResponseName>(
   schema: Name,
-  { isVerbatim }: { readonly isVerbatim?: (line: ResponseOf<Name>) => boolean } = {},
+  options: StreamOptions<ResponseOf<Name>> = {},
 ): Responder<AsyncIterable<ResponseOf<Name>>> {
   return {
     doc: { kind: "lines", schema },
-    respond: (items, { abort, redact }) => linesResponse(redactedItems(items, redact, isVerbatim), abort),
+    respond: (items, { abort, redact }) => linesResponse(redactedItems(items, redact, options), abort),
   };
 }
 
 async function* redactedItems<T>(
   items: AsyncIterable<T>,
   redact: Connection["redact"],
-  isVerbatim?: (item: T) => boolean,
+  { isVerbatim, afterRedaction = (item) => item }: StreamOptions<T>,
 ): AsyncGenerator<T> {
   try {
-    for await (const item of items) yield isVerbatim?.(item) === true ? item : redact(item);
+    for await (const item of items) yield isVerbatim?.(item) === true ? item : afterRedaction(redact(item));
   } catch (error) {
     throw redactedError(error, redact);
   }
@@ -168,10 +172,11 @@ function redactedError(error: unknown, redact: Connection["redact"]): unknown {
 export function events<Name extends ResponseName>(
   schema: Name,
   id: (event: ResponseOf<Name>) => string,
+  options: StreamOptions<ResponseOf<Name>>,
 ): Responder<AsyncIterable<ResponseOf<Name>>> {
   return {
     doc: { kind: "events", schema },
-    respond: (items, { abort, redact }) => eventsResponse(redactedItems(items, redact), abort, id),
+    respond: (items, { abort, redact }) => eventsResponse(redactedItems(items, redact, options), abort, id),
   };
 }
 

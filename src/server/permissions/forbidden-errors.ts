@@ -2,6 +2,7 @@
  * Builds `forbidden` errors, which state the violated rule and who can grant access. Nothing is looked up in
  * other namespaces, so the errors cannot leak information about those namespaces.
  */
+import { formatRefusalMessage } from "../../format/refusal.ts";
 import { formatCaller } from "../../model/permissions/access.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { Advice } from "../../model/problems/advice.ts";
@@ -87,7 +88,7 @@ export function programRefusal(caller: Caller, need: Need, namespace: string | u
  */
 export function refusalFor(caller: Caller, problem: Problem): Problem {
   if (problem.code !== "forbidden") return problem;
-  const message = `${formatCaller(caller)}; ${problem.message}`;
+  const message = `${formatCaller(caller)}; ${formatRefusalMessage(problem.message)}`;
   if (caller.program !== undefined) return { next: "an operator can do it", ...problem, message };
   return {
     ...problem,

@@ -3,28 +3,11 @@
  * depends on the shape of the data and not on the HTTP route, so new routes and fields are covered
  * automatically.
  */
+import { redactCauses } from "../../model/causes/redact.ts";
 import { hasNamespace, hasRoleIn, hasRole, type Caller } from "../../model/permissions/caller.ts";
-import {
-  withheld,
-  withheldHashes,
-  withheldQuotes,
-  withheldSpec,
-  otherDeployment,
-} from "../../model/permissions/redaction.ts";
+import { withheld, withheldHashes, withheldSpec } from "../../model/permissions/redaction.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { isMap } from "../../model/is-map.ts";
-
-/**
- * Patterns for messages that name another deployment because that deployment holds a port, has an
- * anti-affinity rule, or evicted a replica. Event histories store these messages as plain text. A
- * deployment's name is recognized by the words around it, because `namespace/name` alone could also be an
- * image name or a path.
- */
-const otherNamePatterns = [
-  /(?<=taken by |made room for )([a-z0-9-]+)\/[a-z0-9-]+(?:, replica \d+)?/g,
-  // Match only at the start of a word. Trying every position of a long word would take seconds.
-  /(?<![a-z0-9-])([a-z0-9-]+)\/[a-z0-9-]+(?=, which is to be apart| has ports of the machine)/g,
-];
 
 /** Fields that may hold a password or the names of a volume's files, wherever they occur. */
 const privateFields = ["command", "entrypoint", "args", "env", "headers", "content", "differingFiles"];
@@ -97,13 +80,10 @@ function withheldValue(field: string, value: unknown): unknown {
 function redactedText({ caller, seesPasswords }: Reader, text: string): string {
   // Fast path: most strings are IDs and names, and every text that needs redaction contains a space.
   if (!text.includes(" ")) return text;
-  return otherNamePatterns.reduce(
-    (shown, pattern) =>
-      shown.replaceAll(pattern, (name, namespace: string) =>
-        hasNamespace(caller, namespace) ? name : otherDeployment,
-      ),
-    seesPasswords ? text : withheldQuotes(text),
-  );
+  return redactCauses(text, {
+    seesOutput: seesPasswords,
+    seesNamespace: (namespace) => hasNamespace(caller, namespace),
+  });
 }
 
 /** Returns the namespace that a view, an event or a watch line belongs to. */

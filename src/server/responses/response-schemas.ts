@@ -148,7 +148,11 @@ const event: Checked<HistoryEvent> = strictObject({
   node: exactOptional(string()),
   replica: exactOptional(count),
   promise: exactOptional(string()),
-  cause: string(),
+  cause: described(string(), "The stored text of the cause, which the hash covers."),
+  reason: exactOptional(
+    described(string(), 'The code of the cause, or "unknown". Later releases add codes.'),
+  ),
+  message: exactOptional(described(string(), "The cause as text for users. Its wording may change.")),
   heardMs: exactOptional(
     described(
       count,

@@ -2,6 +2,7 @@
  * Runs a one-off (`muster run --rm`): declares its deployment, attaches the user's console to the container,
  * waits for the exit, and deletes the deployment.
  */
+import { isCause } from "../../../model/causes/parse.ts";
 import type { ExecSession } from "../../../model/container/exec.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -96,9 +97,10 @@ class OneOffRunner {
       const [container] = replica.containers;
       if (container?.oomKilled === true) await this.#note("was killed: out of memory");
       const exitCode = exitCodeOf(this.#spec, replica);
-      const cause = formatReason(container?.lastEnd ?? "exited");
-      if (exitCode !== 0 && container?.oomKilled !== true && !cause.startsWith("exited"))
-        await this.#note(`was stopped: ${cause}`);
+      const end = container?.lastEnd;
+      const wasStopped = end !== undefined && !isCause(end, "exited", "exit-unobserved", "exit-on-leave");
+      if (exitCode !== 0 && container?.oomKilled !== true && wasStopped)
+        await this.#note(`was stopped: ${formatReason(end)}`);
       if (this.#loss !== undefined) throw lossFailure(this.#aim.name, this.#loss, exitCode);
       return exitCode;
     } catch (error) {

@@ -1,3 +1,4 @@
+import { findCause } from "../../../model/causes/parse.ts";
 import type { DeploymentKey } from "../../../api/deployments.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { Outcome } from "../../../model/outcome.ts";
@@ -22,7 +23,7 @@ import { formatIncident, timelineOf } from "./timeline.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { connect, type Program } from "../../root.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
-import { formatCause, formatKind } from "../../../format/event-cause.ts";
+import { formatCause, formatKind, formatReason } from "../../../format/event-cause.ts";
 import { verifyEvents } from "../verify/verify-events.ts";
 import { parseCheckpoint } from "../../../model/history/chain.ts";
 
@@ -227,8 +228,12 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
     event.node === undefined ? "" : `on ${names(event.node)}`,
   ].filter((part) => part !== "");
   const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
-  // The event-kind column already says "recovered", so remove that word from the cause.
-  const cause = event.kind === "founded" ? formatCause(event).replace(/^recovered /, "") : formatCause(event);
+  // The event-kind column already says "recovered".
+  const recovery = findCause(event.cause, "recovered")?.fields;
+  const cause =
+    recovery === undefined
+      ? formatCause(event)
+      : `after quorum loss: ${formatReason(recovery.losses)}; ${formatReason(recovery.source)}`;
   const columns = [
     new Date(event.atMs).toISOString(),
     ...(isNamed ? [event.deployment.padEnd(16)] : []),

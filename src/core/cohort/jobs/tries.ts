@@ -3,15 +3,11 @@
  * promise is one attempt at one completion. Log entries about promises do not mention runs, so after each
  * entry the active run is updated from the state of its promises.
  */
+import { parseCause } from "../../../model/causes/parse.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
 import type { Task, ActiveRun } from "../../../model/jobs/job-state.ts";
-import {
-  sidecarStopCause,
-  type ContainerReport,
-  type InstanceReport,
-  type PromiseTerms,
-} from "../../../model/cohort/promise.ts";
+import type { ContainerReport, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Draft } from "../log/draft.ts";
@@ -107,8 +103,10 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
  * Returns whether the container succeeded. A container that the agent stopped counts as failed even with exit
  * code 0, unless it is a sidecar.
  */
-function hasSucceeded({ exitCode, lastEnd = "exited with 0" }: ContainerReport): boolean {
-  return exitCode === 0 && (lastEnd === "exited with 0" || lastEnd === sidecarStopCause);
+function hasSucceeded({ exitCode, lastEnd }: ContainerReport): boolean {
+  if (exitCode !== 0 || lastEnd === undefined) return exitCode === 0;
+  const end = parseCause(lastEnd);
+  return end.code === "exited" ? end.fields.code === "0" : end.code === "sidecar-stopped";
 }
 
 function countTry(draft: Draft, { number }: ActiveRun, node: NodeId | undefined): void {

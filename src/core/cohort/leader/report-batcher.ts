@@ -3,9 +3,10 @@
  * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
  * or immediately if it has nothing to log.
  */
+import { isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";
-import { mountFailurePrefix, type InstanceReport } from "../../../model/cohort/promise.ts";
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { areSameProblems } from "../../../model/problems/reported-problems.ts";
 import { isSpent } from "../run-once.ts";
 import type { CohortState, PromiseRecord } from "../state.ts";
@@ -178,7 +179,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
 
 /** The reason for a failed mount names its remedy, so it must be current. Amounts in it may change all the time. */
 function mountFailureKey({ message = "" }: Pick<InstanceReport, "message">): string {
-  return message.startsWith(mountFailurePrefix) ? message.replaceAll(/\b\d+/g, "") : "";
+  return isCause(message, "mount-failed") ? message.replaceAll(/\b\d+/g, "") : "";
 }
 
 function networkKey({ network }: Pick<InstanceReport, "network">): string {

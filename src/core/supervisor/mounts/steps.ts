@@ -1,4 +1,5 @@
 /** Decides when a replica's volumes are mounted and unmounted, and when their waiting I/O is aborted. */
+import { isCause } from "../../../model/causes/parse.ts";
 import { mountFailurePrefix } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
@@ -144,8 +145,7 @@ function explainWait(instance: Instance, { failure, inFlight }: Mounts, pass: Mo
 }
 
 function clearMessage(instance: Instance): void {
-  const own = [slowMessage, failurePrefix("mount"), failurePrefix("unmount")];
-  if (own.some((start) => instance.entry.message?.startsWith(start) === true))
+  if (isCause(instance.entry.message, "awaiting-mount", "mount-failed", "unmount-failed"))
     setMessage(instance, undefined);
 }
 

@@ -1,9 +1,11 @@
 /** Converts the records of replicated volumes into API views. Pure. */
+import { causeText } from "../../../model/causes/cause.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 import type { CohortState } from "../../../core/cohort/state.ts";
 import { holderOfSlot } from "../../../core/cohort/storage/records.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { growthProblemPrefix, type CopiesView, type SlotCopies } from "../../../model/storage/replication.ts";
+import type { CopiesView, SlotCopies } from "../../../model/storage/replication.ts";
 import type { DeploymentView, Freshness } from "../../../model/views.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -79,7 +81,7 @@ function copiesView(state: CohortState, replica: number, record: SlotCopies, nod
 }
 
 function growthProblemOf({ problem, failure }: SlotCopies): string | undefined {
-  return failure === undefined && problem?.startsWith(growthProblemPrefix) === true ? problem : undefined;
+  return failure === undefined && isCause(problem, "cannot-grow") ? problem : undefined;
 }
 
 function replacementOf(
@@ -130,7 +132,7 @@ function problemOf(
     const target = { deployment: deploymentName(spec), nodeName };
     const keep = commandOf({ kind: "keep-copy", ...target, ...(copies.size > 1 ? { replica } : {}) });
     const forget = commandOf({ kind: "forget-data", ...target });
-    return `the only current copy, on ${nodeName}, is unusable: ${failure}; repair it (see "Repair an image" in docs/guides/repair-volumes.md) and run ${keep}, or abandon it with ${forget}`;
+    return causeText("last-copy-unusable", { node: nodeName, error: failure, keep, forget });
   }
   const parts =
     secondary === undefined

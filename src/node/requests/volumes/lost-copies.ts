@@ -1,6 +1,6 @@
 /** Works out what forgetting a machine means for each replica with replicated volumes. */
+import { findCause } from "../../../model/causes/parse.ts";
 import type { CopyFallback } from "../../../core/cohort/storage/forget-copies.ts";
-import { olderCopyCause } from "../../../core/replication/start.ts";
 import { unknownProblem } from "../../../model/deployment/listed-deployment.ts";
 import { isSameName } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -124,7 +124,7 @@ function lossOf(
       ? { obsolete, note: `replica ${replica} loses no data: the copy on ${other.nodeName} is current` }
       : undefined;
   }
-  const isOnlyOlder = problem.includes(olderCopyCause);
+  const isOnlyOlder = findCause(problem, "copy-older", "copy-restored") !== undefined;
   const latest = latestCopy(
     found.filter(({ node }) => node !== lost || isOnlyOlder),
     replica,

@@ -1,4 +1,5 @@
 /** A deployment's history as Events. */
+import { isCause } from "../../../../model/causes/parse.ts";
 import { formatCause, formatKind } from "../../../../format/event-cause.ts";
 import { memoized } from "../../../../kubernetes/memoized.ts";
 import type { KubernetesObject } from "../../../../kubernetes/object.ts";
@@ -74,7 +75,10 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
   };
   const events = (state.history ?? [])
     .filter(({ kind }) => !protocolSteps.has(kind))
-    .map((event) => eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)));
+    // An Event's name must not change when its message is reworded.
+    .map(({ reason: _reason, message: _message, ...event }) =>
+      eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)),
+    );
   return blocked
     ? [...events, eventOf(blocked, current.declaredMs, referenceTo(object), true, blocked)]
     : events;
@@ -85,7 +89,9 @@ function causeOf(event: HistoryEvent): Cause {
   const reason =
     reasons.get(event.kind) ??
     kind.replace(/(?:^|[- ])(\w)/g, (_all, letter: string) => letter.toUpperCase());
-  const message = event.cause === "reported" ? `replica ${event.replica} is ${kind}` : formatCause(event);
+  const message = isCause(event.cause, "reported")
+    ? `replica ${event.replica} is ${kind}`
+    : formatCause(event);
   return { reason, message: message || kind };
 }
 

@@ -1,0 +1,33 @@
+/** Writes the stored text of causes. */
+import { rowOf, type CauseCode, type StoredTemplate } from "./table.ts";
+import { fill, type FieldsOf, type Values } from "./template.ts";
+
+declare const brand: unique symbol;
+/** The stored text of a cause. The brand keeps free strings out of histories, reports and refusals. */
+export type Cause = string & { readonly [brand]: true };
+
+export type CauseFields<Code extends CauseCode> = FieldsOf<StoredTemplate<Code>, Cause>;
+
+export function causeText<Code extends CauseCode>(
+  code: Code,
+  ...fields: object extends CauseFields<Code> ? [CauseFields<Code>?] : [CauseFields<Code>]
+): Cause;
+export function causeText(code: CauseCode, fields: Values = {}): Cause {
+  return asCause(fill(rowOf(code).stored, fields));
+}
+
+export function joinCauses(causes: readonly Cause[], separator: "; " | ": " = "; "): Cause {
+  return asCause(causes.join(separator));
+}
+
+export function truncateCause(cause: Cause, lengthMax: number): Cause {
+  return asCause(cause.slice(0, lengthMax));
+}
+
+/**
+ * Accepts a text that the table did not write here: one from a peer or from disk, or an error message that
+ * 0.3.0 stores without a prefix.
+ */
+export function asCause(text: string): Cause {
+  return text as Cause;
+}
