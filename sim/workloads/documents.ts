@@ -9,6 +9,7 @@ import { injectFault } from "./exclusive.ts";
 import { repairAll } from "./stores.ts";
 import { awaitVoters } from "../checkers/voters.ts";
 import { HistoryChecker } from "../checkers/history.ts";
+import { checkDeadline } from "../checkers/deadline.ts";
 
 const namespace = "default";
 /** Too large for a directory record. */
@@ -29,8 +30,9 @@ class Writer {
   }
 
   async write(world: World, rng: Rng): Promise<void> {
-    const agent = world.live[rng.int(Math.max(1, world.live.length))]?.agent;
-    if (agent === undefined || world.live.some((node) => node.agent === this.#busyAgent)) return;
+    const receiver = world.live[rng.int(Math.max(1, world.live.length))];
+    if (receiver?.agent === undefined || world.live.some((node) => node.agent === this.#busyAgent)) return;
+    const { agent } = receiver;
     const key = { namespace, name: this.name };
     const requestId = `${this.name}${++this.#count}`;
     const text = this.name === "deleted" && rng.int(3) === 0 ? absent : requestId;
@@ -39,9 +41,12 @@ class Writer {
     this.unconfirmed.add(text);
     this.#busyAgent = agent;
     try {
-      const written = await (text === absent
-        ? agent.documents.delete(key, { requestId })
-        : agent.documents.put({ ...key, content: isLarge ? text + padding : text }, { requestId }));
+      const response =
+        text === absent
+          ? agent.documents.delete(key, { requestId })
+          : agent.documents.put({ ...key, content: isLarge ? text + padding : text }, { requestId });
+      void checkDeadline(world, receiver, requestId, response);
+      const written = await response;
       world.trace(`write ${requestId} ${text} ${JSON.stringify(written)}`);
       if (!written.ok || !written.value.changed || this.#busyAgent !== agent) return;
       this.acknowledged = text;

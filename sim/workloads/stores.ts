@@ -13,6 +13,7 @@ import { StoreChecker } from "../checkers/stores.ts";
 import { lanLink, World, type SimulatedNode } from "../world/world.ts";
 import { injectFault, type FleetShape } from "./exclusive.ts";
 import { HistoryChecker } from "../checkers/history.ts";
+import { checkDeadline } from "../checkers/deadline.ts";
 
 const store = { namespace: "default", name: "tally" };
 
@@ -110,12 +111,14 @@ async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Prom
   const reading = new AbortController();
   const rate = world.options.clockRates?.[node.index - 1] ?? 1;
   const openedAt = world.clock.now();
-  const result = await agent.stores.lock(store, {
+  const locking = agent.stores.lock(store, {
     lock: "a",
     by: node.name,
     keep: true,
     signal: reading.signal,
   });
+  void checkDeadline(world, node, "lock", locking);
+  const result = await locking;
   if (!result.ok) return;
   let holding: Holding | undefined;
   let beats = rng.int(8);
@@ -131,7 +134,9 @@ async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Prom
     world.clock.at(world.clock.now() + rng.int(6_000), () => {
       if (node.agent !== agent || node.life.isStopped) return;
       const requestId = `f${rng.int(2 ** 30)}`;
-      void agent.stores.put(store, value, conditions, { requestId }).then((written) => {
+      const response = agent.stores.put(store, value, conditions, { requestId });
+      void checkDeadline(world, node, requestId, response);
+      void response.then((written) => {
         if (written.ok && written.value.changed) checker.fenced(fence, written.value.version);
       }, ignore);
     });
@@ -142,7 +147,7 @@ async function hold(scenario: Scenario, node: SimulatedNode, agent: Agent): Prom
   if (node.agent === agent) await agent.stores.unlock(store, holding);
 }
 
-async function count({ rng, checker }: Scenario, _node: SimulatedNode, agent: Agent): Promise<void> {
+async function count({ world, rng, checker }: Scenario, node: SimulatedNode, agent: Agent): Promise<void> {
   const least = checker.greatest;
   const read = await agent.stores.get(store, "count", {});
   if (!read.ok && read.error.code !== "not-found") return;
@@ -150,8 +155,10 @@ async function count({ rng, checker }: Scenario, _node: SimulatedNode, agent: Ag
   checker.read(seen, least);
   const value = { key: "count", bytes: Buffer.from(`${seen + 1}`), secret: false };
   const conditions = read.ok ? { ifVersion: read.value.version } : { ifAbsent: true };
-  const written = await agent.stores.put(store, value, conditions, { requestId: `c${rng.int(2 ** 30)}` });
-  if (written.ok) checker.counted(seen + 1);
+  const requestId = `c${rng.int(2 ** 30)}`;
+  const response = agent.stores.put(store, value, conditions, { requestId });
+  if (node.agent === agent) void checkDeadline(world, node, requestId, response);
+  if ((await response).ok) checker.counted(seen + 1);
 }
 
 /** Ignores the error of a write whose agent died, because there is no response to check. */

@@ -14,13 +14,8 @@ import { sleepModes } from "../../src/model/deployment/sleep.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { withExtraFields } from "./extra-fields.ts";
 import { withPlacementFields } from "./placement-fields.ts";
+import { checkDeadline } from "../checkers/deadline.ts";
 
-/** A running agent must respond within this time, even if only with an error. */
-const responseTimeoutMs = 20_000;
-/** A request gets this many more round trips for lookups, new connections and retries after conflicts. */
-const extraRoundTrips = 40;
-/** With partial views, a lookup also waits for each unreachable node on its path, however short the round trips are. */
-const lookupTimeoutsMs = 10_000;
 const pollForMs = 1_500;
 const pollIntervalMs = 150;
 /** Every n-th request also opens or closes the namespace to traffic from other namespaces. */
@@ -208,29 +203,13 @@ export class Users {
 
   async #awaitResponse(
     { requestId, name }: { readonly requestId: string; readonly name: string },
-    { life }: SimulatedNode,
+    node: SimulatedNode,
     response: Promise<Outcome<WriteResponse, Problem>>,
   ): Promise<void> {
-    const { clock, options } = this.#world;
-    const lookupsMs = options.viewSize === undefined ? 0 : lookupTimeoutsMs;
-    const roundTripsMs = extraRoundTrips * 2 * options.link.latencyMs;
     this.pending += 1;
-    let isWaiting = true;
-    let cancelTimeout = (): void => undefined;
-    const wait = (): void => {
-      cancelTimeout = clock.at(clock.now() + responseTimeoutMs + lookupsMs + roundTripsMs, () => {
-        // A paused agent cannot respond, so extend the timeout.
-        if (life.isStopped && !life.isOver) return wait();
-        isWaiting = false;
-        this.pending -= 1;
-        if (!life.isOver) this.#world.failures.push(`request ${requestId} was never answered`);
-      });
-    };
-    wait();
+    void checkDeadline(this.#world, node, requestId, response).then(() => (this.pending -= 1));
     try {
       const outcome = await response;
-      if (!isWaiting)
-        return this.#world.trace(`late answer ${requestId} ${outcome.ok ? "ok" : outcome.error.code}`);
       this.#note(requestId, outcome);
       if (outcome.ok) this.#onAcknowledged(name);
       if (outcome.ok && !staleReadFaults.some((fault) => this.#profile.features.has(fault)))
@@ -240,9 +219,6 @@ export class Users {
       if (error instanceof ProblemError) this.refused += 1;
       else this.#world.failures.push(`request ${requestId} threw: ${String(error)}`);
     }
-    if (!isWaiting) return;
-    cancelTimeout();
-    this.pending -= 1;
   }
 
   /** Polls the deployment for a while after a write, to check that reads are fresh. */

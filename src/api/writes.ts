@@ -3,6 +3,9 @@ import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId } from "../model/ids.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 
+/** An agent answers a write to a deployment, store or document within this time. Clients must wait longer. */
+export const writeDeadlineMs = 30_000;
+
 /** The response to a write, sent once the write is durable on a majority of the cohort. */
 export interface WriteResponse {
   readonly deployment: DeploymentId;

@@ -8,7 +8,7 @@ import type { DeploymentKey, ListOptions, HistoryQuery, RolloutChange } from "..
 import type { TraceRequest } from "../api/network.ts";
 import type { Route } from "../api/routes.ts";
 import type { KeepCopyRequest, VolumeKey } from "../api/volumes.ts";
-import type { WriteResponse } from "../api/writes.ts";
+import { writeDeadlineMs, type WriteResponse } from "../api/writes.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../model/container/exec.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { Availability } from "../model/fleet/member.ts";
@@ -443,7 +443,11 @@ export class MusterClient {
    * caller needs the response in order to cancel the move.
    */
   beginMove(body: MoveRequest) {
-    return this.#json("POST /v1/volumes/moves", { body }, { signal: AbortSignal.timeout(60_000) });
+    return this.#json(
+      "POST /v1/volumes/moves",
+      { body },
+      { signal: AbortSignal.timeout(2 * writeDeadlineMs) },
+    );
   }
 
   moves(from: string) {
@@ -452,7 +456,7 @@ export class MusterClient {
 
   /** Cancels a volume move. Works even after the client's interrupt signal has aborted. */
   cancelMove({ from, id }: MoveView) {
-    const signal = AbortSignal.timeout(10_000);
+    const signal = AbortSignal.timeout(2 * writeDeadlineMs);
     return this.#json("DELETE /v1/volumes/moves", { query: { from, id } }, { signal });
   }
 

@@ -208,6 +208,10 @@ export class Agent implements NodeApi {
     return this.#modules.peers;
   }
 
+  get writes(): Modules["writes"] {
+    return this.#modules.writes;
+  }
+
   get discovery(): Discovery {
     return this.#modules.ports.discovery;
   }

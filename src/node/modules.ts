@@ -64,6 +64,7 @@ import { CsiVolumes } from "./csi/csi-volumes.ts";
 import { Documents } from "./documents/documents.ts";
 import { openLoadedImages } from "./images/loaded/open-loaded-images.ts";
 import type { LoadedImages } from "./images/loaded/loaded-images.ts";
+import { PendingWrites } from "./cohorts/routing/write-deadline.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -106,6 +107,7 @@ export class Modules {
   readonly volumeMoves: VolumeMoves;
   /** Undefined if this machine cannot keep copies of replicated volumes. */
   readonly replication: Replication | undefined;
+  readonly writes: PendingWrites;
   readonly stores: Stores;
   readonly documents: Documents;
   readonly csi: CsiVolumes;
@@ -183,14 +185,13 @@ export class Modules {
     };
     this.replication = this.#createReplication(parts);
     const isSearching = (): boolean => this.membership.isSearching;
-    const bootstrapPorts = { ...parts, policy, fleet, isSearching, nodeImages: this.images };
+    const writes = (this.writes = new PendingWrites(ports.clock));
+    const bootstrapPorts = { ...parts, writes, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
     this.documents = new Documents(bootstrapPorts);
-    this.csi = new CsiVolumes(
-      { ...parts, stores: this.stores, mayBeCopy: () => this.cloneDetector.mayBeCopy },
-      options,
-    );
+    const mayBeCopy = (): boolean => this.cloneDetector.mayBeCopy;
+    this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeCopy }, options);
     const repository = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {

@@ -52,6 +52,7 @@ import { requestOffers, type OfferResults, type OfferRequestPorts } from "./requ
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 import { documentTransferMs } from "../../model/deployment/template-document.ts";
 import { unreachableDirectory } from "../fleet/directory/forwarder.ts";
+import type { WriteDeadline } from "../cohorts/routing/write-deadline.ts";
 
 export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts, WitnessPorts {
   readonly directory: Directory;
@@ -80,6 +81,8 @@ export interface BootstrapRequest extends InitialSpec {
    * restored or recovered.
    */
   readonly isOpen?: true;
+  /** The deadline of the user's request. A restore or recovery has none. */
+  readonly deadline?: WriteDeadline | undefined;
 }
 
 const bootstrapTimeoutMs = 1_500;
@@ -88,6 +91,7 @@ export async function bootstrapCohort(
   ports: BootstrapPorts,
   request: BootstrapRequest,
 ): Promise<Outcome<WriteResponse, Problem>> {
+  if (request.deadline !== undefined) await request.deadline.checkCaller();
   return new BootstrapNode(ports, request).result();
 }
 
@@ -231,8 +235,11 @@ class BootstrapNode {
   }
 
   async #admit(): Promise<void> {
-    const { isOpen, spec } = this.#request;
+    const { isOpen, spec, deadline } = this.#request;
+    // Admission may create the namespace.
+    deadline?.beginWrite();
     const objection = isOpen === true ? undefined : await this.#ports.namespaces.admit(spec.namespace);
+    deadline?.throwIfCancelled();
     if (objection === undefined) this.#driver.feed({ kind: "admitted" });
     else this.#object(objection);
   }

@@ -13,8 +13,10 @@ import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
 import { unknownDocument } from "./document-messages.ts";
+import type { PendingWrites } from "../cohorts/routing/write-deadline.ts";
 
 export interface DocumentsPorts extends BootstrapPorts {
+  readonly writes: PendingWrites;
   readonly view: FleetView;
   readonly seal: FileSeal;
 }

@@ -8,7 +8,7 @@ import { byField } from "../../model/cohort/event.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import {
   cohortSpecOf,
   documentTemplateHash as templateHash,
@@ -17,14 +17,13 @@ import {
 import {
   type SavedDocument,
   documentsMax,
+  formatDocument,
   type DocumentKey,
   type DocumentSpec,
 } from "../../model/storage/document.ts";
-import { pause } from "../../ports/clock.ts";
 import { documentCohortName } from "../../wire/encoding/digest.ts";
 import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
-import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
@@ -34,18 +33,28 @@ import { documentTransferMs } from "../../model/deployment/template-document.ts"
 import { mayRespond } from "../cohorts/views/deployment-views.ts";
 import { lookUp } from "../requests/deployments/look-up.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
+import type { WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
+import {
+  writeToCohort,
+  writeToLeader,
+  type CohortWrite,
+  type RetryPolicy,
+} from "../cohorts/routing/cohort-write.ts";
 
-type Written = Outcome<Pick<WriteResponse, "changed">, Problem>;
+type Changed = Pick<WriteResponse, "changed">;
+type Written = Outcome<Changed, Problem>;
 
 /** A write is retried for this long, which outlasts a recovery after quorum loss with default settings. */
 const retryTimeoutMs = 15_000;
 const retryPauseMs = 100;
 const transientCodes: ReadonlySet<Problem["code"]> = new Set(["conflict", "no-steward", "no-quorum"]);
+const retry: RetryPolicy = ({ code }, attempt, elapsedMs) =>
+  transientCodes.has(code) && elapsedMs < retryTimeoutMs ? attempt * retryPauseMs : undefined;
 
 export class DocumentWrites {
   readonly #ports: DocumentsPorts;
   /** Serializes this node's writes of each document. Two concurrent requests would create two cohorts. */
-  readonly #writes = new KeyedMutex();
+  readonly #mutex = new KeyedMutex();
 
   constructor(ports: DocumentsPorts) {
     this.#ports = ports;
@@ -57,12 +66,14 @@ export class DocumentWrites {
     const documentDigest = digestIn(ifMatch);
     const basis = documentDigest === undefined ? undefined : { templateHash, replicas: 0, documentDigest };
     const change = { kind: "declare", spec, templateHash, createOnly, ...omitUndefined({ basis }) } as const;
-    const written = await this.#retried(stored, options, async (record) => {
-      if (record?.deleted === false) return this.#change(stored, record, change, options);
-      if (ifMatch !== undefined) return refused(documentChanged(stored));
-      if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
-      return this.#create(stored, spec, (record?.epoch ?? 0) + 1, options);
-    });
+    const written = await this.#write(stored, options, (timed) => ({
+      ifPresent: (record) => this.#change(stored, record, change, timed),
+      ifAbsent: async (epoch) => {
+        if (ifMatch !== undefined) return refused(documentChanged(stored));
+        if (await this.#isFull(stored.namespace)) return refused(tooManyDocuments(stored));
+        return this.#create(stored, spec, epoch, timed);
+      },
+    }));
     if (!written.ok) return written;
     return ok({ etag: defined(storedDocumentOf(spec), "the document").etag, changed: written.value.changed });
   }
@@ -73,21 +84,25 @@ export class DocumentWrites {
       ...omitUndefined({ documentDigest: digestIn(options.ifMatch) }),
     } as const;
     const absent = options.ifMatch === undefined ? ok({ changed: false }) : refused(documentChanged(key));
-    return this.#retried(key, options, async (record) => {
-      if (record?.deleted !== false) return absent;
-      if (options.ifMatch === undefined && (await this.#isLost(record))) {
-        await this.#ports.directory.publish({ ...record, version: record.version + 1, deleted: true });
-        return ok({ changed: true });
-      }
-      const written = await this.#change(key, record, change, options);
-      return written.ok ? ok({ changed: written.value.changed }) : written;
-    });
+    return this.#write(key, options, (timed) => ({
+      ifAbsent: async () => absent,
+      ifPresent: async (record) => {
+        if (options.ifMatch === undefined && (await this.#isLost(record))) {
+          await timed.deadline.checkCaller();
+          timed.deadline.beginWrite();
+          await this.#ports.directory.publish({ ...record, version: record.version + 1, deleted: true });
+          return ok({ changed: true });
+        }
+        const written = await this.#change(key, record, change, timed);
+        return written.ok ? ok({ changed: written.value.changed }) : written;
+      },
+    }));
   }
 
   /** Creates the document in a later epoch than the saved one, unless an interrupted restore already has. */
   restore(saved: SavedDocument): Promise<Written> {
     const id = documentIdOf(saved);
-    return this.#writes.run(id, async () => {
+    return this.#mutex.run(id, async () => {
       const { record } = await lookUp(this.#ports, id);
       if ((record?.epoch ?? 0) > saved.epoch) return ok({ changed: false });
       const spec = cohortSpecOf(saved, documentCohortName(saved.name));
@@ -106,23 +121,22 @@ export class DocumentWrites {
     );
   }
 
-  /** Calls `write` with the current directory record, and again after a race or while no leader responds. */
-  #retried(
+  /** Runs a write, and repeats it after a race or while no leader responds. */
+  #write(
     key: DocumentKey,
-    { isGivenUp }: DocumentWriteOptions,
-    write: (record: CohortRecord | undefined) => Promise<Written>,
+    options: DocumentWriteOptions,
+    stepsOf: (options: WithDeadline) => Pick<CohortWrite<unknown, Changed>, "ifAbsent" | "ifPresent">,
   ): Promise<Written> {
-    const { clock } = this.#ports;
-    const deadline = clock.now() + retryTimeoutMs;
-    return this.#writes.run(documentIdOf(key), async () => {
-      for (let attempt = 1; ; attempt++) {
-        const found = await lookUpDocument(this.#ports, key);
-        if ((await isGivenUp?.()) === true) return refused(givenUpProblem);
-        const written = found.ok ? await write(found.value) : found;
-        if (written.ok || !transientCodes.has(written.error.code) || clock.now() >= deadline) return written;
-        await pause(clock, attempt * retryPauseMs);
-      }
-    });
+    const { clock, writes } = this.#ports;
+    const find = async () => {
+      const found = await lookUpDocument(this.#ports, key);
+      return found.ok ? ok({ record: found.value }) : found;
+    };
+    return writes.run(formatDocument(key), options, (timed) =>
+      this.#mutex.run(documentIdOf(key), () =>
+        writeToCohort(clock, timed.deadline, { ...stepsOf(timed), lookUp: find, retry }),
+      ),
+    );
   }
 
   /** Prefers the local copy of the index, because fetching it for each creation has quadratic cost. */
@@ -138,9 +152,9 @@ export class DocumentWrites {
     key: DocumentKey,
     spec: DeploymentSpec,
     epoch: number,
-    { requestId, by }: DocumentWriteOptions,
+    { requestId, by, deadline }: DocumentWriteOptions & { readonly deadline?: WriteDeadline },
   ): Promise<Written> {
-    const request = { deployment: documentIdOf(key), spec, templateHash, epoch, requestId };
+    const request = { deployment: documentIdOf(key), spec, templateHash, epoch, requestId, deadline };
     const created = await bootstrapCohort(this.#ports, { ...request, volunteers: undefined, ...byField(by) });
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
@@ -153,11 +167,11 @@ export class DocumentWrites {
     key: DocumentKey,
     record: CohortRecord,
     change: UserChange,
-    { requestId, by }: DocumentWriteOptions,
+    { requestId, by, deadline }: WithDeadline,
   ): Promise<Written> {
     const request = { group: record.group, requestId, change, ...byField(by) };
     const transferMs = change.kind === "declare" ? documentTransferMs(change.spec.template) : 0;
-    const response = await callLeaderForUser(this.#ports, record, (node, timeoutMs) =>
+    const response = await writeToLeader(this.#ports, record, deadline, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs + transferMs),
     );
     if (!response.ok) return refused(unconfirmedWrite(key, await voterNamesOf(this.#ports, record)));

@@ -21,6 +21,14 @@ export function noStore(store: StoreKey): Problem {
   };
 }
 
+export function movedStore(store: StoreKey): Problem {
+  return {
+    code: "conflict",
+    message: `the store ${storeName(store)} was deleted or moved to other nodes during the request`,
+    next: "try again",
+  };
+}
+
 export function noValue(store: StoreKey, key: string): Problem {
   return { code: "not-found", message: `the store ${storeName(store)} has no key ${key}` };
 }

@@ -10,12 +10,13 @@ import { emptyStore } from "../../core/cohort/store/state.ts";
 import { compareCohortRecords, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
-import { givenUpProblem, type Problem } from "../../model/problems/problem.ts";
+import type { Problem } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import {
   cohortKeyOf,
   isStore,
   storeKeyOf,
+  storeName,
   storePrefix,
   storesMax,
   type StoreFreshness,
@@ -23,7 +24,6 @@ import {
   type ValueWritten,
 } from "../../model/storage/store.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
-import { pause } from "../../ports/clock.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { deploymentIdOf, templateHashOf } from "../../wire/encoding/digest.ts";
 import { failedCall } from "../cohorts/routing/change-request.ts";
@@ -34,11 +34,21 @@ import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-nod
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
-import { hasMajority, noStore, tooManyStores, noResponseProblem, unknownStore } from "./store-messages.ts";
+import {
+  hasMajority,
+  movedStore,
+  noStore,
+  tooManyStores,
+  noResponseProblem,
+  unknownStore,
+} from "./store-messages.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { inBatches } from "../fleet/directory/forwarder.ts";
+import type { PendingWrites, WithDeadline, WriteDeadline } from "../cohorts/routing/write-deadline.ts";
+import { writeToCohort, writeToLeader } from "../cohorts/routing/cohort-write.ts";
 
 export interface StoreRoutePorts extends BootstrapPorts {
+  readonly writes: PendingWrites;
   readonly view: FleetView;
 }
 
@@ -57,8 +67,6 @@ const staleMs = 500;
  * learners.
  */
 const followersMax = 4;
-const conflictPauseMs = 100;
-const conflictsMax = 15;
 
 export class StoreRoute {
   /** Serializes the creation of each store. Two concurrent requests would otherwise create two cohorts. */
@@ -124,47 +132,55 @@ export class StoreRoute {
    * Writes to a store, and creates it if necessary. A change that has no effect on an empty store does not
    * create one.
    */
-  async write(
+  write(
     store: StoreKey,
     change: StoreChange,
     options: WriteOptions,
   ): Promise<Outcome<ValueWritten, Problem>> {
-    for (let attempt = 0; ; attempt++) {
-      const outcome = await this.#writeOnce(store, change, options);
-      // Retry a conflict: the store was just deleted or recovered, or another node created it concurrently.
-      if (outcome.ok || outcome.error.code !== "conflict" || attempt === conflictsMax) return outcome;
-      await pause(this.#ports.clock, conflictPauseMs);
-    }
-  }
-
-  async #writeOnce(
-    store: StoreKey,
-    change: StoreChange,
-    options: WriteOptions,
-  ): Promise<Outcome<ValueWritten, Problem>> {
-    let record = await this.cohortRecordOf(store);
-    if (options.isGivenUp !== undefined && (await options.isGivenUp())) return refused(givenUpProblem);
-    if (!record.ok && record.error.code === "not-found") {
+    const withoutStore = (): Outcome<ValueWritten, Problem> | undefined => {
       const first = changeStore(emptyStore, change, { store, epoch: 1 });
       if (!first.ok) return first;
-      if (!first.value.changed) return ok({ version: 0, changed: false });
-      const created = await this.create(store);
-      if (!created.ok) return created;
-      record = await this.cohortRecordOf(store);
-    }
-    return record.ok ? this.#sendWrite(record.value, { requestId: options.requestId, change }) : record;
+      return first.value.changed ? undefined : ok({ version: 0, changed: false });
+    };
+    return this.#ports.writes.run(`the store ${storeName(store)}`, options, (timed) =>
+      this.#withStore(
+        store,
+        timed.deadline,
+        (record) => this.#sendWrite(record, change, timed),
+        withoutStore,
+      ),
+    );
   }
 
-  /** Returns the store's directory record, after creating the store if it does not exist. */
-  async getOrCreate(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
-    for (let attempt = 0; ; attempt++) {
-      const record = await this.cohortRecordOf(store);
-      if (record.ok || record.error.code !== "not-found" || attempt === conflictsMax) return record;
-      const created = await this.create(store);
-      if (created.ok) continue;
-      if (created.error.code !== "conflict") return created;
-      await pause(this.#ports.clock, conflictPauseMs);
-    }
+  /** Returns the store's cohort record, after creating the store if it does not exist. */
+  getOrCreate(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
+    return this.#ports.writes.run(`the store ${storeName(store)}`, {}, ({ deadline }) =>
+      this.#withStore(store, deadline, async (record) => ok(record)),
+    );
+  }
+
+  /** Calls `use` with the store's record. Creates a missing store first, unless `withoutStore` has a result. */
+  #withStore<T>(
+    store: StoreKey,
+    deadline: WriteDeadline,
+    use: (record: CohortRecord) => Promise<Outcome<T, Problem>>,
+    withoutStore?: () => Outcome<T, Problem> | undefined,
+  ): Promise<Outcome<T, Problem>> {
+    const createAndUse = async (): Promise<Outcome<T, Problem>> => {
+      const created = await this.create(store, { deadline });
+      const found = created.ok ? await this.cohortRecordOf(store) : created;
+      if (found.ok) return use(found.value);
+      return found.error.code === "not-found" ? refused(movedStore(store)) : found;
+    };
+    return writeToCohort(this.#ports.clock, deadline, {
+      lookUp: async () => {
+        const found = await this.cohortRecordOf(store);
+        if (!found.ok && found.error.code !== "not-found") return found;
+        return ok({ record: found.ok ? found.value : undefined });
+      },
+      ifAbsent: async () => withoutStore?.() ?? createAndUse(),
+      ifPresent: use,
+    });
   }
 
   /**
@@ -174,10 +190,17 @@ export class StoreRoute {
    */
   async create(
     store: StoreKey,
-    saved?: { readonly epoch: number; readonly state: StoreState },
+    {
+      saved,
+      deadline,
+    }: {
+      readonly saved?: { readonly epoch: number; readonly state: StoreState };
+      readonly deadline?: WriteDeadline;
+    },
   ): Promise<Outcome<boolean, Problem>> {
     const deployment = storeIdOf(store);
     return this.creations.run(deployment, async () => {
+      deadline?.throwIfCancelled();
       const { record } = await lookUp(this.#ports, deployment);
       const exists = saved === undefined ? record?.deleted === false : (record?.epoch ?? 0) > saved.epoch;
       if (exists) return ok(false);
@@ -191,6 +214,7 @@ export class StoreRoute {
         requestId: "first write",
         epoch: ((saved ?? record)?.epoch ?? 0) + 1,
         volunteers: undefined,
+        deadline,
         ...(saved === undefined ? {} : { store: saved.state }),
       });
       return created.ok ? ok(true) : created;
@@ -199,7 +223,8 @@ export class StoreRoute {
 
   async #sendWrite(
     record: CohortRecord,
-    request: { readonly requestId: string; readonly change: StoreChange },
+    change: StoreChange,
+    { requestId, deadline }: WithDeadline,
   ): Promise<Outcome<ValueWritten, Problem>> {
     const { peers } = this.#ports;
     let mayBeDone = false;
@@ -208,7 +233,7 @@ export class StoreRoute {
       timeoutMs: number,
     ): Promise<LeaderResponse<Outcome<ValueWritten, Problem>>> => {
       const response = await peers
-        .call(node, methods.writeStore, { group: record.group, ...request }, timeoutMs)
+        .call(node, methods.writeStore, { group: record.group, requestId, change }, timeoutMs)
         .catch(failedCall);
       if (response.kind === "written")
         return { kind: "done", value: ok({ version: response.version, changed: response.changed }) };
@@ -220,17 +245,12 @@ export class StoreRoute {
         ? { kind: "failed", reason: "the write has not been replicated to a second machine" }
         : response;
     };
-    const response = await callLeaderForUser(this.#ports, record, sendWrite);
+    const response = await writeToLeader(this.#ports, record, deadline, sendWrite);
     if (response.ok) return response.value;
     mayBeDone ||= response.error.mayBeDone;
     // Do not retry if the write may have been applied: a recovered cohort may have the write but not its
     // request ID, and would apply it twice.
-    if (response.error.isStale && !mayBeDone)
-      return refused({
-        code: "conflict",
-        message: `the store ${record.namespace}/${storeKeyOf(record).name} was deleted or moved to other nodes during the request`,
-        next: "try again",
-      });
+    if (response.error.isStale && !mayBeDone) return refused(movedStore(storeKeyOf(record)));
     return refused(
       noResponseProblem(record, await locatedView(this.#ports, record.voters), "write", mayBeDone),
     );

@@ -19,7 +19,6 @@ import {
   type ValueView,
 } from "../../model/storage/store.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
-import { callLeaderForUser } from "../cohorts/routing/leader-route.ts";
 import { mayRespond, nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Recovery } from "../bootstrap/recovery.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
@@ -29,6 +28,8 @@ import { noCopy, noValue, noResponseProblem, unsealable } from "./store-messages
 import { csiKeyPrefix, csiStoreName } from "../../model/storage/csi.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
+import type { WithDeadline } from "../cohorts/routing/write-deadline.ts";
+import { writeToLeader } from "../cohorts/routing/cohort-write.ts";
 
 export type StoresPorts = StoreRoutePorts &
   StoreMembersPorts & { readonly seal: FileSeal; readonly recovery: Pick<Recovery, "recoverManually"> };
@@ -86,7 +87,10 @@ export class Stores implements StoresApi {
   readonly remove: StoresApi["remove"] = async (store, key, conditions, options) =>
     this.route.write(store, { kind: "remove", key, ...conditions }, options);
 
-  readonly delete: StoresApi["delete"] = async (store, { requestId }) => {
+  readonly delete: StoresApi["delete"] = (store, options) =>
+    this.#ports.writes.run(`the store ${storeName(store)}`, options, (timed) => this.#delete(store, timed));
+
+  async #delete(store: StoreKey, { requestId, deadline }: WithDeadline): ReturnType<StoresApi["delete"]> {
     const { peers } = this.#ports;
     const record = await this.route.cohortRecordOf(store);
     if (!record.ok) return record;
@@ -101,7 +105,7 @@ export class Stores implements StoresApi {
         });
     }
     const request = { group: record.value.group, requestId, change: { kind: "delete" } } as const;
-    const response = await callLeaderForUser(this.#ports, record.value, (node, timeoutMs) =>
+    const response = await writeToLeader(this.#ports, record.value, deadline, (node, timeoutMs) =>
       requestChange(peers, node, request, timeoutMs),
     );
     if (!response.ok)
@@ -114,7 +118,7 @@ export class Stores implements StoresApi {
         ),
       );
     return response.value.ok ? ok({ changed: response.value.value.changed }) : response.value;
-  };
+  }
 
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
     const lost = await this.route.cohortRecordOf(store);
@@ -154,7 +158,7 @@ export class Stores implements StoresApi {
    */
   restore({ epoch, version, values: saved, ...store }: SavedStore) {
     const values = saved.map((one) => ({ ...one, content: Buffer.from(one.content, "base64") }));
-    return this.route.create(store, { epoch, state: { version, values } });
+    return this.route.create(store, { saved: { epoch, state: { version, values } } });
   }
 
   async #read(store: StoreKey, selection: Selection, isStale: boolean) {

@@ -22,6 +22,8 @@ export interface LeaderRoutePorts {
   readonly cohortMembers: { get(group: GroupId): { readonly leader: NodeId | undefined } | undefined };
 }
 
+export type UserRoutePorts = LeaderRoutePorts & { readonly view: Pick<FleetView, "member"> };
+
 export interface RouteFailure {
   /** The last response of each node that was tried. */
   readonly tried: ReadonlyMap<NodeId, string>;
@@ -46,8 +48,8 @@ const userDeadlineMs = 1_950;
 const electionGraceMs = 3_000;
 
 type Route = Pick<CohortRecord, "group" | "voters">;
-type Call<T> = (node: NodeId, timeoutMs: number) => Promise<LeaderResponse<T>>;
-type Routed<T> =
+export type Call<T> = (node: NodeId, timeoutMs: number) => Promise<LeaderResponse<T>>;
+export type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
 
 /**
@@ -56,7 +58,7 @@ type Routed<T> =
  * stalls.
  */
 export function callLeaderForUser<T>(
-  ports: LeaderRoutePorts & { readonly view: Pick<FleetView, "member"> },
+  ports: UserRoutePorts,
   record: Route,
   send: Call<T>,
 ): Promise<Routed<T>> {

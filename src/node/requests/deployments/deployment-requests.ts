@@ -28,7 +28,7 @@ import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { byField, type HistoryEvent } from "../../../model/cohort/event.ts";
 import { refused, ok, type Outcome } from "../../../model/outcome.ts";
 import type { ResolvedTag } from "../../../model/images/pin.ts";
-import { givenUpProblem, type Problem } from "../../../model/problems/problem.ts";
+import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import type { CohortView, DeploymentView } from "../../../model/views.ts";
@@ -37,7 +37,7 @@ import { requestChange, attemptId } from "../../cohorts/routing/change-request.t
 import { bootstrapCohort, type BootstrapPorts } from "../../bootstrap/bootstrap-node.ts";
 import { omitsContent, unmatchableVersion, sealedSpec, versionOf } from "../../cohorts/specs/sealed-spec.ts";
 import { openHistory } from "../../cohorts/history/history-stream.ts";
-import { Admission, type AdmissionPorts } from "../admission/admission.ts";
+import { Admission, type AdmissionPorts, type AdmittedChange } from "../admission/admission.ts";
 import { specAcceptanceProblem } from "./spec-acceptance.ts";
 import { listDeployments, liveRecords } from "./list-records.ts";
 import { DeploymentReads } from "./deployment-reads.ts";
@@ -50,8 +50,6 @@ import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
 import { KeyedMutex } from "../../turn/keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
-import { callLeaderForUser } from "../../cohorts/routing/leader-route.ts";
-import { pause } from "../../../ports/clock.ts";
 import { asDeclared } from "./as-declared.ts";
 import { resolveTags, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
@@ -74,6 +72,8 @@ import { verifyEvents } from "./history-requests.ts";
 import { noLeader } from "./no-leader.ts";
 import type { KeepCopyRequest } from "../../../api/volumes.ts";
 import { keepCopy, verifyCopies } from "../volumes/verify-requests.ts";
+import type { PendingWrites, WithDeadline } from "../../cohorts/routing/write-deadline.ts";
+import { writeToCohort, writeToLeader } from "../../cohorts/routing/cohort-write.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -83,6 +83,7 @@ interface OwnPorts extends BootstrapPorts, TagsPorts {
     spec: DeploymentSpec,
   ) => Promise<Outcome<DeploymentSpec, Problem>>;
   readonly recover: Recovery["recoverManually"];
+  readonly writes: PendingWrites;
   readonly view: FleetView;
   readonly seal: FileSeal;
   readonly dataPlaces: DataLocations;
@@ -91,8 +92,8 @@ interface OwnPorts extends BootstrapPorts, TagsPorts {
 
 export type DeploymentRequestsPorts = OwnPorts & Omit<AdmissionPorts, "viewOf">;
 
-const conflictPauseMs = 100;
-const conflictsMax = 15;
+type Written = Outcome<WriteResponse, Problem>;
+
 /**
  * Maximum number of attempts when racing with other declarations. More conflicts than this in a row suggest
  * that a client is declaring in a loop.
@@ -126,14 +127,19 @@ export class DeploymentRequests implements DeploymentsApi {
         const found = await this.inspect(record);
         return found.ok ? found.value : undefined;
       },
-      change: (...input) => this.#change(...input),
+      change: (record, options, change) =>
+        this.#withDeadline(record, options, (timed) => this.#change(record, timed, change)),
     });
     const viewOf = (record: CohortRecord) => this.#reads.read(record);
     this.gate = new QuotaGate({ ...ports, viewOf });
     this.#admission = new Admission({ ...ports, viewOf }, this.gate);
   }
 
-  async declare(declared: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
+  declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Written> {
+    return this.#withDeadline(spec, options, (timed) => this.#admitAndDeclare(spec, timed));
+  }
+
+  async #admitAndDeclare(declared: DeploymentSpec, options: WithDeadline<DeclareOptions>): Promise<Written> {
     const spec = await withNodeCount(this.#ports, declared);
     const unfit = this.#acceptanceProblem(spec);
     if (unfit !== undefined) return refused(unfit);
@@ -150,11 +156,12 @@ export class DeploymentRequests implements DeploymentsApi {
     return specAcceptanceProblem(spec, this.#ports.discovery);
   }
 
-  async #declare(spec: DeploymentSpec, options: DeclareOptions): Promise<Outcome<WriteResponse, Problem>> {
+  #declare(spec: DeploymentSpec, options: WithDeadline<DeclareOptions>): Promise<Written> {
     const deployment = deploymentIdOf(spec.namespace, spec.name);
-    const { createOnly, basis } = options;
-    for (let attempt = 0; ; attempt++) {
-      const record = await this.#bootstraps.run(deployment, async () => {
+    const { createOnly, basis, requestId, by, deadline } = options;
+    return writeToCohort(this.#ports.clock, deadline, {
+      withLock: (steps) => this.#bootstraps.run(deployment, steps),
+      lookUp: async () => {
         const lookup = lookUp(this.#ports, deployment);
         // Yield, so that the lookup is sent before this node works on the request for offers.
         await Promise.resolve();
@@ -162,40 +169,25 @@ export class DeploymentRequests implements DeploymentsApi {
         // directory lookup.
         const volunteers =
           createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
-        const lookedUp = await lookup;
-        const known = lookedUp.record;
-        if (known !== undefined && !known.deleted) return { known };
-        if (basis !== undefined) return { result: refused(absenceProblem(this.#ports, spec, lookedUp)) };
+        return ok({ ...(await lookup), volunteers });
+      },
+      ifAbsent: async (epoch, { volunteers, ...lookedUp }) => {
+        if (basis !== undefined) return refused(absenceProblem(this.#ports, spec, lookedUp));
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
-        if (!prepared.ok) return { result: prepared };
-        const { requestId } = options;
-        const epoch = (known?.epoch ?? 0) + 1;
-        const creation = { deployment, ...prepared.value, requestId, epoch, volunteers };
-        if (options.isGivenUp !== undefined && (await options.isGivenUp()))
-          return { result: refused(givenUpProblem) };
-        return {
-          result: await bootstrapCohort(this.#ports, {
-            ...creation,
-            ...byField(options.by),
-          }),
-        };
-      });
-      const outcome =
-        record.known === undefined ? record.result : await this.#declareExisting(record.known, spec, options);
-      // Retry a conflict: either the deployment was just deleted and its tombstone is in flight, or another
-      // node created it concurrently.
-      const isRetryable = !outcome.ok && outcome.error.code === "conflict" && attempt < conflictsMax;
-      if (!isRetryable) return outcome;
-      await pause(this.#ports.clock, conflictPauseMs);
-    }
+        if (!prepared.ok) return prepared;
+        const creation = { deployment, ...prepared.value, requestId, epoch, volunteers, deadline };
+        return bootstrapCohort(this.#ports, { ...creation, ...byField(by) });
+      },
+      ifPresent: (record) => this.#declareExisting(record, spec, options),
+    });
   }
 
   /** Sends a declaration to an existing cohort. */
   async #declareExisting(
     record: CohortRecord,
     declared: DeploymentSpec,
-    options: DeclareOptions,
-  ): Promise<Outcome<WriteResponse, Problem>> {
+    options: WithDeadline<DeclareOptions>,
+  ): Promise<Written> {
     const { createOnly, basis } = options;
     if (!createOnly && omitsContent(declared)) return this.#declareKeepingContent(record, declared, options);
     const held = createOnly ? ok("unread" as const) : await this.#declaredIn(record);
@@ -218,8 +210,8 @@ export class DeploymentRequests implements DeploymentsApi {
   async #declareKeepingContent(
     record: CohortRecord,
     declared: DeploymentSpec,
-    options: DeclareOptions,
-  ): Promise<Outcome<WriteResponse, Problem>> {
+    options: WithDeadline<DeclareOptions>,
+  ): Promise<Written> {
     const { basis, requestId } = options;
     for (let attempt = 1; ; attempt += 1) {
       const response = await this.#reads.awaitLeader(record);
@@ -294,15 +286,14 @@ export class DeploymentRequests implements DeploymentsApi {
     return resolveTags(this.#ports, references);
   }
 
-  async restart(key: DeploymentKey, options: VersionOptions): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await liveRecord(this.#ports, key);
-    if (!living.ok) return living;
-    const record = living.value;
-    const held = await this.#declaredIn(record);
-    if (!held.ok) return held;
-    const pins = await nextPins(this.#ports, undefined, held.value, options);
-    const write = () => this.#change(record, options, { kind: "restart", ...pins });
-    return this.#admission.passRestart(held.value.spec, options, write);
+  restart(key: DeploymentKey, options: VersionOptions): Promise<Written> {
+    return this.#withLiveRecord(key, options, async (record, timed) => {
+      const held = await this.#declaredIn(record);
+      if (!held.ok) return held;
+      const pins = await nextPins(this.#ports, undefined, held.value, options);
+      const write = () => this.#change(record, timed, { kind: "restart", ...pins });
+      return this.#admission.passRestart(held.value.spec, options, write);
+    });
   }
 
   /**
@@ -310,7 +301,7 @@ export class DeploymentRequests implements DeploymentsApi {
    * lineage takes precedence if machines with the old cohort come back. Returns undefined if the fleet
    * already has the deployment at an epoch later than the saved one.
    */
-  async restore(saved: SavedDeployment): Promise<Outcome<WriteResponse, Problem> | undefined> {
+  async restore(saved: SavedDeployment): Promise<Written | undefined> {
     const { spec, epoch } = saved;
     const deployment = deploymentIdOf(spec.namespace, spec.name);
     return this.#bootstraps.run(deployment, async () => {
@@ -326,7 +317,7 @@ export class DeploymentRequests implements DeploymentsApi {
     key: DeploymentKey,
     mayRunTwice: boolean,
     { isConfined }: Confinement = {},
-  ): Promise<Outcome<WriteResponse, Problem>> {
+  ): Promise<Written> {
     const living = await liveRecord(this.#ports, key);
     if (!living.ok) return living;
     const record = living.value;
@@ -338,26 +329,13 @@ export class DeploymentRequests implements DeploymentsApi {
     return this.#bootstraps.run(record.deployment, async () => this.#ports.recover(record, mayRunTwice));
   }
 
-  async scale(
-    key: DeploymentKey,
-    replicas: number,
-    options: WriteOptions,
-  ): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await liveRecord(this.#ports, key);
-    if (!living.ok) return living;
+  scale(key: DeploymentKey, replicas: number, options: WriteOptions): Promise<Written> {
     const change = { kind: "scale", replicas } as const;
-    return this.#admission.pass(key, change, options, () => this.#change(living.value, options, change));
+    return this.change(key, options, change, change);
   }
 
-  async steer(
-    key: DeploymentKey,
-    change: RolloutChange,
-    options: WriteOptions,
-  ): Promise<Outcome<WriteResponse, Problem>> {
-    const living = await liveRecord(this.#ports, key);
-    if (!living.ok) return living;
-    const write = () => this.#change(living.value, options, change);
-    return change.kind === "undo" ? this.#admission.pass(key, change, options, write) : write();
+  steer(key: DeploymentKey, change: RolloutChange, options: WriteOptions): Promise<Written> {
+    return this.change(key, options, change, change.kind === "undo" ? change : undefined);
   }
 
   async runs(key: DeploymentKey): Promise<Outcome<RunsView, Problem>> {
@@ -365,17 +343,16 @@ export class DeploymentRequests implements DeploymentsApi {
     return living.ok ? runsOf(this.#ports, living.value, await this.#reads.read(living.value)) : living;
   }
 
-  async steerRun(
-    key: DeploymentKey,
-    change: RunChange,
-    options: WriteOptions,
-  ): Promise<Outcome<WriteResponse, Problem>> {
-    const write = () => this.change(key, options, change);
-    return change.kind === "begin-run" ? this.#admission.pass(key, { kind: "run" }, options, write) : write();
+  steerRun(key: DeploymentKey, change: RunChange, options: WriteOptions): Promise<Written> {
+    return this.change(key, options, change, change.kind === "begin-run" ? { kind: "run" } : undefined);
   }
 
   /** Deletes a deployment. If a deletion is already in progress, the cohort reports that nothing changed. */
-  async delete(key: DeploymentKey, options: WriteOptions): Promise<Outcome<WriteResponse, Problem>> {
+  delete(key: DeploymentKey, options: WriteOptions): Promise<Written> {
+    return this.#withDeadline(key, options, (timed) => this.#delete(key, timed));
+  }
+
+  async #delete(key: DeploymentKey, options: WithDeadline): Promise<Written> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { record } = lookedUp;
     if (record && (await isLost(this.#ports, record))) return deleteLost(this.#ports, record, options);
@@ -403,10 +380,17 @@ export class DeploymentRequests implements DeploymentsApi {
     return keepCopy({ ...this.#ports, deployments: this }, key, request, options);
   }
 
-  /** Sends a change that is not subject to quotas. */
-  async change(key: DeploymentKey, options: WriteOptions, change: UserChange) {
-    const living = await liveRecord(this.#ports, key);
-    return living.ok ? this.#change(living.value, options, change) : living;
+  /** Sends a change to an existing deployment. Admission and quotas check only `toAdmit`, if it is given. */
+  change(
+    key: DeploymentKey,
+    options: WriteOptions,
+    change: UserChange,
+    toAdmit?: AdmittedChange,
+  ): Promise<Written> {
+    return this.#withLiveRecord(key, options, (record, timed) => {
+      const write = () => this.#change(record, timed, change);
+      return toAdmit === undefined ? write() : this.#admission.pass(key, toAdmit, options, write);
+    });
   }
 
   giveUpNode(node: NodeId, options: WriteOptions): ReturnType<DataAbandonment["giveUpNode"]> {
@@ -461,16 +445,30 @@ export class DeploymentRequests implements DeploymentsApi {
     return record === undefined || record.deleted ? undefined : record;
   }
 
-  async #change(
-    record: CohortRecord,
+  #withDeadline<Options extends WriteOptions>(
+    key: DeploymentKey,
+    options: Options,
+    request: (options: WithDeadline<Options>) => Promise<Written>,
+  ): Promise<Written> {
+    return this.#ports.writes.run(deploymentName(key), options, request);
+  }
+
+  #withLiveRecord(
+    key: DeploymentKey,
     options: WriteOptions,
-    input: UserChange,
-  ): Promise<Outcome<WriteResponse, Problem>> {
-    const { requestId, isGivenUp, isConfined } = options;
+    write: (record: CohortRecord, options: WithDeadline) => Promise<Written>,
+  ): Promise<Written> {
+    return this.#withDeadline(key, options, async (timed) => {
+      const live = await liveRecord(this.#ports, key);
+      return live.ok ? write(live.value, timed) : live;
+    });
+  }
+
+  async #change(record: CohortRecord, options: WithDeadline, input: UserChange): Promise<Written> {
+    const { requestId, deadline, isConfined } = options;
     const change = isConfined === true ? { ...input, isConfined } : input;
-    if (isGivenUp !== undefined && (await isGivenUp())) return refused(givenUpProblem);
     const request = { group: record.group, requestId, change, ...byField(options.by) };
-    const response = await callLeaderForUser(this.#ports, record, (node, timeoutMs) =>
+    const response = await writeToLeader(this.#ports, record, deadline, (node, timeoutMs) =>
       requestChange(this.#ports.peers, node, request, timeoutMs),
     );
     if (response.ok) return response.value;

@@ -1,5 +1,5 @@
 /** Deletion of a deployment that cannot be recovered, because only its lost voters had the spec. */
-import type { WriteOptions, WriteResponse } from "../../../api/writes.ts";
+import type { WriteResponse } from "../../../api/writes.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -10,6 +10,7 @@ import type { Directory } from "../../fleet/directory/directory.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import { locatedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
 import type { Keyring } from "../../identity/keyring.ts";
+import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 
 interface LostDeploymentPorts extends LocatingPorts {
   readonly directory: Pick<Directory, "publish" | "put">;
@@ -38,11 +39,13 @@ export async function isLost(ports: LostDeploymentPorts, record: CohortRecord): 
 export async function deleteLost(
   { directory, discovery }: LostDeploymentPorts,
   record: CohortRecord,
-  { isConfined }: WriteOptions,
+  { isConfined, deadline }: WithDeadline,
 ): Promise<Outcome<WriteResponse, Problem>> {
   if (isConfined === true) return refused(unknownReachProblem(deploymentName(record)));
   const { deployment, epoch, version } = record;
+  deadline.beginWrite();
   if (discovery.isPartial) await removeFromIndexes(directory, record);
+  deadline.throwIfCancelled();
   await directory.publish({ ...record, version: version + 1, deleted: true });
   return ok({ deployment, templateHash: "", desired: 0, changed: true, epoch, index: 0, notes: [] });
 }

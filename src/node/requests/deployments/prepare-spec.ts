@@ -14,6 +14,7 @@ import { firstPins, nextPins, withLoadedPins, type CurrentDeployment, type TagsP
 import { orderOf } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
+import type { WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 
 type PreparedSpec = Omit<Extract<UserChange, { readonly kind: "declare" }>, "kind" | "createOnly">;
 
@@ -27,7 +28,7 @@ export async function prepareSpec(
   ports: SharedDataPorts & TagsPorts & { readonly seal: FileSeal },
   declared: DeploymentSpec,
   current: CurrentDeployment | "absent" | "unread",
-  options: DeclareOptions,
+  options: WithDeadline<DeclareOptions>,
 ): Promise<Outcome<PreparedSpec, Problem>> {
   const held = typeof current === "string" ? undefined : current;
   // Check permissions before `shareData` converts any volume into a shared one. An existing cohort checks
@@ -42,6 +43,7 @@ export async function prepareSpec(
     const problem = await shareData(ports, {
       deployment,
       spec,
+      deadline: options.deadline,
       ...omitUndefined({ before: held?.spec.template }),
     });
     if (problem !== undefined) return refused(problem);

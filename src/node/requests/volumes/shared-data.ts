@@ -12,6 +12,7 @@ import type { DataLocations } from "../../fleet/directory/data-locations.ts";
 import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
+import type { WriteDeadline } from "../../cohorts/routing/write-deadline.ts";
 
 export interface SharedDataPorts {
   readonly peers: Peers;
@@ -32,10 +33,12 @@ export async function shareData(
     deployment,
     spec,
     before,
+    deadline,
   }: {
     readonly deployment: DeploymentId;
     readonly spec: DeploymentSpec;
     readonly before?: ReplicaTemplate;
+    readonly deadline: WriteDeadline;
   },
 ): Promise<Problem | undefined> {
   const volumes = sharedVolumesOf(spec).filter(
@@ -47,7 +50,8 @@ export async function shareData(
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
   for (const volume of volumes) {
     if (nodes.size === 0 || (await volumeHomes.of(volume)) !== undefined) continue;
-    for (const node of nodes)
+    for (const node of nodes) {
+      deadline.beginWrite();
       try {
         if ((await peers.call(node, methods.shareVolume, { deployment, volume }, shareTimeoutMs)).isShared)
           break;
@@ -60,6 +64,7 @@ export async function shareData(
           ...awayDataAdvice(name, where),
         };
       }
+    }
   }
   return undefined;
 }
