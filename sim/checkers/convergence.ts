@@ -50,12 +50,12 @@ function memberWithoutLeader(world: World, name: string): string | undefined {
  */
 function orderDifference(ledger: WriteLedger, { spec, awaits, promises }: CohortState): string | undefined {
   if (promises.size > 0) return `${spec.name} has promises but still waits for ${Object.keys(awaits).join()}`;
-  for (const [other, milestone] of Object.entries(awaits)) {
+  for (const [other, condition] of Object.entries(awaits)) {
     const state = ledger.activeCohort(other.slice(other.indexOf("/") + 1));
     const endpoints = state === undefined ? undefined : endpointsOf(state);
-    const standing = endpoints?.replicas.length === 0 ? (endpoints.progress ?? "idle") : "ready";
-    if (endpoints !== undefined && isReached(milestone, standing))
-      return `${spec.name} waits for ${other}, which is ${standing}`;
+    const status = endpoints?.replicas.length === 0 ? (endpoints.progress ?? "idle") : "ready";
+    if (endpoints !== undefined && isReached(condition, status))
+      return `${spec.name} waits for ${other}, which is ${status}`;
   }
   return undefined;
 }

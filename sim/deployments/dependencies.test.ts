@@ -1,10 +1,10 @@
 /**
- * `after`: a deployment starts once its dependencies reach their milestones, and is independent of them from
+ * `after`: a deployment starts once its dependencies reach their conditions, and is independent of them from
  * then on.
  */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
-import type { Prerequisites } from "../../src/model/deployment/start-order.ts";
+import type { Dependencies } from "../../src/model/deployment/start-order.ts";
 import type { DeploymentView } from "../../src/model/views.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
@@ -28,7 +28,7 @@ async function fleetOf(seed: number) {
     }
     throw new Error("no node responds");
   };
-  const declare = async (name: string, { after, version = 0 }: { after?: Prerequisites; version?: number }) =>
+  const declare = async (name: string, { after, version = 0 }: { after?: Dependencies; version?: number }) =>
     ask((agent) =>
       agent.deployments.declare(
         {
@@ -50,7 +50,7 @@ async function fleetOf(seed: number) {
 }
 
 test.each(seeds(1, 3))(
-  "seed %d: reached milestones survive leader failures and a fleet-wide power loss",
+  "seed %d: reached conditions survive leader failures and a fleet-wide power loss",
   async (seed) => {
     const { world, declare, view, remove, runs } = await fleetOf(seed);
     try {
@@ -97,7 +97,7 @@ test.each(seeds(1, 3))(
 
 // Seed 43 is a regression test for a subscriber that the leader never learned of.
 test.each([...seeds(1, 5), 43])(
-  "seed %d: after a storm, no deployment waits for a milestone that has been reached",
+  "seed %d: after a storm, no deployment waits for a condition that has been reached",
   async (seed) => {
     const after = {
       web: { "default/many": "running" },

@@ -1,6 +1,6 @@
 /**
  * Releases of three chained deployments, with leader failures and partitions. No process may start before the
- * same release of its dependency has reached its milestone.
+ * same release of its dependency has reached its condition.
  */
 import { expect, test } from "bun:test";
 import { waitingProgram, type MemoryProgram } from "../../src/adapters/runtimes/memory-machine.ts";

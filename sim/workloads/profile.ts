@@ -1,5 +1,5 @@
 /** The fleet size and the deployments that a seed selects for its storm. */
-import type { Prerequisites } from "../../src/model/deployment/start-order.ts";
+import type { Dependencies } from "../../src/model/deployment/start-order.ts";
 import type { Place } from "../../src/model/scheduling/constraints.ts";
 import type { Probe } from "../../src/model/container/probe.ts";
 import type { ContainerTemplate, PortSpec, ReplicaTemplate } from "../../src/model/deployment/spec.ts";
@@ -19,7 +19,7 @@ export interface Profile {
   readonly nodesMax: number;
   readonly deployments: readonly string[];
   /** The `after` dependencies, by deployment. */
-  readonly after?: Readonly<Record<string, Prerequisites>>;
+  readonly after?: Readonly<Record<string, Dependencies>>;
   /** The placement rules, by deployment. */
   readonly place?: Readonly<Record<string, Place>>;
   /** Maximum number of replicas in a request. */

@@ -9,7 +9,7 @@ import { promisesMax } from "../core/placement/promise-table.ts";
 import { accessNamesMax, grantNamespacesMax, usersMax } from "../model/permissions/access.ts";
 import { adviceCommands } from "../model/problems/advice-text.ts";
 import { labelsAndTaintsBytesMax } from "../model/fleet/labels-and-taints.ts";
-import { prerequisitesMax } from "../model/deployment/start-order.ts";
+import { dependenciesMax } from "../model/deployment/start-order.ts";
 import { constraintsMax } from "../model/scheduling/constraints.ts";
 import { problemCodes } from "../model/problems/problem.ts";
 import { aliasesMax, callersMax, entryPortsMax } from "../model/network/reach.ts";
@@ -101,7 +101,7 @@ test("the limits reference matches the constants in the code", () => {
     "Ports of one alias, or ports and ranges of one caller in `allow`": entryPortsMax,
     "Entries in `aliases`": aliasesMax,
     "Entries in `allow`": callersMax,
-    "Entries in `after`": prerequisitesMax,
+    "Entries in `after`": dependenciesMax,
     "Entries in each list of `place`": constraintsMax,
     "Entries in any other list, such as `ports`": fields.listLengthMax,
     "`stopTimeout`": fields.stopTimeoutMsMax,

@@ -119,7 +119,7 @@ test("after a rollback the status starts with ok, and ends with the failure", ()
   expect(output({ rollout: { ...rollout, failure }, replicas: [old] })).toStartWith("version 2 failed");
 });
 
-test("an update that a failed prerequisite cancelled is reported as cancelled", () => {
+test("an update that a failed dependency cancelled is reported as cancelled", () => {
   const failure = {
     version: 2,
     templateHash: "held",

@@ -8,7 +8,7 @@ import fc from "fast-check";
 import * as v from "valibot";
 import { capabilityNames } from "../model/container/capability.ts";
 import { configNamePattern } from "../model/storage/config.ts";
-import { milestones } from "../model/deployment/start-order.ts";
+import { dependencyConditions } from "../model/deployment/start-order.ts";
 import type { Place } from "../model/scheduling/constraints.ts";
 import { cpuPercentMax, isAutoscaled } from "../model/deployment/autoscaling.ts";
 import { rounds } from "../../test/rounds.ts";
@@ -42,7 +42,7 @@ import { vmSpec } from "./testing/vm-harness.ts";
 import { manifestText, shortManifest } from "./manifest-text.ts";
 import { deploymentsIn } from "../model/deployment/declaration.ts";
 import { parseManifests } from "../applying/manifests.ts";
-import { prerequisitesOf } from "./schemas/after-schema.ts";
+import { dependenciesOf } from "./schemas/after-schema.ts";
 import { parseCpu, parseMemory, parseDuration } from "./values/quantity.ts";
 import { canonicalSpec, canonicalTemplate, writtenSpec } from "./tables/spec-fields.ts";
 import { equivalentManifest } from "./testing/other-notation-harness.ts";
@@ -329,7 +329,7 @@ const template: fc.Arbitrary<ReplicaTemplate> = fc
 const caller = fc.tuple(name, fc.oneof(name, fc.constant("*"))).map((parts) => parts.join("/"));
 
 const fullName = fc.tuple(name, name).map((parts) => parts.join("/"));
-const milestone = fc.constantFrom(...milestones);
+const condition = fc.constantFrom(...dependencyConditions);
 
 const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
   .record(
@@ -388,7 +388,7 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
           waitMs: fc.integer({ min: sleepTimeMsMin, max: waitMsMax }),
         }),
       ),
-      others: fc.dictionary(fc.oneof(name, fullName), milestone, { maxKeys: 3 }),
+      others: fc.dictionary(fc.oneof(name, fullName), condition, { maxKeys: 3 }),
     },
     {
       requiredKeys: ["namespace", "name", "replicas", "template", "allow", "isPrivate", "aliases", "others"],
@@ -396,10 +396,7 @@ const containerSpec: fc.Arbitrary<DeploymentSpec> = fc
   )
   .map(({ allow, isPrivate, aliases, others, range: scale, sleep, ...fixed }) => {
     const rest = withSleep(withScale(fixed, scale), sleep);
-    const { after: { [deploymentName(rest)]: _own, ...after } = {} } = prerequisitesOf(
-      others,
-      rest.namespace,
-    );
+    const { after: { [deploymentName(rest)]: _own, ...after } = {} } = dependenciesOf(others, rest.namespace);
     return canonicalSpec({ ...rest, allow, aliases, after, ...(isPrivate ? { private: true } : {}) });
   });
 

@@ -8,7 +8,7 @@ import type { MemberCondition, MemberStatus } from "./fleet/member.ts";
 import type { Pin } from "./images/pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./cohort/promise.ts";
 import type { Obstacle, Why } from "./scheduling/unschedulable.ts";
-import type { Prerequisites } from "./deployment/start-order.ts";
+import type { Dependencies } from "./deployment/start-order.ts";
 import type { ReplicaLimits } from "./quota/quota.ts";
 import type { ReportedProblem } from "./problems/reported-problems.ts";
 import type { DeploymentSpec, PortSpec, Resources } from "./deployment/spec.ts";
@@ -185,10 +185,10 @@ export interface DeploymentView {
   readonly helps?: readonly Advice[];
   /** Absent if no cohort member responds. */
   readonly rollout?: RolloutView;
-  /** The prerequisites in `after` that have not been met yet. Absent once the deployment has started. */
-  readonly awaits?: Prerequisites;
+  /** The dependencies in `after` that have not been met yet. Absent once the deployment has started. */
+  readonly awaits?: Dependencies;
   /**
-   * A prerequisite has exited or failed permanently, and will not reach its milestone without intervention.
+   * A dependency has exited or failed permanently, and will not reach its condition without intervention.
    */
   readonly awaitsInVain?: true;
   /**
@@ -220,9 +220,9 @@ export interface HeldUpdateView {
   readonly machineAccess?: readonly OpenEnum<MachineAccess>[];
   /** The configs and secrets that the held update uses. Absent if there are none. */
   readonly configNames?: readonly string[];
-  /** The prerequisites in `after` that have not been met yet. */
-  readonly awaits: Prerequisites;
-  /** The same prerequisites as text, with the reason for each. */
+  /** The dependencies in `after` that have not been met yet. */
+  readonly awaits: Dependencies;
+  /** The same dependencies as text, with the reason for each. */
   readonly reasons: readonly string[];
 }
 
@@ -253,7 +253,7 @@ export interface RolloutView {
     readonly version: number;
     readonly templateHash: string;
     readonly cause: string;
-    /** The version never started, because a prerequisite failed. */
+    /** The version never started, because a dependency failed. */
     readonly wasHeld?: true;
   };
   /** Oldest first. */

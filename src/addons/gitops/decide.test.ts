@@ -18,7 +18,7 @@ const one = (
 });
 const failedWeb = { name: "web", version: "v2", cause: "crashed" };
 
-test("a deployment that differs is applied together with its prerequisites", () => {
+test("a deployment that differs is applied together with its dependencies", () => {
   const all = [
     one("db", "same"),
     one("job", "same", { after: ["db", "other/x"] }),

@@ -14,7 +14,7 @@ export interface Decision {
   /** The deployments that differ from the commit and must be applied. */
   readonly differing: readonly DesiredDeployment[];
   /**
-   * The names to apply: the differing deployments, the prerequisites that their updates wait for, and the new
+   * The names to apply: the differing deployments, the dependencies that their updates wait for, and the new
    * owners of their hosts.
    */
   readonly declared: readonly string[];

@@ -5,7 +5,7 @@ import type { Key, Kind } from "../kind.ts";
 import { planDeployments, type DeploymentChange } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";
 import { waitFor } from "./writes.ts";
-import { formatMilestones, type Prerequisites } from "../../model/deployment/start-order.ts";
+import { formatConditions, type Dependencies } from "../../model/deployment/start-order.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   plan: planDeployments,
@@ -25,8 +25,8 @@ export const deploymentKind: Kind<"deployment"> = {
   },
 };
 
-function formatAwaited({ namespace }: Key, awaits: Prerequisites | undefined): string {
-  return awaits === undefined ? "" : ` once ${formatMilestones(awaits, namespace)}`;
+function formatAwaited({ namespace }: Key, awaits: Dependencies | undefined): string {
+  return awaits === undefined ? "" : ` once ${formatConditions(awaits, namespace)}`;
 }
 
 function formatChange({ action, desired, replaced, images, runs, awaits, job }: DeploymentChange): string {

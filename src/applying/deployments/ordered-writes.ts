@@ -18,7 +18,7 @@ export class OrderedWrites {
   readonly #declare: Declare;
   readonly #differs: (spec: DeploymentSpec) => Promise<boolean>;
   readonly #responses = new Map<DeploymentName, WriteResponse | "refused">();
-  /** Deployments that were declared before one of their prerequisites. */
+  /** Deployments that were declared before one of their dependencies. */
   readonly #early = new Set<DeploymentName>();
 
   /** `differs` returns whether declaring a spec would start a new version. */
@@ -58,8 +58,8 @@ export class OrderedWrites {
   }
 
   /**
-   * Returns whether `spec` was declared before one of its prerequisites, or depends on a spec that was. Such
-   * a spec must be declared again, to record the prerequisite versions that it waits for.
+   * Returns whether `spec` was declared before one of its dependencies, or depends on a spec that was. Such
+   * a spec must be declared again, to record the dependency versions that it waits for.
    */
   isEarly(spec: DeploymentSpec): boolean {
     return this.#early.has(deploymentName(spec));
@@ -86,7 +86,7 @@ export class OrderedWrites {
     const again = sequence.runsAgain(spec) ? ({ runsAgain: true } as const) : {};
     const write = await this.#declare(spec, { afterVersions, ...again });
     const isEarly =
-      this.#lacksResponses(spec) || sequence.prerequisitesOf(spec).some((one) => this.isEarly(one));
+      this.#lacksResponses(spec) || sequence.dependenciesOf(spec).some((one) => this.isEarly(one));
     if (isEarly) this.#early.add(deploymentName(spec));
     else this.#early.delete(deploymentName(spec));
     if (before === undefined || before.templateHash === write.response.templateHash) return write;
@@ -102,7 +102,7 @@ export class OrderedWrites {
   }
 
   #lacksResponses(spec: DeploymentSpec): boolean {
-    return this.#sequence.prerequisitesOf(spec).some((other) => !this.#responses.has(deploymentName(other)));
+    return this.#sequence.dependenciesOf(spec).some((other) => !this.#responses.has(deploymentName(other)));
   }
 
   /** Returns true if the deployment got a new version, or if that is not known yet. */

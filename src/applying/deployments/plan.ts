@@ -19,7 +19,7 @@ import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -47,7 +47,7 @@ export interface DeploymentChange {
   /** Step number, from 1, if changes depend on each other. Changes in the same step run in parallel. */
   readonly step?: number;
   /** The dependencies that the new version waits for. */
-  readonly awaits?: Prerequisites;
+  readonly awaits?: Dependencies;
   /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
   readonly missing?: readonly string[];
   /** For a job: `once` if the new version will run, `again` if a failed run will be repeated. */

@@ -1,6 +1,6 @@
 /** Dependency order within one apply, based on one snapshot of the fleet taken before the first write. */
 import type { DeploymentName } from "../../model/ids.ts";
-import type { Milestone, Prerequisites } from "../../model/deployment/start-order.ts";
+import type { DependencyCondition, Dependencies } from "../../model/deployment/start-order.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { problemsOf } from "../../model/problems/diagnosis.ts";
@@ -19,7 +19,7 @@ export class Sequence {
   constructor(specs: readonly DeploymentSpec[], views: readonly DeploymentView[]) {
     this.#specs = new Map(specs.map((spec) => [deploymentName(spec), spec]));
     this.#views = new Map(views.map((view) => [deploymentName(view), view]));
-    this.hasOrder = specs.some((spec) => this.prerequisitesOf(spec).length > 0);
+    this.hasOrder = specs.some((spec) => this.dependenciesOf(spec).length > 0);
   }
 
   /**
@@ -31,7 +31,7 @@ export class Sequence {
   }
 
   /** Returns the deployments in `after` that are part of this apply and have replicas. */
-  prerequisitesOf({ after = {} }: DeploymentSpec): readonly DeploymentSpec[] {
+  dependenciesOf({ after = {} }: DeploymentSpec): readonly DeploymentSpec[] {
     return Object.keys(after).flatMap((name) => {
       const other = this.#specs.get(name);
       return other === undefined || other.replicas === 0 ? [] : [other];
@@ -44,7 +44,7 @@ export class Sequence {
     const ordered: DeploymentSpec[] = [];
     const take = (spec: DeploymentSpec): void => {
       if (!left.delete(spec)) return;
-      for (const other of this.prerequisitesOf(spec)) take(other);
+      for (const other of this.dependenciesOf(spec)) take(other);
       ordered.push(spec);
     };
     for (const spec of specs) take(spec);
@@ -52,16 +52,16 @@ export class Sequence {
   }
 
   /**
-   * Returns the prerequisites that a new version of `spec` waits for: the prerequisites that get a new
+   * Returns the dependencies that a new version of `spec` waits for: the dependencies that get a new
    * version themselves, and the ones still rolling out from an earlier apply.
    */
-  awaitedBy(spec: DeploymentSpec, getsVersion: (other: DeploymentSpec) => boolean): Prerequisites {
+  awaitedBy(spec: DeploymentSpec, getsVersion: (other: DeploymentSpec) => boolean): Dependencies {
     return Object.fromEntries(
-      this.prerequisitesOf(spec).flatMap((other) => {
+      this.dependenciesOf(spec).flatMap((other) => {
         const name = deploymentName(other);
-        const milestone = spec.after?.[name];
-        if (milestone === undefined) return [];
-        return getsVersion(other) || !hasReached(this.viewOf(other), milestone) ? [[name, milestone]] : [];
+        const condition = spec.after?.[name];
+        if (condition === undefined) return [];
+        return getsVersion(other) || !hasReached(this.viewOf(other), condition) ? [[name, condition]] : [];
       }),
     );
   }
@@ -108,7 +108,7 @@ export async function sequenceOf(client: MusterClient, specs: readonly Deploymen
 
 /**
  * Treats an API error as an empty list. Ignoring the error is safe: the writes report it later, and
- * dependents still wait for a prerequisite whose state is unknown.
+ * dependents still wait for a dependency whose state is unknown.
  */
 function noneWhenRefused(error: unknown): readonly DeploymentView[] {
   if (error instanceof ProblemError) return [];
@@ -116,18 +116,18 @@ function noneWhenRefused(error: unknown): readonly DeploymentView[] {
 }
 
 /**
- * Returns whether a prerequisite already meets the `after` condition `milestone`. A service that finished its
+ * Returns whether a dependency already meets the `after` condition `condition`. A service that finished its
  * rollout and crashed later still meets it, so that the crash does not block updates that may repair the
  * service.
  */
-function hasReached(view: DeploymentView | undefined, milestone: Milestone): boolean {
+function hasReached(view: DeploymentView | undefined, condition: DependencyCondition): boolean {
   if (view?.freshness.source !== "steward" || view.awaits !== undefined) return false;
   // The result of an earlier scheduled run is irrelevant to this apply.
   if (isScheduledJob(view.spec)) return true;
   if (view.job !== undefined) return resultOf(view) === "ok";
   const replicas = view.replicas.filter(({ phase }) => phase !== "broken");
   const isAlone = replicas.every(({ templateHash }) => templateHash === view.templateHash);
-  if (milestone !== "ended") return view.rollout?.status === "done" || (isAlone && view.running > 0);
+  if (condition !== "ended") return view.rollout?.status === "done" || (isAlone && view.running > 0);
   const ended = replicas.filter(({ phase }) => phase === "completed");
   return isAlone && ended.length >= view.desired && !hasFailed(view);
 }

@@ -71,7 +71,7 @@ export async function workOfDeployments(
   const prune = async (areRunning: AreRunning): Promise<SeveralWrites> => {
     const handed = await handOver(client, handover, write);
     if (handed.isCutOff) return handed;
-    // Declare again the specs that were written before their prerequisites, to record the versions that they
+    // Declare again the specs that were written before their dependencies, to record the versions that they
     // wait for. The second writes are left out of the result, because the first ones were already reported.
     const waiting = sequence.inOrder(specs).filter((spec) => ordered.isEarly(spec));
     const done = joined(handed, { ...(await writeEach(waiting, write)), writes: [] });

@@ -5,7 +5,7 @@ import type { MusterClient } from "../../client/muster-client.ts";
 import { waitUntilGone, readinessWaiter, type WaitOptions } from "../../client/waiting/wait.ts";
 import type { Key, Reached } from "../kind.ts";
 import type { Note } from "../note.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -25,7 +25,7 @@ export interface DeploymentWrite {
    */
   readonly update?: { readonly undoTo?: number };
   /** The dependencies that the new version waits for. */
-  readonly awaits?: Prerequisites;
+  readonly awaits?: Dependencies;
   /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
   readonly missing?: readonly string[];
   /** Set if the deployment was deleted or scaled to zero. Undefined if it should run as declared. */

@@ -3,7 +3,7 @@ import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
 import { byField } from "../../model/cohort/event.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";
-import { formatPrerequisites } from "../../model/deployment/start-order.ts";
+import { formatDependencies } from "../../model/deployment/start-order.ts";
 import { ok } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
@@ -104,7 +104,7 @@ function declaredState(params: BootstrapParams): CohortState {
   const { spec, templateHash, voters, lead, pins = [] } = params;
   const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
   assert(voters.length > 0, "a new cohort has at least one voter");
-  const order = spec.after === undefined ? "" : `, after ${formatPrerequisites(spec.after)}`;
+  const order = spec.after === undefined ? "" : `, after ${formatDependencies(spec.after)}`;
   const stamp = {
     deployment: deploymentName(spec),
     index: bootstrapIndex,

@@ -1,15 +1,15 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { endpointsOf } from "./endpoints.ts";
 import { decodeState, encodeState } from "./state-codec.ts";
 import { Harness, running, specOf } from "./testing/harness.ts";
 
-const after: Prerequisites = { "shop/db": "ready", "shop/migrate": "ended" };
+const after: Dependencies = { "shop/db": "ready", "shop/migrate": "ended" };
 const nodes = ["a", "b", "c"];
 
-function waiting(order: Prerequisites = after): Harness {
+function waiting(order: Dependencies = after): Harness {
   return new Harness(nodes, { ...specOf(1), after: order }, nodes).lead();
 }
 
@@ -21,13 +21,13 @@ test("H21: no offers are requested until each condition has been met once, even 
   expect(reasonsOf(harness)).toEqual(["waits for shop/db to be ready", "waits for shop/migrate to end well"]);
   expect(harness.takeEffects("call")).toEqual([]);
   expect(harness.machine.deadline()).toBeUndefined();
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "started" });
+  harness.feed({ kind: "other", deployment: "shop/db", status: "started" });
   expect(harness.effects).toEqual([]);
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "ready" });
+  harness.feed({ kind: "other", deployment: "shop/db", status: "ready" });
   expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "missing" });
+  harness.feed({ kind: "other", deployment: "shop/db", status: "missing" });
   expect(harness.takeEffects("call")).toEqual([]);
-  harness.feed({ kind: "other", deployment: "shop/migrate", standing: "ended" });
+  harness.feed({ kind: "other", deployment: "shop/migrate", status: "ended" });
   expect(stateOf(harness)).toMatchObject({ awaits: {}, unplaced: { reasons: [] } });
   harness.offers({ a: 0, b: 1, c: 0 });
   expect(harness.places()).toEqual(["g/1 0@b awarded"]);
@@ -38,17 +38,17 @@ test("H21: no offers are requested until each condition has been met once, even 
 
 test("H21: met conditions are logged, so the next leader waits only for the rest", () => {
   const harness = waiting();
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "ready" }).lead();
+  harness.feed({ kind: "other", deployment: "shop/db", status: "ready" }).lead();
   expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
   expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
-  harness.feed({ kind: "other", deployment: "shop/migrate", standing: "ended" });
+  harness.feed({ kind: "other", deployment: "shop/migrate", status: "ended" });
   expect(harness.takeEffects("call").length).toBeGreaterThan(0);
 });
 
 test("a problem with a dependency is reported once, and cleared when it ends", () => {
   const harness = waiting();
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "missing" });
-  harness.feed({ kind: "other", deployment: "shop/migrate", standing: "failed" });
+  harness.feed({ kind: "other", deployment: "shop/db", status: "missing" });
+  harness.feed({ kind: "other", deployment: "shop/migrate", status: "failed" });
   // The dependency may have been created a moment ago.
   expect(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
   harness.pass(1_000);
@@ -59,14 +59,14 @@ test("a problem with a dependency is reported once, and cleared when it ends", (
   harness.effects = [];
   harness.members();
   expect([harness.effects, harness.machine.deadline()]).toEqual([[], undefined]);
-  harness.feed({ kind: "other", deployment: "shop/db", standing: "idle" });
+  harness.feed({ kind: "other", deployment: "shop/db", status: "idle" });
   expect(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
 });
 
 test("a waiting deployment that is applied again waits for its new dependencies", () => {
-  const harness = waiting().feed({ kind: "other", deployment: "shop/db", standing: "ready" });
+  const harness = waiting().feed({ kind: "other", deployment: "shop/db", status: "ready" });
   let requests = 0;
-  const declare = (order: Prerequisites | undefined, image = "web:1") =>
+  const declare = (order: Dependencies | undefined, image = "web:1") =>
     harness.feed({
       kind: "request",
       requestId: `r${++requests}`,
@@ -82,7 +82,7 @@ test("a waiting deployment that is applied again waits for its new dependencies"
   // A status that was observed for the old condition arrives too late.
   harness.holdsLog = true;
   declare({ ...after, "shop/cache": "ready" }, "web:2");
-  harness.feed({ kind: "other", deployment: "shop/cache", standing: "started" });
+  harness.feed({ kind: "other", deployment: "shop/cache", status: "started" });
   harness.holdsLog = false;
   harness.commit();
   expect(stateOf(harness).awaits).toEqual({ "shop/cache": "ready", "shop/migrate": "ended" });

@@ -5,13 +5,13 @@
  */
 import type { DeploymentName } from "../../model/ids.ts";
 import {
-  areSamePrerequisites,
-  hindranceOf,
+  areSameDependencies,
+  blockedReasonOf,
   isReached,
   formatReached,
   formatWaiting,
-  type Prerequisites,
-  type Standing,
+  type Dependencies,
+  type DependencyStatus,
 } from "../../model/deployment/start-order.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { Instant } from "../machine.ts";
@@ -39,16 +39,16 @@ export function isWaiting({ awaits }: Pick<CohortState, "awaits">): boolean {
  * that changes whenever a dependency's problem changes.
  */
 export function waitingFor(
-  awaits: Prerequisites,
-  standings: ReadonlyMap<DeploymentName, Standing> = new Map(),
+  awaits: Dependencies,
+  statuses: ReadonlyMap<DeploymentName, DependencyStatus> = new Map(),
 ): CohortState["unplaced"] {
   const entries = Object.entries(awaits);
   if (entries.length === 0) return { key: "", reasons: [] };
-  const statuses = entries.map(([name]) => standings.get(name));
-  const known = statuses.map((standing) => (hindranceOf(standing) === undefined ? "" : standing));
+  const ordered = entries.map(([name]) => statuses.get(name));
+  const known = ordered.map((status) => (blockedReasonOf(status) === undefined ? "" : status));
   return {
     key: `after:${known.join()}`,
-    reasons: entries.map(([name, milestone], at) => formatWaiting(name, milestone, statuses[at])),
+    reasons: entries.map(([name, condition], at) => formatWaiting(name, condition, ordered[at])),
   };
 }
 
@@ -63,16 +63,16 @@ export function hasFailedDependency(state: Pick<CohortState, "awaits" | "unplace
  */
 export function applyDependencies(draft: Draft, { after = {} }: DeploymentSpec): void {
   const { spec, awaits } = draft;
-  if (!isWaiting(draft) || areSamePrerequisites(after, spec.after)) return;
-  const isSeen = (name: DeploymentName, milestone: string): boolean =>
-    spec.after?.[name] === milestone && awaits[name] === undefined;
+  if (!isWaiting(draft) || areSameDependencies(after, spec.after)) return;
+  const isSeen = (name: DeploymentName, condition: string): boolean =>
+    spec.after?.[name] === condition && awaits[name] === undefined;
   waitFor(draft, Object.fromEntries(Object.entries(after).filter((one) => !isSeen(...one))));
 }
 
 /** Returns the versions of the dependencies that `after` names. */
 export function versionsOfDependencies(
   versions: AwaitedVersions = {},
-  after: Prerequisites = {},
+  after: Dependencies = {},
 ): AwaitedVersions {
   return Object.fromEntries(Object.entries(versions).filter(([name]) => Object.hasOwn(after, name)));
 }
@@ -91,11 +91,11 @@ export function waitForVersions(draft: Draft, versions: AwaitedVersions): void {
   );
 }
 
-export function applyReached(draft: Draft, seen: Prerequisites, versions: AwaitedVersions = {}): void {
+export function applyReached(draft: Draft, seen: Dependencies, versions: AwaitedVersions = {}): void {
   const awaited = Object.entries(draft.awaits);
   const reached = awaited.filter(
-    ([name, milestone]) =>
-      seen[name] === milestone && isSameAwaited(versions[name], draft.awaitedVersions[name]),
+    ([name, condition]) =>
+      seen[name] === condition && isSameAwaited(versions[name], draft.awaitedVersions[name]),
   );
   if (reached.length === 0) return;
   waitFor(draft, Object.fromEntries(awaited.filter((one) => !reached.includes(one))));
@@ -103,7 +103,7 @@ export function applyReached(draft: Draft, seen: Prerequisites, versions: Awaite
   note(draft, { kind: isWaiting(draft) ? "unplaceable" : "placeable", cause: causes.join("; ") });
 }
 
-function waitFor(draft: Draft, awaits: Prerequisites): void {
+function waitFor(draft: Draft, awaits: Dependencies): void {
   draft.awaits = awaits;
   draft.awaitedVersions = versionsOfDependencies(draft.awaitedVersions, awaits);
   draft.unplaced = waitingFor(awaits);
@@ -117,7 +117,7 @@ export const missingMs = 1_000;
 
 /** Tracks the status of a deployment's dependencies on the leader, for one term. */
 export class DependencyTracker {
-  readonly #standings = new Map<DeploymentName, Standing>();
+  readonly #statuses = new Map<DeploymentName, DependencyStatus>();
   readonly #missingSince = new Map<DeploymentName, Instant>();
   /**
    * The dependencies' versions according to their endpoint lists. `HeldUpdateController` reads this map too.
@@ -125,13 +125,13 @@ export class DependencyTracker {
   readonly versions = new Map<DeploymentName, ReportedVersion | "missing">();
 
   reported(
-    { deployment, standing, reported }: Extract<CohortInput, { readonly kind: "other" }>,
+    { deployment, status, reported }: Extract<CohortInput, { readonly kind: "other" }>,
     now: Instant,
   ): void {
-    if (standing === "missing") this.versions.set(deployment, standing);
+    if (status === "missing") this.versions.set(deployment, status);
     else if (reported !== undefined) this.versions.set(deployment, reported);
-    this.#standings.set(deployment, standing);
-    if (standing !== "missing") this.#missingSince.delete(deployment);
+    this.#statuses.set(deployment, status);
+    if (status !== "missing") this.#missingSince.delete(deployment);
     else if (!this.#missingSince.has(deployment)) this.#missingSince.set(deployment, now);
   }
 
@@ -141,14 +141,14 @@ export class DependencyTracker {
    */
   advance(step: LeaderStep): Instant | undefined {
     const { awaits, awaitedVersions, unplaced } = step.state;
-    const statuses = new Map(this.#standings);
+    const statuses = new Map(this.#statuses);
     for (const [name, awaited] of Object.entries(awaitedVersions)) {
       const reported = this.versions.get(name);
       statuses.set(name, reported === undefined ? "idle" : standingSince(awaited, reported));
     }
-    const reached = Object.entries(awaits).filter(([name, milestone]) => {
-      const standing = statuses.get(name);
-      return standing !== undefined && isReached(milestone, standing);
+    const reached = Object.entries(awaits).filter(([name, condition]) => {
+      const status = statuses.get(name);
+      return status !== undefined && isReached(condition, status);
     });
     if (reached.length > 0) {
       const versions = Object.keys(awaitedVersions).length === 0 ? {} : { versions: awaitedVersions };

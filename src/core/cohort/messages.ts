@@ -4,7 +4,7 @@ import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
-import type { Standing } from "../../model/deployment/start-order.ts";
+import type { DependencyStatus } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Place } from "../../model/scheduling/constraints.ts";
@@ -157,7 +157,7 @@ export type CohortInput =
   | {
       readonly kind: "other";
       readonly deployment: DeploymentName;
-      readonly standing: Standing;
+      readonly status: DependencyStatus;
       readonly reported?: ReportedVersion;
     }
   /** The response to `ask-unnamed-data`. A failed call produces no input. */

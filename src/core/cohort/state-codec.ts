@@ -1,7 +1,7 @@
 /** The replicated state as plain data, without Maps or undefined values, for snapshots. */
 import type { JobState } from "../../model/jobs/job-state.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { homesOf } from "./scheduling/data-nodes.ts";
@@ -57,7 +57,7 @@ export interface EncodedState extends Omit<
   /** Omitted for a service. */
   readonly job?: JobState;
   /** Omitted if the deployment waits for no dependency. */
-  readonly awaits?: Prerequisites;
+  readonly awaits?: Dependencies;
   readonly awaitedVersions?: AwaitedVersions;
   readonly heldUpdate?: HeldUpdate;
 }

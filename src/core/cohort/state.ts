@@ -10,7 +10,7 @@ import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Obstacle } from "../../model/scheduling/unschedulable.ts";
 import type { Outcome } from "../../model/outcome.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { failedContainer, type ContainerReport, type InstancePhase } from "../../model/cohort/promise.ts";
@@ -148,7 +148,7 @@ export interface CohortState {
    * Conditions that dependencies must still meet before any replica is scheduled. Empty once the deployment
    * has started.
    */
-  readonly awaits: Prerequisites;
+  readonly awaits: Dependencies;
   /** The dependency versions that the first start or the held update still waits for. */
   readonly awaitedVersions: AwaitedVersions;
   /** A spec that is applied once `awaitedVersions` meet their conditions. See `held-update.ts`. */

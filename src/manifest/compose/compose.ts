@@ -122,9 +122,9 @@ function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {
     draft.setMap(
       "after",
       new Map(
-        before.map(({ service: other, milestone, from }) => [
+        before.map(({ service: other, condition, from }) => [
           names.get(other) ?? other,
-          { value: milestone, from },
+          { value: condition, from },
         ]),
       ),
     );

@@ -6,9 +6,9 @@ import type { DeploymentName } from "../../model/ids.ts";
 import {
   cycleThrough,
   formatCycle,
-  milestones,
-  type Milestone,
-  type Prerequisites,
+  dependencyConditions,
+  type DependencyCondition,
+  type Dependencies,
 } from "../../model/deployment/start-order.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { FilePlace } from "../../model/problems/problem.ts";
@@ -21,53 +21,53 @@ import type { NamedTexts } from "./text-schemas.ts";
 const label = namePattern.source.slice(1, -1);
 export const fullNamePattern = new RegExp(`^${label}/${label}$`);
 
-export const prerequisiteNames: NamedTexts = {
+export const dependencyNames: NamedTexts = {
   what: "deployment",
   pattern: new RegExp(`^(?:${label}/)?${label}$`),
-  parse: (_name, value) => parseMilestone(value),
+  parse: (_name, value) => parseDependencyCondition(value),
 };
 
-function parseMilestone(text: string): Outcome<Milestone, string> {
-  const known = milestones.find((one) => one === text);
+function parseDependencyCondition(text: string): Outcome<DependencyCondition, string> {
+  const known = dependencyConditions.find((one) => one === text);
   return known === undefined
     ? refused(`expected running, ready or ended, found ${describe(text)}`)
     : ok(known);
 }
 
 /** Parses `db=ready` or `shop/db=ready`. */
-export function parsePrerequisite(text: string): Outcome<readonly [string, Milestone], string> {
+export function parseDependency(text: string): Outcome<readonly [string, DependencyCondition], string> {
   const [name = "", word = "", ...more] = text.split("=");
-  const milestone = parseMilestone(word);
-  return more.length === 0 && prerequisiteNames.pattern.test(name) && milestone.ok
-    ? ok([name, milestone.value])
+  const condition = parseDependencyCondition(word);
+  return more.length === 0 && dependencyNames.pattern.test(name) && condition.ok
+    ? ok([name, condition.value])
     : refused("is not of the form NAME=running, NAME=ready or NAME=ended, such as db=ready");
 }
 
 /** Converts `after` to its spec form. Unqualified names get the deployment's namespace. */
-export function prerequisitesOf(
+export function dependenciesOf(
   written: Readonly<Record<string, string>>,
   namespace: string,
 ): Pick<DeploymentSpec, "after"> {
-  const pairs = Object.entries(written).flatMap(([name, word]): [DeploymentName, Milestone][] => {
-    const milestone = parseMilestone(word);
-    return milestone.ok ? [[fullNameOf(name, namespace), milestone.value]] : [];
+  const pairs = Object.entries(written).flatMap(([name, word]): [DeploymentName, DependencyCondition][] => {
+    const condition = parseDependencyCondition(word);
+    return condition.ok ? [[fullNameOf(name, namespace), condition.value]] : [];
   });
-  return canonicalPrerequisites(Object.fromEntries(pairs));
+  return canonicalDependencies(Object.fromEntries(pairs));
 }
 
-function canonicalPrerequisites(after: Prerequisites): Pick<DeploymentSpec, "after"> {
+function canonicalDependencies(after: Dependencies): Pick<DeploymentSpec, "after"> {
   const pairs = Object.entries(after).sort(([a], [b]) => (a < b ? -1 : 1));
   return pairs.length === 0 ? {} : { after: Object.fromEntries(pairs) };
 }
 
 /** Converts `after` to its manifest form, omitting the deployment's own namespace from names. */
-export function writtenPrerequisites({ namespace, after }: DeploymentSpec): Prerequisites | undefined {
+export function writtenDependencies({ namespace, after }: DeploymentSpec): Dependencies | undefined {
   if (after === undefined) return undefined;
   const own = `${namespace}/`;
   return Object.fromEntries(
-    Object.entries(after).map(([name, milestone]) => [
+    Object.entries(after).map(([name, condition]) => [
       name.startsWith(own) ? name.slice(own.length) : name,
-      milestone,
+      condition,
     ]),
   );
 }
@@ -106,8 +106,8 @@ export function orderFaults(
   const faults: Fault[] = [];
   const reported = new Set<DeploymentName>();
   for (const [name, { after = {} }] of known) {
-    for (const [other, milestone] of Object.entries(after))
-      if (milestone === "ended" && known.get(other)?.template.restart === "always")
+    for (const [other, condition] of Object.entries(after))
+      if (condition === "ended" && known.get(other)?.template.restart === "always")
         faults.push({
           ...placeOf(name, other),
           message: `${other} never ends, because it has restart: always; set its restart to on-failure or never`,

@@ -2,14 +2,14 @@
 import { programsForm } from "../schemas/programs-schema.ts";
 import * as v from "valibot";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
-import { prerequisitesMax } from "../../model/deployment/start-order.ts";
+import { dependenciesMax } from "../../model/deployment/start-order.ts";
 import { aliasesForm, allowForm, type MixedReach, type ReachMaps } from "../schemas/reach-schema.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";
 import type { Json } from "../../model/deployment/programs.ts";
 import { checkHost, hostsForm } from "../schemas/hosts-schema.ts";
 import { jobFlags, jobForm } from "../schemas/job-schema.ts";
-import { parsePrerequisite, prerequisiteNames } from "../schemas/after-schema.ts";
+import { parseDependency, dependencyNames } from "../schemas/after-schema.ts";
 import { placeFlags, placeSchema, writtenPlace, type GivenPlace } from "../schemas/place-schema.ts";
 import { parseAlias, parseCaller } from "../values/alias-and-allow.ts";
 import { choice, namedTexts, parsedText } from "../schemas/text-schemas.ts";
@@ -49,10 +49,10 @@ export interface DeploymentFields
 }
 
 const afterSchema = v.pipe(
-  namedTexts(prerequisiteNames),
+  namedTexts(dependencyNames),
   v.check(
-    (after) => Object.keys(after).length <= prerequisitesMax,
-    `more than ${prerequisitesMax} deployments`,
+    (after) => Object.keys(after).length <= dependenciesMax,
+    `more than ${dependenciesMax} deployments`,
   ),
 );
 const guaranteeSchema = v.pipe(
@@ -201,7 +201,7 @@ export const deploymentFields: Table<DeploymentFields> = {
         usage: "--after <name=state>",
         help: "start only after another deployment has been running, ready or ended, such as db=ready",
         repeats: "lines",
-        check: parsePrerequisite,
+        check: parseDependency,
       },
     ],
     compose: undefined,

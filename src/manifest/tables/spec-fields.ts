@@ -1,6 +1,6 @@
 /** Operations on a whole spec, built from the deployment, replica and container tables. */
 import type { ContainerTemplate, DeploymentSpec, ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { prerequisitesOf, writtenPrerequisites } from "../schemas/after-schema.ts";
+import { dependenciesOf, writtenDependencies } from "../schemas/after-schema.ts";
 import { extractHosts, hostsInPrograms } from "../schemas/hosts-schema.ts";
 import { canonicalPlace } from "../schemas/place-schema.ts";
 import { containerFields } from "./container-fields.ts";
@@ -47,7 +47,7 @@ export function canonicalSpec(
     ...(spec.template.copies === undefined && !hasSingleWriterVolume(spec.template)
       ? {}
       : { guarantee: "exclusive" }),
-    ...prerequisitesOf(after, spec.namespace),
+    ...dependenciesOf(after, spec.namespace),
     ...canonicalPlace(place, spec.namespace),
   };
 }
@@ -61,7 +61,7 @@ export function writtenSpec(spec: DeploymentSpec): WrittenFields {
   return {
     ...writtenFields(
       deploymentFields,
-      extractHosts({ ...spec, ...mixedReach(spec), scaling: spec, after: writtenPrerequisites(spec) }),
+      extractHosts({ ...spec, ...mixedReach(spec), scaling: spec, after: writtenDependencies(spec) }),
     ),
     ...((spec.scale ?? spec.sleep) !== undefined && !isStopped(spec) ? { replicas: undefined } : {}),
     ...writtenFields(replicaFields, template),

@@ -1,7 +1,7 @@
 /** Describes the differences between two specs, apart from the template hash and the replica count. */
 import { programsChange } from "./programs.ts";
 import { formatJob } from "../jobs/job.ts";
-import { areSamePrerequisites, formatPrerequisites } from "./start-order.ts";
+import { areSameDependencies, formatDependencies } from "./start-order.ts";
 import { placeText, formatPlace } from "../scheduling/constraints.ts";
 import { reachChanges, type Reach } from "../network/reach.ts";
 import type { DeploymentSpec } from "./spec.ts";
@@ -25,7 +25,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     scale: formatScale(spec.scale) !== formatScale(before.scale) && `scale ${formatScale(spec.scale)}`,
     sleep: formatSleep(spec.sleep) !== formatSleep(before.sleep) && `sleep ${formatSleep(spec.sleep)}`,
     application: application !== before.application && `application ${application ?? "none"}`,
-    after: !areSamePrerequisites(after, before.after) && `after ${formatPrerequisites(after) || "none"}`,
+    after: !areSameDependencies(after, before.after) && `after ${formatDependencies(after) || "none"}`,
     programs: programsChange(before.programs, spec.programs),
     update: !areSameUpdates(update, before.update) && `update ${formatUpdatePolicy(update)}`,
     place: placeText(place) !== placeText(before.place) && formatPlace(place),

@@ -1,9 +1,9 @@
 /** Spec versions for optimistic concurrency: a write can name the version on which it is based. */
 import {
-  areSamePrerequisites,
-  parsePrerequisites,
-  formatPrerequisites,
-  type Prerequisites,
+  areSameDependencies,
+  parseDependencies,
+  formatDependencies,
+  type Dependencies,
 } from "./start-order.ts";
 import { isEverywhere, parsePlaceText, placeText, type Place } from "../scheduling/constraints.ts";
 import { formatReach, reachChanges, type Reach } from "../network/reach.ts";
@@ -55,7 +55,7 @@ export interface SpecVersion extends Omit<Reach, "aliasMaps" | "allowPorts"> {
   readonly reachDigest?: string;
   readonly scale?: Scale;
   readonly sleep?: SleepPolicy;
-  readonly after?: Prerequisites;
+  readonly after?: Dependencies;
   readonly place?: Place;
   readonly programsDigest?: string;
   /** See `unhashedDigestOf`. */
@@ -101,7 +101,7 @@ export function isSameVersion(one: Compared, other: Compared): boolean {
     formatSleep(one.sleep) === formatSleep(other.sleep) &&
     reachChanges(reachVersionOf(one), reachVersionOf(other)).length === 0 &&
     reachVersionOf(one).reachDigest === reachVersionOf(other).reachDigest &&
-    areSamePrerequisites(one.after, other.after) &&
+    areSameDependencies(one.after, other.after) &&
     placeText(one.place) === placeText(other.place) &&
     documentIn(one) === documentIn(other) &&
     digestIn(one) === digestIn(other)
@@ -119,7 +119,7 @@ export function versionTag({ spec, templateHash }: DeploymentView): string {
   const { reachDigest } = reachVersionOf(spec);
   const mark = `${reachDigest === undefined ? "" : `&${reachDigest}`}${spec.private === true ? "!" : ""}`;
   const callers = allow.length === 0 ? [] : [allow.join()];
-  const order = after === undefined ? "" : `;${formatPrerequisites(after)}`;
+  const order = after === undefined ? "" : `;${formatDependencies(after)}`;
   const others = aliases.length === 0 ? "" : `~${aliases.join()}`;
   const place = spec.place === undefined ? "" : `|${placeText(spec.place)}`;
   const programs = spec.programs === undefined ? "" : `@${programsDigestOf(spec.programs)}`;
@@ -151,7 +151,7 @@ export function parseVersionTag(tag: string): SpecVersion | undefined {
     /^"(\d{1,9})(?::([1-9]\d{0,4}):([1-9]\d{0,4}):([1-9]\d{0,3}))?-([0-9a-f]{1,110}(?:\+\d{1,16})?)(?:-([a-z0-9/*,-]{1,16384}))?(?:;([a-z0-9/,=-]{1,16384}))?(?:~([a-z0-9_.,-]{1,16384}))?(?:&([0-9a-f]{16}))?(!)?(?:\|([A-Za-z0-9_.,/!=|-]{1,16384}))?(?:@([0-9a-f]{16}))?(?:#([0-9a-f]{16}))?(?:\^(stop|freeze):([1-9]\d{0,9}):([1-9]\d{0,9}))?"$/.exec(
       tag,
     ) ?? [];
-  const after = order === undefined ? undefined : parsePrerequisites(order);
+  const after = order === undefined ? undefined : parseDependencies(order);
   if (replicas === undefined || templateHash === undefined || (order !== undefined && after === undefined))
     return undefined;
   const [modeText, idleMs, waitMs] = policy;

@@ -6,7 +6,7 @@ import type { Programs } from "./programs.ts";
 import type { JobSpec } from "../jobs/job.ts";
 import type { Device } from "../container/device.ts";
 import type { DeploymentName } from "../ids.ts";
-import type { Prerequisites } from "./start-order.ts";
+import type { Dependencies } from "./start-order.ts";
 import type { Place } from "../scheduling/constraints.ts";
 import type { Probes, StopHook } from "../container/probe.ts";
 import type { Reach } from "../network/reach.ts";
@@ -394,7 +394,7 @@ export interface DeploymentSpec extends Reach {
    */
   readonly application?: string;
   /** The states that other deployments must reach before the first replica starts. */
-  readonly after?: Prerequisites;
+  readonly after?: Dependencies;
   /** Settings for programs, such as the ingress, that act on this deployment. */
   readonly programs?: Programs;
   /** The defaults are in `update-policy.ts`. */

@@ -2,18 +2,18 @@
 import type { DeploymentName } from "../ids.ts";
 
 /**
- * The states that a prerequisite can be required to reach. `running`: the deployment has been started.
+ * The states that a dependency can be required to reach. `running`: the deployment has been started.
  * `ready`: one of its replicas is ready. `ended`: all replicas have succeeded, which requires a restart
  * policy that does not restart them.
  */
-export const milestones = ["running", "ready", "ended"] as const;
-export type Milestone = (typeof milestones)[number];
+export const dependencyConditions = ["running", "ready", "ended"] as const;
+export type DependencyCondition = (typeof dependencyConditions)[number];
 
-/** The required milestone of each deployment, sorted by name. */
-export type Prerequisites = Readonly<Record<DeploymentName, Milestone>>;
+/** The required condition of each deployment, sorted by name. */
+export type Dependencies = Readonly<Record<DeploymentName, DependencyCondition>>;
 
-/** Maximum number of prerequisites per spec. */
-export const prerequisitesMax = 64;
+/** Maximum number of dependencies per spec. */
+export const dependenciesMax = 64;
 
 /**
  * The state of a deployment that has no ready replica. `failed` means that a replica exited with an error and
@@ -23,45 +23,47 @@ export const progresses = ["started", "ended", "failed"] as const;
 export type Progress = (typeof progresses)[number];
 
 /**
- * A prerequisite's state as its leader reports it. `missing`: the deployment does not exist. `idle`: nothing
+ * A dependency's state as its leader reports it. `missing`: the deployment does not exist. `idle`: nothing
  * has started yet. `taken-back`: the deployment's new version failed.
  */
-export type Standing = Progress | "ready" | "idle" | "missing" | "taken-back";
+export type DependencyStatus = Progress | "ready" | "idle" | "missing" | "taken-back";
 
-export function areSamePrerequisites(some: Prerequisites = {}, others: Prerequisites = {}): boolean {
-  return formatPrerequisites(some) === formatPrerequisites(others);
+export function areSameDependencies(some: Dependencies = {}, others: Dependencies = {}): boolean {
+  return formatDependencies(some) === formatDependencies(others);
 }
 
-/** Formats prerequisites in CLI notation: `shop/db=ready`, separated by commas. */
-export function formatPrerequisites(after: Prerequisites): string {
+/** Formats dependencies in CLI notation: `shop/db=ready`, separated by commas. */
+export function formatDependencies(after: Dependencies): string {
   return Object.entries(after)
     .map((pair) => pair.join("="))
     .join();
 }
 
-/** The inverse of `formatPrerequisites`. Returns undefined for invalid text. */
-export function parsePrerequisites(text: string): Prerequisites | undefined {
-  const pairs = text.split(",").flatMap((pair): readonly (readonly [DeploymentName, Milestone])[] => {
-    const [name = "", word] = pair.split("=");
-    const milestone = milestones.find((known) => known === word);
-    return milestone === undefined ? [] : [[name, milestone]];
-  });
+/** The inverse of `formatDependencies`. Returns undefined for invalid text. */
+export function parseDependencies(text: string): Dependencies | undefined {
+  const pairs = text
+    .split(",")
+    .flatMap((pair): readonly (readonly [DeploymentName, DependencyCondition])[] => {
+      const [name = "", word] = pair.split("=");
+      const condition = dependencyConditions.find((known) => known === word);
+      return condition === undefined ? [] : [[name, condition]];
+    });
   return pairs.length === text.split(",").length ? Object.fromEntries(pairs) : undefined;
 }
 
-export function isReached(milestone: Milestone, standing: Standing): boolean {
-  if (milestone === "running") return !["idle", "missing", "taken-back"].includes(standing);
-  return standing === milestone;
+export function isReached(condition: DependencyCondition, status: DependencyStatus): boolean {
+  if (condition === "running") return !["idle", "missing", "taken-back"].includes(status);
+  return status === condition;
 }
 
 /** This text is stored in histories, so it must not change. `formatCause` rewords it for display. */
-const phrases: Readonly<Record<Milestone, { readonly aim: string; readonly reached: string }>> = {
+const phrases: Readonly<Record<DependencyCondition, { readonly aim: string; readonly reached: string }>> = {
   running: { aim: "to be started", reached: "has been started" },
   ready: { aim: "to be ready", reached: "is ready" },
   ended: { aim: "to end well", reached: "has ended well" },
 };
 
-const hindrances: Readonly<Partial<Record<Standing, string>>> = {
+const blockedReasons: Readonly<Partial<Record<DependencyStatus, string>>> = {
   missing: "there is no such deployment yet",
   failed: "it has failed, and is not started again",
   ended: "it has ended",
@@ -69,34 +71,38 @@ const hindrances: Readonly<Partial<Record<Standing, string>>> = {
 };
 
 /**
- * Returns why the prerequisite will not reach its milestone without intervention, or undefined if no reason
+ * Returns why the dependency will not reach its condition without intervention, or undefined if no reason
  * is known.
  */
-export function hindranceOf(standing: Standing | undefined): string | undefined {
-  return standing === undefined ? undefined : hindrances[standing];
+export function blockedReasonOf(status: DependencyStatus | undefined): string | undefined {
+  return status === undefined ? undefined : blockedReasons[status];
 }
 
-export function formatWaiting(name: DeploymentName, milestone: Milestone, standing?: Standing): string {
-  const hindrance = hindranceOf(standing);
-  return `waits for ${name} ${phrases[milestone].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
+export function formatWaiting(
+  name: DeploymentName,
+  condition: DependencyCondition,
+  status?: DependencyStatus,
+): string {
+  const hindrance = blockedReasonOf(status);
+  return `waits for ${name} ${phrases[condition].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
 }
 
 /**
- * Formats milestones as `migrate has completed and db is ready`. Deployments in `namespace` are shown without
+ * Formats conditions as `migrate has completed and db is ready`. Deployments in `namespace` are shown without
  * the namespace prefix.
  */
-export function formatMilestones(awaited: Prerequisites, namespace: string): string {
+export function formatConditions(awaited: Dependencies, namespace: string): string {
   const own = `${namespace}/`;
   return Object.entries(awaited)
-    .map(([name, milestone]) => {
+    .map(([name, condition]) => {
       const shown = name.startsWith(own) ? name.slice(own.length) : name;
-      return milestone === "ended" ? `${shown} has completed` : formatReached(shown, milestone);
+      return condition === "ended" ? `${shown} has completed` : formatReached(shown, condition);
     })
     .join(" and ");
 }
 
-export function formatReached(name: DeploymentName, milestone: Milestone): string {
-  return `${name} ${phrases[milestone].reached}`;
+export function formatReached(name: DeploymentName, condition: DependencyCondition): string {
+  return `${name} ${phrases[condition].reached}`;
 }
 
 /** Returns the shortest dependency cycle through a deployment, or undefined if there is none. */

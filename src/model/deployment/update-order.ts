@@ -1,17 +1,17 @@
 /**
- * Ordering within one apply: an update waits for exactly the versions of its prerequisites that were applied
+ * Ordering within one apply: an update waits for exactly the versions of its dependencies that were applied
  * with it.
  */
 import type { DeploymentName } from "../ids.ts";
-import { isReached, type Milestone, type Standing } from "./start-order.ts";
+import { isReached, type DependencyCondition, type DependencyStatus } from "./start-order.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
-/** A prerequisite's version, as returned by the write that declared it. */
+/** A dependency's version, as returned by the write that declared it. */
 export interface AwaitedVersion {
   /** Empty if the version has not been declared yet. */
   readonly templateHash: string;
   /**
-   * The write's log position. Anything that the prerequisite's cohort reported before this position is about
+   * The write's log position. Anything that the dependency's cohort reported before this position is about
    * an earlier version, even if the hash is the same.
    */
   readonly epoch: number;
@@ -28,7 +28,7 @@ export const undeclaredVersion: AwaitedVersion = { templateHash: "", epoch: 0, i
 export interface DeclaredOrder {
   /**
    * Versions of the deployments in `after`. The new version starts only once all of the listed versions have
-   * reached their milestones.
+   * reached their conditions.
    */
   readonly afterVersions?: AwaitedVersions;
   /** Replaces the replicas even if the template is unchanged, so that a job runs again. */
@@ -76,7 +76,7 @@ export interface ListedVersion {
   /** The hash of an update that is itself waiting for other deployments. */
   readonly heldHash?: string;
   /**
-   * The newest version that will never reach its milestone. This is either the desired version, or a version
+   * The newest version that will never reach its condition. This is either the desired version, or a version
    * that was rolled back.
    */
   readonly failure?: { readonly templateHash: string; readonly cause: string };
@@ -93,7 +93,7 @@ export interface ReportedVersion {
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
   | { readonly kind: "waiting"; readonly hindrance?: string }
-  /** `description` is a phrase whose subject is the prerequisite. The phrase is stored in histories. */
+  /** `description` is a phrase whose subject is the dependency. The phrase is stored in histories. */
   | { readonly kind: "failed"; readonly description: string; readonly cause?: string };
 
 function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
@@ -101,12 +101,12 @@ function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): 
 }
 
 /**
- * Evaluates a prerequisite of a held update. Only the exact awaited version of the prerequisite satisfies the
+ * Evaluates a dependency of a held update. Only the exact awaited version of the dependency satisfies the
  * update.
  */
 export function verdictOn(
   awaited: AwaitedVersion,
-  milestone: Milestone,
+  condition: DependencyCondition,
   reported: ReportedVersion | "missing" | undefined,
 ): Verdict {
   if (reported === "missing" || awaited.templateHash === "") return { kind: "missing" };
@@ -121,17 +121,20 @@ export function verdictOn(
   if (!isWanted) return { kind: "failed", description: "was declared otherwise meanwhile" };
   if (standing === "paused") return { kind: "waiting", hindrance: "its updates are paused" };
   if (standing === "stopped") return { kind: "waiting", hindrance: "it is stopped" };
-  if (isReached(milestone, standing)) return { kind: "reached" };
+  if (isReached(condition, standing)) return { kind: "reached" };
   if (standing === "failed" || standing === "ended")
     return { kind: "failed", description: `has ${standing}` };
   return { kind: "waiting" };
 }
 
 /**
- * Evaluates a prerequisite of a deployment that has never started. Unlike `verdictOn`, also accepts a later
- * version of the prerequisite, because the waiting deployment has no previous version to fall back on.
+ * Evaluates a dependency of a deployment that has never started. Unlike `verdictOn`, also accepts a later
+ * version of the dependency, because the waiting deployment has no previous version to fall back on.
  */
-export function standingSince(awaited: AwaitedVersion, reported: ReportedVersion | "missing"): Standing {
+export function standingSince(
+  awaited: AwaitedVersion,
+  reported: ReportedVersion | "missing",
+): DependencyStatus {
   if (reported === "missing" || awaited.templateHash === "") return "missing";
   const { version } = reported;
   if (version === undefined || !isNoOlder(reported, awaited) || version.heldHash !== undefined) return "idle";

@@ -4,7 +4,7 @@
  */
 import type { Followed } from "../../core/endpoints/machine.ts";
 import type { DeploymentId, DeploymentName, GroupId } from "../../model/ids.ts";
-import type { Prerequisites, Standing } from "../../model/deployment/start-order.ts";
+import type { Dependencies, DependencyStatus } from "../../model/deployment/start-order.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
@@ -21,7 +21,7 @@ interface Waiting {
   readonly member: Pick<CohortMember, "feed">;
   /** The leader's Raft term. When it changes, the progress of all dependencies is reported again. */
   readonly term: number;
-  readonly awaits: Prerequisites;
+  readonly awaits: Dependencies;
   readonly versions: AwaitedVersions;
   readonly names: ReadonlyMap<DeploymentId, DeploymentName>;
 }
@@ -79,7 +79,7 @@ function notify({ member, names }: Waiting, followed: Followed): void {
   // Ignore endpoints that are not fresh: they came from a former leader of the dependency, which may have
   // been deleted since.
   if (deployment === undefined || !followed.isFresh) return;
-  const other = { kind: "other", deployment, standing: standingOf(followed) } as const;
+  const other = { kind: "other", deployment, status: dependencyStatusOf(followed) } as const;
   if (followed.endpoints === undefined) return member.feed(other);
   const { epoch, index, version } = followed.endpoints;
   member.feed({ ...other, reported: { epoch, index, ...omitUndefined({ version }) } });
@@ -90,7 +90,7 @@ function awaitedIn({ awaits, awaitedVersions }: CohortState): readonly Deploymen
   return Object.keys({ ...awaits, ...awaitedVersions });
 }
 
-function standingOf({ endpoints }: Followed): Standing {
+function dependencyStatusOf({ endpoints }: Followed): DependencyStatus {
   if (endpoints === undefined) return "missing";
   return endpoints.replicas.length > 0 ? "ready" : (endpoints.progress ?? "idle");
 }

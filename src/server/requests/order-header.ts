@@ -14,7 +14,7 @@ const example = '{"afterVersions": {"shop/migrate": {"templateHash": "...", "epo
 
 export const orderHeader: HeaderDoc = {
   name: "Muster-Order",
-  description: `JSON such as \`${example}\`, built from the responses to the writes of the deployments in \`after\`. The new version waits until these versions reach their milestones. \`"runsAgain": true\` creates a new version even if the template is unchanged.`,
+  description: `JSON such as \`${example}\`, built from the responses to the writes of the deployments in \`after\`. The new version waits until these versions reach their conditions. \`"runsAgain": true\` creates a new version even if the template is unchanged.`,
 };
 
 const orderSchema = v.strictObject(declaredOrderEntries);

@@ -2,7 +2,11 @@
 import { programsBody } from "../../manifest/schemas/programs-schema.ts";
 import * as v from "valibot";
 import { availabilities } from "../../model/fleet/member.ts";
-import { milestones, prerequisitesMax, type Prerequisites } from "../../model/deployment/start-order.ts";
+import {
+  dependencyConditions,
+  dependenciesMax,
+  type Dependencies,
+} from "../../model/deployment/start-order.ts";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
 import { constraintsMax, priorities, strategies } from "../../model/scheduling/constraints.ts";
@@ -65,18 +69,18 @@ const placeSchema = closedObject({
   strategy: v.exactOptional(choiceOf(strategies)),
 });
 
-export const prerequisitesSchema: Checked<Prerequisites> = v.pipe(
+export const dependenciesSchema: Checked<Dependencies> = v.pipe(
   v.record(
     v.pipe(
       v.string(expected("a deployment")),
       v.regex(fullNamePattern, expected("a deployment such as shop/db")),
     ),
-    choiceOf(milestones),
+    choiceOf(dependencyConditions),
     expected("a map of deployments"),
   ),
   v.check(
-    (after) => Object.keys(after).length <= prerequisitesMax,
-    `more than ${prerequisitesMax} deployments`,
+    (after) => Object.keys(after).length <= dependenciesMax,
+    `more than ${dependenciesMax} deployments`,
   ),
 );
 
@@ -107,7 +111,7 @@ export const storedSpecSchema = v.pipe(
     private: v.exactOptional(flag),
     programs: v.exactOptional(programsBody),
     application: v.exactOptional(nameSchema),
-    after: v.exactOptional(prerequisitesSchema),
+    after: v.exactOptional(dependenciesSchema),
     update: v.exactOptional(updateSchema),
     place: v.exactOptional(placeSchema),
     job: v.exactOptional(jobSchema),

@@ -42,7 +42,7 @@ import {
 } from "../../wire/views/deployments.ts";
 import { nodeUsageViewOf } from "../../wire/views/usage.ts";
 import { watchedDeploymentOf } from "../../wire/views/watch.ts";
-import { prerequisitesSchema, specSchema } from "../requests/request-schemas.ts";
+import { dependenciesSchema, specSchema } from "../requests/request-schemas.ts";
 import { accessResponses, confirmedShare } from "./access.ts";
 import { quotaAndUse, quotaOrderSchema } from "./quotas.ts";
 import { portSchema } from "../requests/template-body.ts";
@@ -83,7 +83,7 @@ const rules: ViewRules = {
   word: picklist,
   count,
   spec: specSchema,
-  prerequisites: prerequisitesSchema,
+  dependencies: dependenciesSchema,
   port: portSchema,
   helps,
 };

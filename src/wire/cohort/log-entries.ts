@@ -24,7 +24,7 @@ import {
   countSchema,
   idSchema,
   millisSchema,
-  prerequisitesSchema,
+  dependenciesSchema,
   promiseIdSchema,
   textSchema,
   openEnumSchema,
@@ -269,7 +269,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({
     ...stamp,
     kind: v.literal("reached"),
-    seen: prerequisitesSchema,
+    seen: dependenciesSchema,
     versions: v.exactOptional(awaitedVersionsSchema),
   }),
   v.object({
@@ -413,7 +413,7 @@ export const cohortStateSchema = v.object({
     }),
   ),
   locks: v.exactOptional(locksSchema),
-  awaits: v.exactOptional(prerequisitesSchema),
+  awaits: v.exactOptional(dependenciesSchema),
   awaitedVersions: v.exactOptional(awaitedVersionsSchema),
   heldUpdate: v.exactOptional(
     v.object({

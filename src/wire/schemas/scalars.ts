@@ -6,7 +6,7 @@
  * binary forbids.
  */
 import * as v from "valibot";
-import { milestones, prerequisitesMax } from "../../model/deployment/start-order.ts";
+import { dependencyConditions, dependenciesMax } from "../../model/deployment/start-order.ts";
 import { priorities } from "../../model/scheduling/constraints.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import { storePrefix } from "../../model/storage/store.ts";
@@ -80,9 +80,9 @@ export const placeSchema = v.object({
 /** `NAMESPACE/NAME`. */
 export const deploymentNameSchema = v.pipe(v.string(), v.minLength(3), v.maxLength(127 + storePrefix.length));
 /** The state that each dependency in `after` must reach, keyed by `NAMESPACE/NAME`. */
-export const prerequisitesSchema = v.pipe(
-  v.record(deploymentNameSchema, v.picklist(milestones)),
-  v.check((after) => Object.keys(after).length <= prerequisitesMax),
+export const dependenciesSchema = v.pipe(
+  v.record(deploymentNameSchema, v.picklist(dependencyConditions)),
+  v.check((after) => Object.keys(after).length <= dependenciesMax),
 );
 export const bytesSchema = v.instance(Uint8Array);
 

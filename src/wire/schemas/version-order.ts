@@ -3,7 +3,7 @@
  * dependencies, and the status that each deployment publishes about its own version.
  */
 import * as v from "valibot";
-import { prerequisitesMax } from "../../model/deployment/start-order.ts";
+import { dependenciesMax } from "../../model/deployment/start-order.ts";
 import { listedCauseMax, versionStandings } from "../../model/deployment/update-order.ts";
 import { countSchema, deploymentNameSchema, enumWithFallbackSchema } from "./scalars.ts";
 
@@ -14,7 +14,7 @@ export const awaitedVersionsSchema = v.pipe(
     deploymentNameSchema,
     v.object({ templateHash: hashSchema, epoch: countSchema, index: countSchema }),
   ),
-  v.check((versions) => Object.keys(versions).length <= prerequisitesMax),
+  v.check((versions) => Object.keys(versions).length <= dependenciesMax),
 );
 
 export const declaredOrderEntries = {

@@ -9,7 +9,7 @@ import { machineAccesses } from "../../model/permissions/machine-access.ts";
 import { memberStatuses } from "../../model/fleet/member.ts";
 import { pinOrigins, type Pin } from "../../model/images/pin.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
-import type { Prerequisites } from "../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import {
@@ -29,7 +29,7 @@ import type {
 } from "../../model/views.ts";
 import { helpsSchema } from "../schemas/advice.ts";
 import { jobViewOf } from "../schemas/job.ts";
-import { prerequisitesSchema, openEnumSchema } from "../schemas/scalars.ts";
+import { dependenciesSchema, openEnumSchema } from "../schemas/scalars.ts";
 import { specSchema } from "../schemas/domain.ts";
 import { limitFieldsOf } from "../schemas/quota.ts";
 import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
@@ -44,7 +44,7 @@ export interface ViewRules {
   /** A non-negative count. */
   readonly count: Checked<number>;
   readonly spec: Checked<DeploymentSpec>;
-  readonly prerequisites: Checked<Prerequisites>;
+  readonly dependencies: Checked<Dependencies>;
   readonly port: Checked<PortSpec>;
   readonly helps: Checked<readonly Advice[]>;
 }
@@ -249,7 +249,7 @@ export function deploymentFieldsOf(is: ViewRules) {
     rollout: optional(rolloutViewOf(is)),
     awaits: optional(
       described(
-        is.prerequisites,
+        is.dependencies,
         "The dependencies in `after` that are not met yet; absent once the deployment has started.",
       ),
     ),
@@ -292,7 +292,7 @@ export function deploymentFieldsOf(is: ViewRules) {
             described(v.array(is.word(machineAccesses)), "The kinds of host access that the update has."),
           ),
           configNames: optional(described(texts, "The configs and secrets that the update uses.")),
-          awaits: is.prerequisites,
+          awaits: is.dependencies,
           reasons: texts,
         }),
         "An update that is waiting for new versions of the deployments in `after`. The deployment's other fields describe the version that is still running.",
@@ -363,7 +363,7 @@ export const peerViewRules: ViewRules = {
   word: openEnumSchema,
   count: number,
   spec: specSchema,
-  prerequisites: prerequisitesSchema,
+  dependencies: dependenciesSchema,
   port: portOf(peerRules),
   helps: helpsSchema,
 };

@@ -4,7 +4,7 @@ import { formatJob, type JobView } from "../../../model/jobs/job.ts";
 import { manifestText, shortManifest } from "../../../manifest/manifest-text.ts";
 import type { ReplicaTemplate, Resources } from "../../../model/deployment/spec.ts";
 import { hasWithheld, withheld } from "../../../model/permissions/redaction.ts";
-import { formatPrerequisites } from "../../../model/deployment/start-order.ts";
+import { formatDependencies } from "../../../model/deployment/start-order.ts";
 import { formatUpdatePolicy } from "../../../model/deployment/update-policy.ts";
 import { formatPlace } from "../../../model/scheduling/constraints.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
@@ -114,7 +114,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   for (const [program, settings] of Object.entries(view.spec.programs ?? {}))
     facts.push(["program", `${program} ${JSON.stringify(settings)}`]);
   if (application !== undefined) facts.push(["application", application]);
-  if (after !== undefined) facts.push(["after", formatPrerequisites(after).replaceAll(",", ", ")]);
+  if (after !== undefined) facts.push(["after", formatDependencies(after).replaceAll(",", ", ")]);
   if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined) facts.push(["guarantee", guarantee]);

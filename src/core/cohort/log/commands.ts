@@ -11,7 +11,7 @@ import type { Advice } from "../../../model/problems/advice.ts";
 import type { Confinement } from "../../../model/permissions/confinement.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Obstacle } from "../../../model/scheduling/unschedulable.ts";
-import type { Prerequisites } from "../../../model/deployment/start-order.ts";
+import type { Dependencies } from "../../../model/deployment/start-order.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
@@ -237,7 +237,7 @@ export type LeaderChange =
    * Dependencies that have met their `after` condition and are not checked again. A dependency that is no
    * longer in `after` is ignored.
    */
-  | { readonly kind: "reached"; readonly seen: Prerequisites; readonly versions?: AwaitedVersions }
+  | { readonly kind: "reached"; readonly seen: Dependencies; readonly versions?: AwaitedVersions }
   /**
    * Progress of the dependency `versions` that a held update waits for. Ignored if the update waits for other
    * versions when the entry is applied.

@@ -42,10 +42,10 @@ export class HeldUpdateController {
     const reached: DeploymentName[] = [];
     const reasons: string[] = [];
     let failure: string | undefined;
-    for (const [name, milestone] of Object.entries(heldFor(state))) {
+    for (const [name, condition] of Object.entries(heldFor(state))) {
       const awaited = versions[name];
       if (awaited === undefined) continue;
-      let verdict = verdictOn(awaited, milestone, this.#dependencies.versions.get(name));
+      let verdict = verdictOn(awaited, condition, this.#dependencies.versions.get(name));
       if (verdict.kind === "missing") {
         // Each new spec restarts the timeout.
         const key = `${name} ${update.declaredMs}`;
@@ -61,7 +61,7 @@ export class HeldUpdateController {
       if (verdict.kind === "failed")
         failure ??= `${name} ${verdict.description}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
       else if (verdict.kind !== "waiting") reached.push(name);
-      else reasons.push([formatWaiting(name, milestone), verdict.hindrance ?? []].flat().join(": "));
+      else reasons.push([formatWaiting(name, condition), verdict.hindrance ?? []].flat().join(": "));
     }
     const isNews = failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
     if (isNews && !step.isInFlight("awaited"))

@@ -28,7 +28,7 @@ const declare = (harness: Harness, image: string, awaited?: AwaitedVersion): Har
   });
 const hear = (harness: Harness, index: number, version: Partial<ListedVersion>): Harness =>
   harness.feed({
-    ...{ kind: "other", deployment: "shop/migrate", standing: "ended" },
+    ...{ kind: "other", deployment: "shop/migrate", status: "ended" },
     reported: {
       epoch: 1,
       index,
@@ -85,7 +85,7 @@ test.each([
   [undeclaredVersion, "it is not declared yet", "was not declared"],
 ])("a missing dependency is reported, and the wait times out", (awaited, hindrance, end) => {
   const harness = declare(running(), "web:2", awaited);
-  harness.feed({ kind: "other", deployment: "shop/migrate", standing: "missing" }).pass(1_000);
+  harness.feed({ kind: "other", deployment: "shop/migrate", status: "missing" }).pass(1_000);
   expect(stateOf(harness).heldUpdate?.reasons).toEqual([`waits for shop/migrate to end well: ${hindrance}`]);
   expect(stateOf(harness.pass(goneMs)).heldUpdate?.failure?.cause).toBe(`shop/migrate ${end}`);
 });

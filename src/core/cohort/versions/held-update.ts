@@ -5,7 +5,7 @@
  */
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import { formatReached, formatWaiting, type Prerequisites } from "../../../model/deployment/start-order.ts";
+import { formatReached, formatWaiting, type Dependencies } from "../../../model/deployment/start-order.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
 import { isSameAwaited, type AwaitedVersions } from "../../../model/deployment/update-order.ts";
@@ -41,7 +41,7 @@ export function waitingUpdate({ heldUpdate }: Pick<Holding, "heldUpdate">): Held
 }
 
 /** Returns the conditions that the held update still waits for. */
-export function heldFor(state: Holding): Prerequisites {
+export function heldFor(state: Holding): Dependencies {
   const after = Object.entries(waitingUpdate(state)?.spec.after ?? {});
   return Object.fromEntries(after.filter(([name]) => state.awaitedVersions[name] !== undefined));
 }

@@ -1,5 +1,5 @@
 /** Translates `depends_on` and `links` into startup dependencies, for the manifest field `after`. */
-import type { Milestone } from "../../../model/deployment/start-order.ts";
+import type { DependencyCondition } from "../../../model/deployment/start-order.ts";
 import { expectFlag, expectKeys, expectMap, expectText, expectTexts } from "../files/expect.ts";
 import { readinessOf } from "./health.ts";
 import type { Project } from "../files/project.ts";
@@ -9,7 +9,7 @@ import { memberOf, textOf, type MapTree, type Origin, type Tree } from "../files
 export interface Dependency {
   readonly service: string;
   /** The state that the dependency must reach. */
-  readonly milestone: Milestone;
+  readonly condition: DependencyCondition;
   readonly from: Tree;
 }
 
@@ -37,16 +37,16 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
       report.refuse(value.at, `expected a map, such as ${service}: { condition: service_started }`);
     const map =
       value.kind === "text" ? undefined : expectMap(value, ["condition", "required", "restart"], report);
-    const condition = expectText(memberOf(map, "condition"), "a condition", report);
+    const written = expectText(memberOf(map, "condition"), "a condition", report);
     const other = project.services.get(service)?.value;
-    let milestone: Milestone = "running";
-    if (condition?.value === "service_healthy") {
-      milestone = "ready";
-      if (other?.kind === "map") checkHealth(service, other, condition, report);
-    } else if (condition?.value === "service_completed_successfully") milestone = "ended";
-    else if (condition !== undefined && condition.value !== "service_started")
+    let condition: DependencyCondition = "running";
+    if (written?.value === "service_healthy") {
+      condition = "ready";
+      if (other?.kind === "map") checkHealth(service, other, written, report);
+    } else if (written?.value === "service_completed_successfully") condition = "ended";
+    else if (written !== undefined && written.value !== "service_started")
       report.refuse(
-        condition.at,
+        written.at,
         "expected service_started, service_healthy or service_completed_successfully",
       );
     const restart = memberOf(map, "restart");
@@ -55,7 +55,7 @@ function conditionsOf(tree: Tree | undefined, project: Project, report: Report):
         restart.at,
         `restart is ignored: dependent services keep running when ${service} is restarted or updated, and its name resolves to the new replica`,
       );
-    return { service, milestone, from: map ?? { ...value, at: key } };
+    return { service, condition, from: map ?? { ...value, at: key } };
   });
 }
 
@@ -78,7 +78,7 @@ function checkHealth(name: string, service: MapTree, condition: Tree, report: Re
 function linksOf(tree: Tree | undefined, report: Report): readonly Dependency[] {
   return expectTexts(tree, "services", report).map((text): Dependency => {
     const [service = ""] = text.value.split(":");
-    return { service, milestone: "running", from: text };
+    return { service, condition: "running", from: text };
   });
 }
 
