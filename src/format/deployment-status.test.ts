@@ -4,7 +4,7 @@ import type { NodeNetworkView } from "../model/network/network-views.ts";
 import { requestedRestartCause } from "../model/cohort/promise.ts";
 import type { PortSpec } from "../model/deployment/spec.ts";
 import { singleContainer } from "../model/deployment/template.ts";
-import { problemsOf, type Circumstances } from "../model/problems/diagnosis.ts";
+import { problemsOf, type DiagnosisContext } from "../model/problems/diagnosis.ts";
 import type { ContainerView, DeploymentView, ReplicaView, RolloutView } from "../model/views.ts";
 import { formatStatus, formatPlainSymptom, formatProblem } from "./deployment-status.ts";
 
@@ -38,7 +38,7 @@ function viewOf(more: Partial<DeploymentView>): DeploymentView {
 }
 
 /** Returns the status line, and what its most severe problem needs. */
-function output(more: Partial<DeploymentView>, around: Partial<Circumstances> = {}): string {
+function output(more: Partial<DeploymentView>, around: Partial<DiagnosisContext> = {}): string {
   const view = viewOf(more);
   const problems = problemsOf(view, { nowMs, ...around });
   return `${formatStatus(view, problems)} [${problems[0]?.needs ?? "nothing"}]`;
@@ -164,7 +164,7 @@ test("a node that has the data but refuses the replica is reported with the volu
 });
 
 test("a network problem is shown whichever node reports it", () => {
-  const node = (more: Partial<NodeNetworkView>): Partial<Circumstances> => {
+  const node = (more: Partial<NodeNetworkView>): Partial<DiagnosisContext> => {
     const one = { node: "c", nodeName: "n3", encryption: "none", mtuBytes: 1_400, problems: [], repairs: [] };
     return { network: { nodes: [{ ...one, heldPorts: [], ...more }], unreachable: [] } };
   };

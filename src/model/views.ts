@@ -7,7 +7,7 @@ import type { MachineAccess } from "./permissions/machine-access.ts";
 import type { MemberCondition, MemberStatus } from "./fleet/member.ts";
 import type { Pin } from "./images/pin.ts";
 import type { ContainerPhase, ContainerReport, InstancePhase } from "./cohort/promise.ts";
-import type { Obstacle, Why } from "./scheduling/unschedulable.ts";
+import type { Obstacle, UnschedulableReason } from "./scheduling/unschedulable.ts";
 import type { Dependencies } from "./deployment/start-order.ts";
 import type { ReplicaLimits } from "./quota/quota.ts";
 import type { ReportedProblem } from "./problems/reported-problems.ts";
@@ -180,7 +180,7 @@ export interface DeploymentView {
   /** The same reasons in structured form. Absent while new offers are being requested. */
   readonly obstacles?: readonly Obstacle[];
   /** `obstacles` prepared for display, with one entry per reason. Absent when `obstacles` is. */
-  readonly why?: readonly Why[];
+  readonly why?: readonly UnschedulableReason[];
   /** The commands that `unplaced` suggests, in structured form. */
   readonly helps?: readonly Advice[];
   /** Absent if no cohort member responds. */

@@ -3,14 +3,14 @@ import type { NetworkView } from "../../model/network/network-views.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
-import type { Circumstances } from "../../model/problems/diagnosis.ts";
+import type { DiagnosisContext } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 
-export async function circumstancesOf(
+export async function diagnosisContextOf(
   client: MusterClient,
   views: readonly DeploymentView[],
-): Promise<Circumstances> {
+): Promise<DiagnosisContext> {
   const network = await fleetNetworkView(client, { isNeeded: views.some(({ spec }) => isPublished(spec)) });
   return { others: views, network, nowMs: Date.now() };
 }

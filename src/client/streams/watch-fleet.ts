@@ -4,7 +4,12 @@
  * `gone` message deletes an object. A deployment whose state may be stale (`unsure`) is kept.
  */
 import { ProblemError } from "../../model/problems/problem.ts";
-import { watchSilenceMs, type Have, type WatchLine, type WatchRequest } from "../../model/watch/stream.ts";
+import {
+  watchSilenceMs,
+  type KnownVersions,
+  type WatchLine,
+  type WatchRequest,
+} from "../../model/watch/stream.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { resumed, type Resuming } from "./resumed.ts";
 
@@ -55,7 +60,7 @@ function unreachable(message: string, next: string): ProblemError {
 
 /** The last received version tag of each watched object. */
 class ReceivedVersions {
-  readonly #versions: Readonly<Record<keyof Have, Map<string, string>>>;
+  readonly #versions: Readonly<Record<keyof KnownVersions, Map<string, string>>>;
 
   constructor({
     deployment = {},
@@ -65,7 +70,7 @@ class ReceivedVersions {
     route = {},
     value = {},
     document = {},
-  }: Have = {}) {
+  }: KnownVersions = {}) {
     this.#versions = {
       deployment: new Map(Object.entries(deployment)),
       node: new Map(Object.entries(node)),
@@ -89,7 +94,7 @@ class ReceivedVersions {
    * object are included too (except routes, values and documents), so that the agent treats the client as reconnecting
    * and sends what the client missed.
    */
-  shown(isComplete: boolean): Have {
+  shown(isComplete: boolean): KnownVersions {
     const kinds = Object.entries(this.#versions).filter(
       ([kind, versions]) =>
         (isComplete && !["route", "value", "document"].includes(kind)) || versions.size > 0,
@@ -98,7 +103,7 @@ class ReceivedVersions {
   }
 }
 
-function subjectOf(line: WatchLine): readonly [kind: keyof Have, name: string] | undefined {
+function subjectOf(line: WatchLine): readonly [kind: keyof KnownVersions, name: string] | undefined {
   if ("deployment" in line) return ["deployment", line.deployment];
   if ("route" in line) return ["route", line.route];
   if ("value" in line) return ["value", line.value];

@@ -64,7 +64,7 @@ export interface Witness {
   };
 }
 
-export type Doubt = "unreachable" | "mounted" | "lost" | "diverged";
+export type WaitReason = "unreachable" | "mounted" | "lost" | "diverged";
 
 export type Adoption =
   /** No node has data of the slot. */
@@ -72,7 +72,7 @@ export type Adoption =
   /** `isForced` if the copy may lack writes that a user has abandoned. */
   | { readonly kind: "adopt"; readonly isForced: boolean }
   | { readonly kind: "redirect"; readonly node: NodeId }
-  | { readonly kind: "wait"; readonly node: NodeId; readonly doubt: Doubt };
+  | { readonly kind: "wait"; readonly node: NodeId; readonly reason: WaitReason };
 
 /** Decides how a slot without a record starts. `witnesses` must include the peer of `own`. */
 export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Witness[]): Adoption {
@@ -91,7 +91,7 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
   const gone = new Set(witnesses.filter(({ isGone }) => isGone).map(({ node }) => node));
   for (const { node, atMs, isGone, report } of witnesses) {
     if (isGone) continue;
-    const wait = (doubt: Doubt): Adoption => ({ kind: "wait", node, doubt });
+    const wait = (reason: WaitReason): Adoption => ({ kind: "wait", node, reason });
     if (report === undefined) {
       if (isConfirmed && atMs <= usable.writtenMs && !thirds.includes(node)) continue;
       return wait("unreachable");
@@ -107,7 +107,7 @@ export function adoptionOf(own: CopyMetadata | undefined, witnesses: readonly Wi
       if (copy.generation.lineage !== usable?.generation.lineage) return wait("diverged");
     } else if (!isConfirmed && !isCoveredBy(copy, usable) && copy.peer !== undefined && !gone.has(copy.peer))
       // The source of that resync had a complete copy.
-      return { kind: "wait", node: copy.peer, doubt: "lost" };
+      return { kind: "wait", node: copy.peer, reason: "lost" };
   }
   return usable === undefined ? { kind: "create" } : { kind: "adopt", isForced: !isConfirmed };
 }

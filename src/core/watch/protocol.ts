@@ -8,7 +8,7 @@ import type { NamespaceView } from "../../model/network/network-views.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { NodeView } from "../../model/views.ts";
 import type { Bookmark, StatusUpdate, Excerpt } from "../../model/watch/status-update.ts";
-import type { Have, WatchKind, WatchLine } from "../../model/watch/stream.ts";
+import type { KnownVersions, WatchKind, WatchLine } from "../../model/watch/stream.ts";
 import type { Origin } from "./position.ts";
 import { documentPrefix } from "../../model/storage/document.ts";
 
@@ -48,7 +48,7 @@ export interface WatchSubscription {
   readonly kinds: readonly WatchKind[];
   /** The namespaces to watch. Undefined means all. */
   readonly namespaces: readonly string[] | undefined;
-  readonly have: Have;
+  readonly have: KnownVersions;
   readonly tail: number | undefined;
 }
 

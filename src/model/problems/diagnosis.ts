@@ -116,12 +116,12 @@ export interface DiagnosedDeployment extends DeploymentView {
   readonly troubles: readonly DeploymentProblem[];
 }
 
-export function withProblems(view: DeploymentView, around: Circumstances): DiagnosedDeployment {
+export function withProblems(view: DeploymentView, around: DiagnosisContext): DiagnosedDeployment {
   return { ...view, troubles: problemsOf(view, around) };
 }
 
 /** Context for the diagnosis. Problems that depend on an omitted field are not reported. */
-export interface Circumstances {
+export interface DiagnosisContext {
   /** Wall-clock time in milliseconds since the Unix epoch. */
   readonly nowMs: number;
   readonly network?: NetworkView | undefined;
@@ -149,7 +149,7 @@ const scheduleWaitMs = 15 * 60_000;
 type Diagnosed = Omit<WatchedDeployment, "images" | "labels">;
 
 /** Returns the problems, most severe first. The list is empty for a healthy deployment. */
-export function problemsOf(view: DeploymentView, around: Circumstances): readonly DeploymentProblem[] {
+export function problemsOf(view: DeploymentView, around: DiagnosisContext): readonly DeploymentProblem[] {
   const { template } = view.spec;
   return problemsOfWatched(
     { ...view, outline: outlineOf(template), ports: portsOf(template) },
@@ -162,7 +162,7 @@ export function problemsOf(view: DeploymentView, around: Circumstances): readonl
 export function problemsOfWatched(
   view: Diagnosed,
   source: Freshness["source"],
-  around: Circumstances,
+  around: DiagnosisContext,
 ): readonly DeploymentProblem[] {
   const deployment = deploymentName(view);
   if (source === "charter")
@@ -238,7 +238,10 @@ function missingProblems({ outline: { missing }, job, desired }: Diagnosed): rea
   return [problem({ kind: "missing", missing, isStopped }, "attention", { kind: "apply-missing" })];
 }
 
-function startProblems(view: Diagnosed, { others = [], nowMs }: Circumstances): readonly DeploymentProblem[] {
+function startProblems(
+  view: Diagnosed,
+  { others = [], nowMs }: DiagnosisContext,
+): readonly DeploymentProblem[] {
   const { awaits, unplaced: reasons } = view;
   if (awaits === undefined) {
     const untold: readonly Obstacle[] =

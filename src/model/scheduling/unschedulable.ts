@@ -59,7 +59,7 @@ export type Obstacle =
 export const obstacleKinds = ["data-away", "data-refused", "no-image", "no-place"] as const;
 
 /** A reason why replicas are not scheduled, in a uniform shape for display. */
-export interface Why extends Omit<CommonRefusal, "reason"> {
+export interface UnschedulableReason extends Omit<CommonRefusal, "reason"> {
   /** The number of replicas that this reason affects. 0 if an update is waiting while all replicas run. */
   readonly replicas: number;
   readonly reason: OpenEnum<Refusal["reason"] | Obstacle["kind"]>;

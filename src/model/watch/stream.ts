@@ -32,7 +32,7 @@ export const watchSilenceMs = 4_000;
 export type Versions = Readonly<Record<string, string>>;
 
 /** The object versions that a client already has from earlier streams, whichever node served them. */
-export interface Have {
+export interface KnownVersions {
   readonly deployment?: Versions;
   readonly node?: Versions;
   readonly namespace?: Versions;
@@ -52,7 +52,7 @@ export interface WatchRequest {
   readonly program?: string;
   /** Limits the stream to this namespace, with its deployments, their events and their containers' usage. */
   readonly namespace?: string;
-  readonly have?: Have;
+  readonly have?: KnownVersions;
   /**
    * The number of past events to send for each history that is not in `have`. 0 sends only new events, and
    * the default is all retained events. A client that resumes after `synced` omits `tail`, because every

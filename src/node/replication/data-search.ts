@@ -1,5 +1,5 @@
 /** The search for the latest data of a slot that has no record in the log. */
-import { adoptionOf, type Adoption, type Doubt, type Witness } from "../../core/replication/start.ts";
+import { adoptionOf, type Adoption, type WaitReason, type Witness } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -71,7 +71,7 @@ export class DataSearch {
         : own.conversion === "exported";
     const adoption = isPlain ? undefined : await this.#adoptionOf(own);
     if (adoption?.kind === "redirect") return this.#redirect(adoption.node);
-    if (adoption?.kind === "wait") return this.#wait(adoption.node, adoption.doubt);
+    if (adoption?.kind === "wait") return this.#wait(adoption.node, adoption.reason);
     if (own === undefined) return undefined;
     if (adoption?.kind !== "adopt") return this.retire(own);
     if (!adoption.isForced) return own;
@@ -117,20 +117,20 @@ export class DataSearch {
     throw new Error(`the latest data is on ${this.#ports.nameOf(node)}`);
   }
 
-  async #wait(node: NodeId, doubt: Doubt): Promise<never> {
+  async #wait(node: NodeId, reason: WaitReason): Promise<never> {
     const terms = this.#terms;
     const nodeName = this.#ports.nameOf(node);
     // A user can abandon only data that the directory lists. Any existing entry is later than this one.
     await this.#ports.dataPlaces.register(terms.deployment, { node, replica: terms.replica, atMs: 0 });
     const forget = commandOf({ kind: "forget-data", deployment: deploymentName(terms), nodeName });
     const remove = removeVolumeCommand(terms, volumeNamesOf(terms)[0] ?? "VOLUME");
-    const reasons: Record<Doubt, string> = {
+    const reasons: Record<WaitReason, string> = {
       unreachable: `${nodeName} may have later data, and does not respond; if it is lost for good, run ${forget}`,
       lost: `${nodeName} had a copy that may have been later, and has lost it; to continue without it, run ${forget}`,
       mounted: `an earlier replica on ${nodeName} still uses the volume`,
       diverged: `this node and ${nodeName} have data with different histories; stop the deployment, and run ${remove} on the node whose data you do not want`,
     };
-    throw new Error(reasons[doubt]);
+    throw new Error(reasons[reason]);
   }
 
   #newLineage(): string {

@@ -1,6 +1,10 @@
 /** The schemas of the reasons why replicas cannot be scheduled. */
 import * as v from "valibot";
-import { obstacleKinds, type Obstacle, type Why } from "../../model/scheduling/unschedulable.ts";
+import {
+  obstacleKinds,
+  type Obstacle,
+  type UnschedulableReason,
+} from "../../model/scheduling/unschedulable.ts";
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { outagesFields } from "../schemas/outages.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
@@ -32,7 +36,7 @@ function commonRefusalFields(is: ViewRules) {
   };
 }
 
-export function schedulingReasonOf(is: ViewRules): Checked<Why> {
+export function schedulingReasonOf(is: ViewRules): Checked<UnschedulableReason> {
   return is.object({
     replicas: v.pipe(
       is.count,
@@ -49,7 +53,7 @@ export function schedulingReasonOf(is: ViewRules): Checked<Why> {
       ),
     ),
     next: optional(text),
-  } satisfies FieldsOf<Why>);
+  } satisfies FieldsOf<UnschedulableReason>);
 }
 
 export function obstacleOf(is: ViewRules): Checked<Obstacle> {

@@ -17,7 +17,7 @@ import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
 import {
   needs,
   problemsOfWatched,
-  type Circumstances,
+  type DiagnosisContext,
   type Need,
   type DeploymentProblem,
 } from "../../../model/problems/diagnosis.ts";
@@ -144,7 +144,7 @@ export interface Cell {
   readonly words: string;
 }
 
-export interface RowContext extends Circumstances {
+export interface RowContext extends DiagnosisContext {
   readonly state: DashboardState;
   readonly machines: readonly NodeView[];
   /** The usage rates of this deployment's containers. */

@@ -15,7 +15,7 @@ import { formatFailedVersionOutput } from "./crash-output.ts";
 import { nodeNames, type NodeNames } from "./node-names.ts";
 import { formatSource } from "./state-source.ts";
 import { connect, show, type Program } from "../../root.ts";
-import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
+import { diagnosisContextOf } from "../../../client/queries/diagnosis-context.ts";
 import { problemFacts } from "../../../format/deployment-status.ts";
 import { formatDueTime, formatRunResult } from "../../../format/job-status.ts";
 import { waitsFor } from "../../../format/replica-status.ts";
@@ -58,11 +58,11 @@ export function registerInspect(program: Program, context: CliContext): void {
       }
       const names = flags.json === true ? String : await nodeNames(client, key);
       const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
-      const circumstances = await circumstancesOf(client, [view]);
+      const diagnosisContext = await diagnosisContextOf(client, [view]);
       await show(
         context,
         flags,
-        withProblems(view, circumstances),
+        withProblems(view, diagnosisContext),
         (shown) => formatDeployment(shown, names) + text,
       );
     });

@@ -5,7 +5,7 @@ import { formatImages, portsOf } from "../../../model/deployment/template.ts";
 import { withProblems, type DiagnosedDeployment } from "../../../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { circumstancesOf } from "../../../client/queries/diagnosis-context.ts";
+import { diagnosisContextOf } from "../../../client/queries/diagnosis-context.ts";
 import { formatStatus } from "../../../format/deployment-status.ts";
 import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -26,11 +26,11 @@ export function registerPs(program: Program, context: CliContext): void {
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
       const client = connect(flags, context);
       const views = (await client.deployments(namespace)).map(withPlaceholders);
-      const circumstances = await circumstancesOf(client, views);
+      const diagnosisContext = await diagnosisContextOf(client, views);
       await show(
         context,
         flags,
-        views.map((view) => withProblems(view, circumstances)),
+        views.map((view) => withProblems(view, diagnosisContext)),
         formatDeployments,
       );
       if (flags.json === true) return;

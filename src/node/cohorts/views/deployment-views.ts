@@ -5,7 +5,7 @@ import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { GroupStatus } from "../raft/group-status.ts";
 import { jobView } from "./run-views.ts";
-import { whyOf } from "./scheduling-reasons.ts";
+import { unschedulableReasonsOf } from "./scheduling-reasons.ts";
 import { isWantedSlot } from "../../../core/cohort/slots.ts";
 import { isWaiting, hasFailedDependency } from "../../../core/cohort/dependencies.ts";
 import { hasRun } from "../../../core/cohort/scheduling/data-nodes.ts";
@@ -233,7 +233,7 @@ export function deploymentView(
       isUp: (node) => mayRespond(fleet, node),
     }),
     unplaced: state.unplaced.reasons,
-    ...(obstacles === undefined ? {} : { obstacles, why: whyOf(state, obstacles, fleet) }),
+    ...(obstacles === undefined ? {} : { obstacles, why: unschedulableReasonsOf(state, obstacles, fleet) }),
     ...helpsField(helps),
     rollout: { ...rolloutView(state), ...heldFailure(state) },
     ...heldUpdateField(state),

@@ -1,4 +1,4 @@
-/** Converts the reasons why replicas cannot be scheduled into the uniform `Why` shape of the API. Pure. */
+/** Converts the reasons why replicas cannot be scheduled into the uniform `UnschedulableReason` shape of the API. Pure. */
 import { slotsByHome } from "../../../core/cohort/scheduling/data-nodes.ts";
 import { wantedSlots } from "../../../core/cohort/slots.ts";
 import { isOccupying, type CohortState } from "../../../core/cohort/state.ts";
@@ -8,18 +8,18 @@ import {
   storedFitNodeText,
   formatWaitingForData,
   type Obstacle,
-  type Why,
+  type UnschedulableReason,
 } from "../../../model/scheduling/unschedulable.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 
 /** Returns the reasons, each with the recent outages of the cohort's nodes that it names. */
-export function whyOf(
+export function unschedulableReasonsOf(
   state: CohortState,
   obstacles: readonly Obstacle[],
   fleet: { member(id: NodeId): MemberRecord | undefined },
-): readonly Why[] {
+): readonly UnschedulableReason[] {
   const ids = new Set([
     ...state.voters,
     ...state.homes.values(),
@@ -34,8 +34,8 @@ export function whyOf(
   });
 }
 
-function reasonsOf(state: CohortState, obstacles: readonly Obstacle[]): readonly Why[] {
-  return obstacles.flatMap((obstacle): readonly Why[] => {
+function reasonsOf(state: CohortState, obstacles: readonly Obstacle[]): readonly UnschedulableReason[] {
+  return obstacles.flatMap((obstacle): readonly UnschedulableReason[] => {
     const { kind: reason } = obstacle;
     if (obstacle.kind === "no-place") {
       const { refusals = [{ reason, nodes: [], detail: obstacle.reasons.join("; ") }] } = obstacle;
