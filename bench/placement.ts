@@ -44,7 +44,7 @@ class Fleet {
     for (const [index, capacity] of capacities.entries()) {
       const node = `n${index}`;
       this.#tables.set(node, {
-        ...{ node, capacity, site: { name: node }, lines: [], takenPorts: [], hasDisk: true },
+        ...{ node, capacity, attributes: { name: node }, lines: [], takenPorts: [], hasDisk: true },
         ...{ sharesPorts: true, unable: new Map(), isStopping: false, released: new Set() },
       });
       this.#hints.set(node, { id: node, name: node, free: capacity });

@@ -82,7 +82,7 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     if (promise.phase !== "running" && promise.phase !== "completed" && !isKept)
       return `${at} is ${promise.phase}`;
     const labelsAndTaints = world.live.find(({ id }) => id === promise.node)?.agent?.promiseTableSummary()
-      .site.labelsAndTaints;
+      .attributes.labelsAndTaints;
     const isLeft = canOverlap(state.spec.template) && promise.phase === "running";
     if (
       isLeft &&
@@ -143,13 +143,13 @@ function isExcludedByLabels(labelsAndTaints: LabelsAndTaints | undefined, place:
 
 /** Returns whether a node is excluded by its labels and taints, or by the replicas that it already runs. */
 function isExcluded(
-  { site, lines }: PromiseTableSummary,
+  { attributes, lines }: PromiseTableSummary,
   { spec: { namespace, name, place }, deployment }: CohortState,
 ): boolean {
   const apart = place?.on?.filter((one) => one.startsWith("runs!=")).map((one) => one.slice(6)) ?? [];
   const own = lines.filter((line) => line.deployment === deployment).length;
   return (
-    isExcludedByLabels(site.labelsAndTaints, place) ||
+    isExcludedByLabels(attributes.labelsAndTaints, place) ||
     own >= (place?.everywhere === true ? 1 : (place?.perNode ?? Infinity)) ||
     lines.some((line) => apart.includes(line.holder)) ||
     lines.some((line) => line.place?.on?.includes(`runs!=${namespace}/${name}`) === true)

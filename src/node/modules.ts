@@ -244,7 +244,7 @@ export class Modules {
   #createTable(
     dependencies: Pick<
       PromiseTableDriverPorts,
-      "volumes" | "volumeHomes" | "portsOfOthers" | "cohortRecordOf"
+      "volumes" | "volumeLocations" | "portsOfOthers" | "cohortRecordOf"
     >,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;

@@ -44,7 +44,7 @@ export function oneOffFrom(
   const needsSourceNode =
     replica !== undefined || boundPathsOf(template).length + localVolumeMountsOf(template).length > 0;
   const place = placeOf(view, {
-    hasHome: keepsData(template) || isGuest(template),
+    hasVolumes: keepsData(template) || isGuest(template),
     node: needsSourceNode ? view.replicas.find((one) => one.replica === slot)?.node : undefined,
   });
   const privacy = view.spec.private === true ? { private: true as const } : {};
@@ -59,16 +59,16 @@ export function oneOffFrom(
 }
 
 /**
- * Returns the placement rules of the one-off run. A run that mounts volumes (`hasHome`) is placed on the node
+ * Returns the placement rules of the one-off run. A run that mounts volumes (`hasVolumes`) is placed on the node
  * that has the volumes. Otherwise `node`, if given, is required. Otherwise a node that runs the source
  * deployment is preferred, because that node has the image.
  */
 function placeOf(
   source: DeploymentView,
-  { hasHome, node }: { readonly hasHome: boolean; readonly node: string | undefined },
+  { hasVolumes, node }: { readonly hasVolumes: boolean; readonly node: string | undefined },
 ): Place {
   const { on = [], tolerate = [] } = source.spec.place ?? {};
-  if (hasHome) return { tolerate };
+  if (hasVolumes) return { tolerate };
   if (node !== undefined) return { on: [`node=${node}`], tolerate };
   const name = deploymentName(source);
   return { on: on.filter((one) => constraintParts(one)?.value !== name), prefer: [`runs=${name}`], tolerate };

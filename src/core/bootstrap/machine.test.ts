@@ -163,11 +163,11 @@ test("F4: the bootstrap node repeats the request for offers once if no node resp
 });
 
 test("F4: an unschedulable deployment claims nothing, and a bootstrap without a majority is rolled back", () => {
-  const homeless = new Harness();
-  homeless.feed(declared, { kind: "fleet-met" });
+  const withoutDataNode = new Harness();
+  withoutDataNode.feed(declared, { kind: "fleet-met" });
   const volunteers = { kind: "volunteers", nodes: [a], votersMax: 1, isPlaceable: false } as const;
-  expect(homeless.feed(volunteers)).toEqual(["refuse unplaceable"]);
-  expect(homeless.feed({ kind: "admitted" })).toEqual([]);
+  expect(withoutDataNode.feed(volunteers)).toEqual(["refuse unplaceable"]);
+  expect(withoutDataNode.feed({ kind: "admitted" })).toEqual([]);
 
   const bootstrapNode = new Harness();
   bootstrapNode.establish();

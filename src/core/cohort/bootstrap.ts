@@ -13,7 +13,7 @@ import { closeDraft, openDraft } from "./log/draft.ts";
 import { settleJob } from "./jobs/apply-job.ts";
 import { jobRestored } from "./jobs/recovery.ts";
 import { termsOf } from "./leader/pending-calls.ts";
-import type { Homes } from "./scheduling/data-nodes.ts";
+import type { DataNodes } from "./scheduling/data-nodes.ts";
 import { versionsOfDependencies, waitingFor } from "./dependencies.ts";
 import type { CohortState } from "./state.ts";
 import { formatImages } from "../../model/deployment/template.ts";
@@ -43,7 +43,7 @@ export interface BootstrapParams {
    */
   readonly places?: readonly NodeId[];
   /** Nodes that have data from an earlier deployment of this name, by slot. */
-  readonly homes?: Homes;
+  readonly homes?: DataNodes;
   /**
    * The deployment had already started before its previous cohort was lost, so it does not wait for its
    * dependencies.

@@ -4,7 +4,7 @@ import type { NodeId } from "../../model/ids.ts";
 import type { Dependencies } from "../../model/deployment/start-order.ts";
 import type { Pin } from "../../model/images/pin.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { homesOf } from "./scheduling/data-nodes.ts";
+import { dataNodesBySlot } from "./scheduling/data-nodes.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
@@ -99,7 +99,7 @@ export function decodeState(encoded: EncodedState): CohortState {
   const {
     format: _format,
     steward: leader,
-    homes,
+    homes: dataNodes,
     closed,
     replacements,
     awaits = {},
@@ -115,7 +115,7 @@ export function decodeState(encoded: EncodedState): CohortState {
     declaredMs: declaredMs ?? encoded.history[0]?.atMs ?? 0,
     promises: new Map(encoded.promises.map((promise) => [promise.id, promise] as const)),
     templates,
-    homes: homes === undefined ? homesOf(encoded.promises, templates) : new Map(homes),
+    homes: dataNodes === undefined ? dataNodesBySlot(encoded.promises, templates) : new Map(dataNodes),
     closed: new Set(closed),
     copies: new Map(encoded.copies),
     replacements: new Map(replacements),

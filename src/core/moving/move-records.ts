@@ -63,13 +63,13 @@ export function slotKey(deployment: DeploymentId, replica: number): string {
 
 /** Returns one forwarding for each volume, and for each slot of a deployment that has its own volumes. */
 export function forwardingsOf({ cargo: moveSet, to }: Move): readonly Forwarding[] {
-  const { volumes, parties, epochs } = moveSet;
+  const { volumes, parties: movedDeployments, epochs } = moveSet;
   const ofVolumes = volumes.map((one): Forwarding => {
     const shared = one.owner.name === undefined ? `${one.owner.namespace}/${one.volume}` : undefined;
     const epoch = epochs.find(({ volume }) => volume === shared)?.epoch;
     return { key: volumeKey(one), to, ...omitUndefined({ epoch }) };
   });
-  const ofSlots = parties
+  const ofSlots = movedDeployments
     .filter(({ deployment }) => volumes.some(({ owner }) => owner.deployment === deployment))
     .flatMap(({ deployment, slots }) => slots.map((slot) => ({ key: slotKey(deployment, slot), to })));
   return [...ofVolumes, ...ofSlots];

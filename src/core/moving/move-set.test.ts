@@ -7,7 +7,7 @@ const namespace = "shop";
 
 function mover(
   name: string,
-  homes: readonly string[],
+  dataNodes: readonly string[],
   mounts: Readonly<Record<string, Partial<VolumeMount>>>,
 ): MovableDeployment {
   const all = Object.entries(mounts).map(([volume, more]): VolumeMount => ({
@@ -18,7 +18,7 @@ function mover(
     ...more,
   }));
   const spec = { namespace, name, replicas: 0, template: singleContainer({ image: "web", mounts: all }) };
-  const placed = homes.map((node, replica) => ({ replica, node, nodeName: node }));
+  const placed = dataNodes.map((node, replica) => ({ replica, node, nodeName: node }));
   return { id: name, namespace, name, spec, replicas: [], homes: placed };
 }
 
@@ -32,8 +32,14 @@ function moved(
     const owner = { deployment: name, namespace };
     return volume === undefined ? { owner, volume: name } : { owner: { ...owner, name }, volume };
   });
-  const { volumes, parties } = moveSetOf({ namespace, ...request }, { node: "n1", stored, deployments });
-  return [...volumes.map(volumeLabel), ...parties.map(({ name, slots }) => `${name} ${slots.join()}`)];
+  const { volumes, parties: movedDeployments } = moveSetOf(
+    { namespace, ...request },
+    { node: "n1", stored, deployments },
+  );
+  return [
+    ...volumes.map(volumeLabel),
+    ...movedDeployments.map(({ name, slots }) => `${name} ${slots.join()}`),
+  ];
 }
 
 test("replicas that share a volume on the node move together, with unmounted volumes but without caches", () => {
@@ -44,8 +50,8 @@ test("replicas that share a volume on the node move together, with unmounted vol
 
 test("a replica with its own volumes moves alone, and an outdated copy of another slot stays", () => {
   const all = ["db/data.0", "db/data.1", "db/data.2"];
-  const db = (...homes: readonly string[]): MovableDeployment =>
-    mover("db", homes, { data: { perReplica: true } });
+  const db = (...dataNodes: readonly string[]): MovableDeployment =>
+    mover("db", dataNodes, { data: { perReplica: true } });
   expect(moved({ name: "db", replica: 2 }, all, db("n1", "n2", "n1"))).toEqual(["db/data.2", "db 2"]);
   expect(moved({ name: "db", replica: 0 }, all, db("n1", "n2"))).toEqual(["db/data.0", "db/data.2", "db 0"]);
 });

@@ -3,7 +3,12 @@
  * volumes, and a volume with all replicas that mount it.
  */
 import type { NodeId } from "../../model/ids.ts";
-import type { MoveSet, MoveSetVolume, MoveRequest, Party } from "../../model/storage/volume-move.ts";
+import type {
+  MoveSet,
+  MoveSetVolume,
+  MoveRequest,
+  MovedDeployment,
+} from "../../model/storage/volume-move.ts";
 import { localVolumeMountsOf, sharedVolumesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 
@@ -39,7 +44,7 @@ export function moveSetOf(
   const volumes = here.filter(
     (one) => one.owner.name === undefined && shared.has(`${namespace}/${one.volume}`),
   );
-  const parties = [...movers].map((one): Party => {
+  const movedDeployments = [...movers].map((one): MovedDeployment => {
     const all = slotsOn(one, node);
     const slots =
       replica !== undefined && hasSeparateData(one) ? all.filter((slot) => slot === replica) : all;
@@ -47,15 +52,15 @@ export function moveSetOf(
     volumes.push(...own.filter((each) => movesWith(each.volume, one, slots, slots.length === all.length)));
     return { deployment: one.id, namespace, name: one.name, slots };
   });
-  return { volumes, parties };
+  return { volumes, parties: movedDeployments };
 }
 
 /** Returns the slots that have data on the node, or whose replica is about to write its first data there. */
-function slotsOn({ homes = [], replicas }: MovableDeployment, node: NodeId): readonly number[] {
+function slotsOn({ homes: dataNodes = [], replicas }: MovableDeployment, node: NodeId): readonly number[] {
   const beginning = replicas.filter(
-    ({ replica, phase }) => phase !== "broken" && !homes.some((home) => home.replica === replica),
+    ({ replica, phase }) => phase !== "broken" && !dataNodes.some((dataNode) => dataNode.replica === replica),
   );
-  const slots = [...homes, ...beginning].filter((one) => one.node === node).map(({ replica }) => replica);
+  const slots = [...dataNodes, ...beginning].filter((one) => one.node === node).map(({ replica }) => replica);
   return [...new Set(slots)].toSorted((a, b) => a - b);
 }
 

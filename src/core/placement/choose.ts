@@ -1,6 +1,6 @@
 /** The leader's side of scheduling: which nodes to query, and which offers to accept. */
 import type { NodeId } from "../../model/ids.ts";
-import { misfit, preference, type Site, isPacked } from "../../model/scheduling/constraints.ts";
+import { misfit, preference, type NodeAttributes, isPacked } from "../../model/scheduling/constraints.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { Resources } from "../../model/deployment/spec.ts";
 import type { Rng } from "../rng.ts";
@@ -10,7 +10,7 @@ import { lacksRuntime } from "../../model/runtimes/advertised.ts";
 import { resourceFields, subtract } from "../../model/scheduling/resources.ts";
 import { compareReliability } from "../../model/fleet/outages.ts";
 
-export interface Hint extends Omit<Site, "runs"> {
+export interface Hint extends Omit<NodeAttributes, "runs"> {
   /** Free resources as gossiped, which may be stale. */
   readonly free: Resources;
   readonly capacity?: Resources;
@@ -54,12 +54,12 @@ export function sample(candidates: readonly Hint[], request: PlacementRequest, r
       compareReliability(a, b) ||
       (isPacked(place) ? share(a) - share(b) || (b.promises ?? 0) - (a.promises ?? 0) : 0),
   );
-  for (const site of liked) {
+  for (const attributes of liked) {
     const fits =
-      !lacksRuntime(site, runtime) &&
-      misfit(place, site, runtime) === undefined &&
-      resourceRefusal(site.id, site.free, resources) === undefined;
-    (fits ? likely : unlikely).push(site.id);
+      !lacksRuntime(attributes, runtime) &&
+      misfit(place, attributes, runtime) === undefined &&
+      resourceRefusal(attributes.id, attributes.free, resources) === undefined;
+    (fits ? likely : unlikely).push(attributes.id);
   }
   const firstSize = sampleSize(request);
   // If few nodes appear to fit, also query the nodes that appear not to. The gossiped capacities may be
@@ -81,12 +81,12 @@ export function assign(
 ): readonly NodeId[] {
   if (request.volumes === undefined) return takeBest(offers, request, heldIn);
   const most = Math.max(0, ...offers.map(({ slots }) => slots));
-  const [home] = takeBest(
+  const [dataNode] = takeBest(
     offers.filter(({ slots }) => slots === most),
     { ...request, count: 1 },
     heldIn,
   );
-  return home === undefined ? [] : Array<NodeId>(Math.min(most, request.count)).fill(home);
+  return dataNode === undefined ? [] : Array<NodeId>(Math.min(most, request.count)).fill(dataNode);
 }
 
 function takeBest(

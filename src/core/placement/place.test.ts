@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import type { Offer, PlacementRequest } from "../../model/scheduling/offers.ts";
-import type { Place, Site } from "../../model/scheduling/constraints.ts";
+import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { createRng } from "../rng.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
@@ -10,7 +10,7 @@ import { quote } from "./quote.ts";
 
 const none = { cpuMillis: 0, memoryBytes: 0 };
 const capacity = { cpuMillis: 1000, memoryBytes: 1000 };
-const marked: PromiseTableSummary["site"] = {
+const marked: PromiseTableSummary["attributes"] = {
   name: "n2",
   zone: "a",
   architecture: "amd64",
@@ -18,12 +18,12 @@ const marked: PromiseTableSummary["site"] = {
 };
 
 function promiseTableOf(
-  site: PromiseTableSummary["site"],
+  attributes: PromiseTableSummary["attributes"],
   lines: readonly Partial<PromiseRow>[] = [],
 ): PromiseTableSummary {
   const line = { promise: "p", deployment: "db", holder: "shop/db", epoch: 1, resources: none, ports: [] };
   return {
-    ...{ node: "2", site, capacity, lines: lines.map((own) => ({ ...line, ...own })), takenPorts: [] },
+    ...{ node: "2", attributes, capacity, lines: lines.map((own) => ({ ...line, ...own })), takenPorts: [] },
     ...{ hasDisk: true, sharesPorts: true, unable: new Map(), isStopping: false, released: new Set() },
   };
 }
@@ -98,20 +98,22 @@ test("replicas are spread over zones before nodes, counting existing replicas", 
 });
 
 test("preferred nodes come first, and the first preference outweighs all others", () => {
-  const site = (zone: string, disk: string): PromiseTableSummary["site"] => ({
+  const attributes = (zone: string, disk: string): PromiseTableSummary["attributes"] => ({
     ...{ name: zone, zone, labelsAndTaints: { labels: { disk }, taints: [] } },
   });
   const place = { prefer: ["disk=ssd", "zone=a"] };
-  const offers = [site("a", "hdd"), site("b", "ssd"), site("a", "ssd")].map((own, index) => {
-    const response = quote({ ...promiseTableOf(own), node: `${index}` }, requestOf(place), true);
-    if (response.kind !== "offer") throw new Error(response.refusal.detail);
-    return response.offer;
-  });
+  const offers = [attributes("a", "hdd"), attributes("b", "ssd"), attributes("a", "ssd")].map(
+    (own, index) => {
+      const response = quote({ ...promiseTableOf(own), node: `${index}` }, requestOf(place), true);
+      if (response.kind !== "offer") throw new Error(response.refusal.detail);
+      return response.offer;
+    },
+  );
   expect(assign(offers, requestOf(place, 3))).toEqual(["2", "1", "0"]);
 });
 
 test("nodes with matching gossiped labels are queried first, as are nodes with unknown labels", () => {
-  const hints: readonly (Site & { readonly free: typeof capacity })[] = Array.from(
+  const hints: readonly (NodeAttributes & { readonly free: typeof capacity })[] = Array.from(
     { length: 90 },
     (_, index) => ({
       ...{ id: `${index}`, name: `n${index}`, free: capacity },

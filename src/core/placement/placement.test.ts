@@ -18,7 +18,7 @@ const http: PortSpec = { container: 80, published: 8080, protocol: "tcp" };
 function promiseTableOf(changes: Partial<PromiseTableSummary>): PromiseTableSummary {
   return {
     node: "a",
-    site: { name: "a" },
+    attributes: { name: "a" },
     capacity: { cpuMillis: 2000, memoryBytes: 1000 * mebibyte },
     lines: [],
     takenPorts: [],

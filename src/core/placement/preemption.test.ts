@@ -21,7 +21,15 @@ function promiseTableOf(
   changes: Partial<PromiseTableSummary> = {},
 ): PromiseTableSummary {
   return {
-    ...{ node: "a", site: { name: "a" }, capacity, lines, takenPorts: [], hasDisk: true, sharesPorts: true },
+    ...{
+      node: "a",
+      attributes: { name: "a" },
+      capacity,
+      lines,
+      takenPorts: [],
+      hasDisk: true,
+      sharesPorts: true,
+    },
     ...{ unable: new Map(), isStopping: false, released: new Set(), ...changes },
   };
 }

@@ -3,7 +3,7 @@
  * promises.
  */
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
-import type { Place, Site } from "../../model/scheduling/constraints.ts";
+import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import { placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type Resources } from "../../model/deployment/spec.ts";
@@ -39,7 +39,7 @@ export interface KeptCapacity {
 export interface PromiseTableSummary {
   readonly node: NodeId;
   /** The node's name, zone and labels. The deployments that the node runs are in `lines`. */
-  readonly site: Omit<Site, "id" | "runs">;
+  readonly attributes: Omit<NodeAttributes, "id" | "runs">;
   /** The node's admission policy. Without a policy, the node accepts any replica that fits. */
   readonly policy?: NodePolicy;
   readonly capacity: Resources;

@@ -15,7 +15,7 @@ import {
   preference,
   rankOf,
   type Place,
-  type Site,
+  type NodeAttributes,
 } from "../../model/scheduling/constraints.ts";
 import {
   closedRefusalOf,
@@ -83,8 +83,8 @@ export function quote(
     refusalOf(table, free, request);
   if (refusal !== undefined) return { kind: "refusal", refusal: withDisplacement(table, refusal, request) };
   const held = heldOf(table, request);
-  const preferred = preference(request.place, siteOf(table), request.runtime);
-  const { zone } = table.site;
+  const preferred = preference(request.place, nodeAttributesOf(table), request.runtime);
+  const { zone } = table.attributes;
   return {
     kind: "offer",
     offer: {
@@ -137,11 +137,11 @@ function heldOf({ lines }: PromiseTableSummary, { deployment }: Need): number {
   return lines.filter((line) => line.deployment === deployment).length;
 }
 
-function siteOf({ node, site, lines }: PromiseTableSummary): Site {
+function nodeAttributesOf({ node, attributes, lines }: PromiseTableSummary): NodeAttributes {
   // A node does not promise KVM before its trial has succeeded.
-  const { runtimes = [] } = site;
+  const { runtimes = [] } = attributes;
   return {
-    ...site,
+    ...attributes,
     runtimes: runtimes.includes("kvm") ? runtimes : [...runtimes, "emulated"],
     id: node,
     runs: (deployment) => lines.some(({ holder }) => holder === deployment),
@@ -155,7 +155,7 @@ function siteOf({ node, site, lines }: PromiseTableSummary): Site {
 function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
   const refuse = (detail: string): Refusal => ({ node: table.node, reason: "place", detail });
   const { name = "", place } = need;
-  const why = misfit(place, siteOf(table), need.runtime);
+  const why = misfit(place, nodeAttributesOf(table), need.runtime);
   if (why !== undefined) return refuse(why);
   const other = table.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
   // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
@@ -194,10 +194,11 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
   if (table.isStopping) return { node, reason: "stopping", detail: "the node is leaving" };
   if (!table.hasDisk) return { node, reason: "busy", detail: "its disk is full" };
   const namespace = need.name?.split("/")[0] ?? "";
-  const objection = table.policy && policyRefusal(table.policy, { ...need, namespace }, table.site.runtimes);
+  const objection =
+    table.policy && policyRefusal(table.policy, { ...need, namespace }, table.attributes.runtimes);
   if (objection !== undefined) return { node, reason: "policy", detail: objection };
   // The reason is `policy` because a refused award enters the Raft log, where 0.3.0 cannot read a new reason.
-  if (need.runtime !== undefined && lacksRuntime(table.site, need.runtime))
+  if (need.runtime !== undefined && lacksRuntime(table.attributes, need.runtime))
     return { node, reason: "policy", detail: formatMissingRuntime(need.runtime) };
   const unfit = placeRefusal(table, need);
   if (unfit !== undefined) return unfit;

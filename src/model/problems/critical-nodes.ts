@@ -6,8 +6,8 @@ import { criticalNodes, isActiveSlot, type ViewWithCopies } from "./copies-diagn
 export function stopsWithout(
   view: ViewWithCopies & Pick<DeploymentView, "homes" | "job">,
 ): readonly string[] {
-  const { homes = [], copies = [], job } = view;
-  const plain = homes.filter(
+  const { homes: dataNodes = [], copies = [], job } = view;
+  const plain = dataNodes.filter(
     ({ replica }) =>
       !copies.some((slot) => slot.replica === replica) &&
       (job === undefined ? isActiveSlot(view, replica) : (job.nextDueMs ?? job.working) !== undefined),

@@ -45,7 +45,7 @@ export interface Place {
 export const constraintsMax = 16;
 
 /** The facts about a node against which constraints are evaluated. */
-export interface Site {
+export interface NodeAttributes {
   readonly id: string;
   readonly name: string;
   readonly zone?: string;
@@ -75,22 +75,26 @@ export function constraintParts(text: Constraint): Parts | undefined {
 }
 
 /** Returns whether the node meets the constraint, or undefined if that is unknown. */
-function holds(constraint: Constraint, site: Site, runtime: RuntimeKind | undefined): boolean | undefined {
+function holds(
+  constraint: Constraint,
+  attributes: NodeAttributes,
+  runtime: RuntimeKind | undefined,
+): boolean | undefined {
   const parts = constraintParts(constraint);
   // A constraint that cannot be parsed, such as one with syntax from a newer release, never holds.
   if (parts === undefined) return false;
   const isKvm = isVm(runtime) && parts.name === "kvm" && parts.value === undefined;
-  const has = isKvm ? hasKvm(site) : hasLabel(site, parts);
+  const has = isKvm ? hasKvm(attributes) : hasLabel(attributes, parts);
   return has === undefined ? undefined : has === parts.isWanted;
 }
 
-function hasKvm({ runtimes = [] }: Site): boolean | undefined {
+function hasKvm({ runtimes = [] }: NodeAttributes): boolean | undefined {
   if (runtimes.includes("kvm")) return true;
   return runtimes.includes("emulated") ? false : undefined;
 }
 
 function hasLabel(
-  { id, name: node, zone, architecture, labelsAndTaints, runs }: Site,
+  { id, name: node, zone, architecture, labelsAndTaints, runs }: NodeAttributes,
   { name, value }: Parts,
 ): boolean | undefined {
   const is = (own: string | undefined): boolean =>
@@ -114,10 +118,14 @@ function hasLabel(
  * Returns the human-readable reason why the node does not match the placement rules, or undefined if no
  * reason is known.
  */
-export function misfit(place: Place | undefined, site: Site, runtime?: RuntimeKind): string | undefined {
-  const taint = site.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
+export function misfit(
+  place: Place | undefined,
+  attributes: NodeAttributes,
+  runtime?: RuntimeKind,
+): string | undefined {
+  const taint = attributes.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
   if (taint !== undefined) return `tainted ${taint}`;
-  const broken = place?.on?.find((constraint) => holds(constraint, site, runtime) === false);
+  const broken = place?.on?.find((constraint) => holds(constraint, attributes, runtime) === false);
   return broken === undefined ? undefined : formatUnmetConstraint(broken);
 }
 
@@ -127,9 +135,13 @@ function formatUnmetConstraint(constraint: Constraint): string {
 }
 
 /** Returns the node's score, where higher is better. Each preference outweighs all later ones together. */
-export function preference(place: Place | undefined, site: Site, runtime?: RuntimeKind): number {
+export function preference(
+  place: Place | undefined,
+  attributes: NodeAttributes,
+  runtime?: RuntimeKind,
+): number {
   const preferences = [...(place?.prefer ?? []), ...(isVm(runtime) ? ["kvm"] : [])];
-  return preferences.reduce((sum, one) => 2 * sum + (holds(one, site, runtime) === true ? 1 : 0), 0);
+  return preferences.reduce((sum, one) => 2 * sum + (holds(one, attributes, runtime) === true ? 1 : 0), 0);
 }
 
 /** Returns the score of a node that meets all preferences. */
@@ -142,20 +154,20 @@ interface PlacedSpec {
   readonly template: RuntimeChoice;
 }
 
-export function specMisfit({ place, template }: PlacedSpec, site: Site): string | undefined {
-  return misfit(place, site, neededRuntime(template));
+export function specMisfit({ place, template }: PlacedSpec, attributes: NodeAttributes): string | undefined {
+  return misfit(place, attributes, neededRuntime(template));
 }
 
 /** Returns the node as it will be without the taint `no-overlay`, which the node removes by itself. */
-export function withOverlay(site: Site): Site {
-  const { labelsAndTaints } = site;
-  if (labelsAndTaints?.taints.includes(noOverlayTaint) !== true) return site;
+export function withOverlay(attributes: NodeAttributes): NodeAttributes {
+  const { labelsAndTaints } = attributes;
+  if (labelsAndTaints?.taints.includes(noOverlayTaint) !== true) return attributes;
   const taints = labelsAndTaints.taints.filter((taint) => taint !== noOverlayTaint);
-  return { ...site, labelsAndTaints: { ...labelsAndTaints, taints } };
+  return { ...attributes, labelsAndTaints: { ...labelsAndTaints, taints } };
 }
 
-export function specPreference({ place, template }: PlacedSpec, site: Site): number {
-  return preference(place, site, neededRuntime(template));
+export function specPreference({ place, template }: PlacedSpec, attributes: NodeAttributes): number {
+  return preference(place, attributes, neededRuntime(template));
 }
 
 /** Returns whether the placement forbids sharing a node with `other`. */

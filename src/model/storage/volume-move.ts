@@ -34,7 +34,7 @@ export interface MoveSetVolume {
 }
 
 /** A deployment whose replicas move with the volumes. */
-export interface Party {
+export interface MovedDeployment {
   readonly deployment: DeploymentId;
   readonly namespace: string;
   readonly name: string;
@@ -47,7 +47,7 @@ export interface Party {
  */
 export interface MoveSet {
   readonly volumes: readonly MoveSetVolume[];
-  readonly parties: readonly Party[];
+  readonly parties: readonly MovedDeployment[];
   /** For each shared volume, the ownership epoch that the target node will have after the move. */
   readonly epochs: readonly { readonly volume: SharedVolume; readonly epoch: number }[];
 }

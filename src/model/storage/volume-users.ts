@@ -27,9 +27,12 @@ function declares(view: DeploymentView, { namespace, name, volume, node }: Locat
   if (view.status !== "active" || template.oneOff !== undefined) return false;
   if (view.namespace !== namespace || view.name !== (name ?? view.name)) return false;
   const replica = replicaOf(volume);
-  const homes = (view.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
+  const dataNodes = (view.homes ?? []).filter(
+    (dataNode) => dataNode.replica === (replica ?? dataNode.replica),
+  );
   // A deployment whose data is on other nodes does not use a volume of the same name on this one.
-  if (node !== undefined && homes.length > 0 && homes.every((home) => home.node !== node)) return false;
+  if (node !== undefined && dataNodes.length > 0 && dataNodes.every((dataNode) => dataNode.node !== node))
+    return false;
   return allVolumeMountsOf(template).some(
     (mount) =>
       (node === undefined ? mount.csi !== undefined : isLocalVolume(mount) && mount.cache !== true) &&
@@ -83,10 +86,10 @@ export function declaredVolumeProblem(
 }
 
 function mayMount(view: DeploymentView, { volume, node }: LocatedVolume): boolean {
-  const { spec, homes = [], obstacles = [], desired } = view;
+  const { spec, homes: dataNodes = [], obstacles = [], desired } = view;
   if (isStopped(spec)) return false;
   if (workloadOf(spec).kind === "job") return true;
-  const local = homes.filter((home) => home.node === node);
+  const local = dataNodes.filter((dataNode) => dataNode.node === node);
   // The status of a replica that its data's node refuses suggests the removal.
   if (obstacles.some((one) => one.kind === "data-refused" && one.nodeName === local[0]?.nodeName))
     return false;

@@ -27,7 +27,7 @@ import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import { placementHintsOf } from "../fleet/membership/fleet-state.ts";
 import type { Namespaces } from "../fleet/namespaces.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import {
   initialPlacement,
   initialState,
@@ -59,7 +59,7 @@ export interface BootstrapPorts extends OfferRequestPorts, InitialPlacementPorts
   readonly cohortMembers: CohortMembers;
   readonly entropy: Entropy;
   readonly dataPlaces: DataLocations;
-  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;
   readonly namespaces: Pick<Namespaces, "admit">;
   /**
    * True while this node is looking for the other nodes of the fleet after a start. During that search, a

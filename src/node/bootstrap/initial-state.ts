@@ -4,7 +4,7 @@
  */
 import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
-import { homesAmong, type Homes } from "../../core/cohort/scheduling/data-nodes.ts";
+import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
 import { encodeState } from "../../core/cohort/state-codec.ts";
 import type { CohortState } from "../../core/cohort/state.ts";
 import { bootstrapState } from "../../core/consensus/bootstrap.ts";
@@ -21,7 +21,7 @@ import { type DeploymentSpec, replicasMax } from "../../model/deployment/spec.ts
 import { keepsData, keepsOwnData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { encode } from "../../wire/encoding/codec.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import { placementRequestFor, type OfferResults } from "./request-offers.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -34,7 +34,7 @@ import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
   readonly dataPlaces: Pick<DataLocations, "of">;
-  readonly volumeHomes: Pick<VolumeHomes, "of">;
+  readonly volumeLocations: Pick<VolumeLocations, "of">;
 }
 
 /** The deployment or store to create. */
@@ -67,7 +67,7 @@ export interface InitialPlacement {
   /** The nodes that are awarded the first replicas, in replica order. */
   readonly places: readonly NodeId[];
   /** The node that already has the volume data of each replica, if any. */
-  readonly homes: Homes;
+  readonly homes: DataNodes;
   /** True if the directory lists copies of replicated volumes. */
   readonly hadCopies: boolean;
   /** The number of replicas for which there is capacity. */
@@ -86,21 +86,21 @@ export interface InitialPlacement {
  * the bootstrap snapshot and delay the response.
  */
 const initialPlacementsMax = 16;
-const noHomes: Homes = new Map();
+const noDataNodes: DataNodes = new Map();
 
 export async function initialPlacement(
-  { policy, dataPlaces, volumeHomes }: InitialPlacementPorts,
+  { policy, dataPlaces, volumeLocations }: InitialPlacementPorts,
   { deployment, spec, mayWait, hasBegun }: Omit<InitialSpec, "templateHash" | "requestId">,
   { offers, refusals, awaited }: OfferResults,
 ): Promise<InitialPlacement> {
   const { template, replicas } = spec;
-  const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeHomes.of(volume)));
-  const shared = found.filter((home) => home !== undefined);
+  const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeLocations.of(volume)));
+  const shared = found.filter((dataNode) => dataNode !== undefined);
   const { homes: own, hadCopies = false } = keepsData(template)
-    ? await ownHomes(dataPlaces, deployment, spec)
-    : { homes: noHomes };
+    ? await ownDataNodes(dataPlaces, deployment, spec)
+    : { homes: noDataNodes };
   const node = shared.find(({ isMade }) => isMade)?.node;
-  const homes =
+  const dataNodes =
     node === undefined || (own.size > 0 && keepsOwnData(template))
       ? own
       : new Map(Array.from({ length: replicas }, (_, replica) => [replica, node]));
@@ -114,13 +114,13 @@ export async function initialPlacement(
     // If replicas already have data on some node, leave scheduling to the leader, which can make a replica
     // wait for that node.
     places:
-      replicas <= initialPlacementsMax && homes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
-    homes,
+      replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
+    homes: dataNodes,
     hadCopies,
     placeable: places.length,
     mayWait:
       mayWait === true ||
-      homes.size > 0 ||
+      dataNodes.size > 0 ||
       isElsewhere ||
       awaited.length > 0 ||
       isMoreImportant ||
@@ -131,27 +131,27 @@ export async function initialPlacement(
   };
 }
 
-async function ownHomes(
+async function ownDataNodes(
   dataPlaces: Pick<DataLocations, "of">,
   deployment: DeploymentId,
   { namespace, template, replicas }: DeploymentSpec,
-): Promise<{ readonly homes: Homes; readonly hadCopies?: boolean }> {
+): Promise<{ readonly homes: DataNodes; readonly hadCopies?: boolean }> {
   const { from, replica = 0 } = template.oneOff ?? {};
   if (from === undefined) {
     const locations = await dataPlaces.of(deployment);
     const hadCopies = locations.some(({ isCopy }) => isCopy);
     // Replicated volumes of higher slots count too, so that a later start or scale-up finds them.
     const slots = template.copies === undefined && !hadCopies ? replicas : replicasMax;
-    return { homes: homesAmong(locations, slots), hadCopies };
+    return { homes: dataNodesAmong(locations, slots), hadCopies };
   }
   const node = await sourceDataNode(dataPlaces, { namespace, from, replica });
-  return { homes: node === undefined ? noHomes : new Map([[0, node]]) };
+  return { homes: node === undefined ? noDataNodes : new Map([[0, node]]) };
 }
 
 /** Adds the directory's data locations to a recovered state that lacks them. */
-function withHomes(state: CohortState, homes: Homes): CohortState {
+function withDataNodes(state: CohortState, dataNodes: DataNodes): CohortState {
   const isComplete = state.homes.size > 0 && state.spec.template.copies === undefined;
-  return isComplete ? state : { ...state, homes: new Map([...homes, ...state.homes]) };
+  return isComplete ? state : { ...state, homes: new Map([...dataNodes, ...state.homes]) };
 }
 
 export interface InitialState {
@@ -176,7 +176,7 @@ export function initialState(
     store,
     left,
   }: InitialSpec,
-  { places, homes, hadCopies }: InitialPlacement,
+  { places, homes: dataNodes, hadCopies }: InitialPlacement,
   { lead, atMs }: { readonly lead: NodeId; readonly atMs: number },
 ): InitialState {
   const { group, epoch, founder, voters } = record;
@@ -192,14 +192,14 @@ export function initialState(
           templateHash,
           requestId,
           places,
-          homes,
+          homes: dataNodes,
           lead,
           atMs,
           ...pinsField(pins),
           ...byField(by),
           ...omitUndefined({ hasBegun, lastRun, store, afterVersions }),
         })
-      : recoveredState(withHomes(left.state, homes), {
+      : recoveredState(withDataNodes(left.state, dataNodes), {
           group,
           epoch,
           founder,

@@ -1,5 +1,5 @@
 /** Finds the node for a one-off run that uses the volumes of another deployment. */
-import { homesAmong } from "../../core/cohort/scheduling/data-nodes.ts";
+import { dataNodesAmong } from "../../core/cohort/scheduling/data-nodes.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
@@ -16,5 +16,5 @@ export async function sourceDataNode(
     replica,
   }: { readonly namespace: string; readonly from: string; readonly replica: number },
 ): Promise<NodeId | undefined> {
-  return homesAmong(await dataPlaces.of(deploymentIdOf(namespace, from)), replica + 1).get(replica);
+  return dataNodesAmong(await dataPlaces.of(deploymentIdOf(namespace, from)), replica + 1).get(replica);
 }

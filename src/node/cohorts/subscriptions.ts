@@ -48,12 +48,14 @@ export class CohortSubscriptions {
   async search(member: CohortMember, effect: SearchEffect): Promise<void> {
     if (effect.kind === "end-search") return this.#keep(member, []);
     const { discovery, clock, fleet, logger } = this.#ports;
-    const { request, home } = effect;
+    const { request, home: dataNode } = effect;
     const { place, runtime } = request;
     const find = () =>
       isEverywhere(place) ? listEligible(discovery, { place, runtime }) : findNodes(this.#ports, request);
     const { rows, coverage } =
-      home === undefined ? await find().catch(() => notSearched) : { rows: [{ id: home }], coverage: 1 };
+      dataNode === undefined
+        ? await find().catch(() => notSearched)
+        : { rows: [{ id: dataNode }], coverage: 1 };
     if (!member.isLeader) return;
     const ids = rows.map(({ id }) => id);
     if (ids.length >= holdersMax)
@@ -86,11 +88,11 @@ export class CohortSubscriptions {
 }
 
 /** Includes the nodes of broken promises, whose replicas must be stopped if they return. */
-export function nodesOf({ promises, homes, copies }: CohortState): readonly NodeId[] {
+export function nodesOf({ promises, homes: dataNodes, copies }: CohortState): readonly NodeId[] {
   const slots = [...copies.values()];
   const named = [...promises.values(), ...slots.flatMap(({ outdated }) => outdated)].map(({ node }) => node);
   const withCopies = slots.flatMap(({ current, secondary = [], moveTo = [] }) =>
     current.concat(secondary, moveTo),
   );
-  return [...named, ...homes.values(), ...withCopies];
+  return [...named, ...dataNodes.values(), ...withCopies];
 }

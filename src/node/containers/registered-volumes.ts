@@ -15,9 +15,9 @@ import type {
 import { DataLocations, type DataLocationsPorts } from "../fleet/directory/data-locations.ts";
 import type { Directory } from "../fleet/directory/directory.ts";
 import { ImageOwners } from "../fleet/directory/image-owners.ts";
-import { VolumeHomes, type VolumeHomesPorts } from "../fleet/directory/volume-homes.ts";
+import { VolumeLocations, type VolumeLocationsPorts } from "../fleet/directory/volume-locations.ts";
 
-export interface DataPorts extends DataLocationsPorts, Omit<VolumeHomesPorts, "imageOwners"> {
+export interface DataPorts extends DataLocationsPorts, Omit<VolumeLocationsPorts, "imageOwners"> {
   readonly directory: Directory;
   /** The local volume store. */
   readonly volumes: VolumeStore;
@@ -25,7 +25,7 @@ export interface DataPorts extends DataLocationsPorts, Omit<VolumeHomesPorts, "i
 
 /**
  * Creates this node's volume store, and two indexes in the fleet's directory that map volumes to nodes:
- * `dataPlaces` for per-replica volumes, and `volumeHomes` for volumes that the deployments of a namespace
+ * `dataPlaces` for per-replica volumes, and `volumeLocations` for volumes that the deployments of a namespace
  * share.
  */
 export function openData(
@@ -34,20 +34,20 @@ export function openData(
 ): {
   readonly volumes: RegisteredVolumes;
   readonly dataPlaces: DataLocations;
-  readonly volumeHomes: VolumeHomes;
+  readonly volumeLocations: VolumeLocations;
   readonly imageOwners: ImageOwners;
 } {
   const dataPlaces = new DataLocations(ports);
   const imageOwners = new ImageOwners({ ...ports, dataPlaces });
-  const volumeHomes = new VolumeHomes({ ...ports, imageOwners }, self);
-  const parts = { ...ports, store: ports.volumes, places: dataPlaces, homes: volumeHomes };
-  return { dataPlaces, volumeHomes, imageOwners, volumes: new RegisteredVolumes(parts, self) };
+  const volumeLocations = new VolumeLocations({ ...ports, imageOwners }, self);
+  const parts = { ...ports, store: ports.volumes, places: dataPlaces, locations: volumeLocations };
+  return { dataPlaces, volumeLocations, imageOwners, volumes: new RegisteredVolumes(parts, self) };
 }
 
 interface RegisteredVolumesPorts {
   readonly store: VolumeStore;
   readonly places: DataLocations;
-  readonly homes: Pick<VolumeHomes, "claim" | "beforeCreate" | "registerExisting" | "abandon">;
+  readonly locations: Pick<VolumeLocations, "claim" | "beforeCreate" | "registerExisting" | "abandon">;
   readonly clock: Clock;
   readonly logger: Logger;
 }
@@ -64,7 +64,7 @@ const registerIntervalMs = 300_000;
 export class RegisteredVolumes implements VolumeStore {
   readonly #store: VolumeStore;
   readonly #places: DataLocations;
-  readonly #homes: RegisteredVolumesPorts["homes"];
+  readonly #locations: RegisteredVolumesPorts["locations"];
   readonly #ports: Pick<RegisteredVolumesPorts, "clock" | "logger">;
   readonly #self: NodeId;
   #timer: (() => void) | undefined;
@@ -75,7 +75,7 @@ export class RegisteredVolumes implements VolumeStore {
     this.#ports = ports;
     this.#store = ports.store;
     this.#places = ports.places;
-    this.#homes = ports.homes;
+    this.#locations = ports.locations;
     this.#self = self;
   }
 
@@ -110,7 +110,7 @@ export class RegisteredVolumes implements VolumeStore {
   async #registerAll(): Promise<void> {
     for (const { owner, uses, volumes } of await this.#store.owners())
       if (owner.name === undefined)
-        for (const volume of volumes) await this.#homes.registerExisting(`${owner.namespace}/${volume}`);
+        for (const volume of volumes) await this.#locations.registerExisting(`${owner.namespace}/${volume}`);
       else
         for (const use of uses) await this.#places.register(owner.deployment, { node: this.#self, ...use });
     await this.#copies?.sweep();
@@ -122,10 +122,10 @@ export class RegisteredVolumes implements VolumeStore {
     user: VolumeUser,
   ): Promise<{ readonly path: string; readonly sinceMs: number }> {
     if (owner.name === undefined) {
-      // Before creating a shared volume here, check the fleet's index (`volumeHomes`): another node may
+      // Before creating a shared volume here, check the fleet's index (`volumeLocations`): another node may
       // already have created the volume. A volume that exists locally needs no check.
       if (!(await this.#has(owner.deployment)))
-        await this.#homes.beforeCreate(`${owner.namespace}/${volume}`);
+        await this.#locations.beforeCreate(`${owner.namespace}/${volume}`);
       return this.#store.directory(owner, volume, user);
     }
     const place = await this.#store.directory(owner, volume, user);
@@ -154,10 +154,10 @@ export class RegisteredVolumes implements VolumeStore {
     const shared = `${owner.namespace}/${volume}`;
     if (
       own?.volumes.includes(volume) !== true ||
-      (await this.#homes.claim([shared], deployment)) !== undefined
+      (await this.#locations.claim([shared], deployment)) !== undefined
     )
       return false;
-    await this.#homes.beforeCreate(shared);
+    await this.#locations.beforeCreate(shared);
     return this.#unregisterIfEmptyAfter(deployment, () => this.#store.share(deployment, volume, owner));
   }
 
@@ -171,7 +171,7 @@ export class RegisteredVolumes implements VolumeStore {
       this.#store.remove(deployment, volume),
     );
     if (isRemoved && owner !== undefined && owner.name === undefined)
-      await this.#homes.abandon(`${owner.namespace}/${volume}`, this.#self);
+      await this.#locations.abandon(`${owner.namespace}/${volume}`, this.#self);
     return isRemoved;
   }
 

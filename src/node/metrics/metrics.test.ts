@@ -174,7 +174,7 @@ test("agent metrics cover members, promises, reservations and cohorts", () => {
       entries: () => [{ report: { phase: "running" } }, { report: { phase: "running" } }],
       summary: () => ({
         node: "0",
-        site: { name: "n0" },
+        attributes: { name: "n0" },
         capacity: { cpuMillis: 4000, memoryBytes: 1000 },
         lines: [
           {

@@ -13,7 +13,7 @@ import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, unfinished } from "./fence.ts";
@@ -30,7 +30,7 @@ export interface ArrivalsPorts extends NotifyCohortsPorts {
   readonly copier: VolumeCopier;
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly dataPlaces: Pick<DataLocations, "register">;
-  readonly volumeHomes: Pick<VolumeHomes, "arrived">;
+  readonly volumeLocations: Pick<VolumeLocations, "arrived">;
 }
 
 const done: StepResult = { kind: "done" };
@@ -123,7 +123,7 @@ export class Arrivals {
       }
       case "install": {
         const atMs = clock.wallMs();
-        const slots = new Set(move.cargo.parties.flatMap((party) => party.slots));
+        const slots = new Set(move.cargo.parties.flatMap((moved) => moved.slots));
         const users = [...slots].map((replica) => ({ replica, promise: `move ${move.id}`, atMs }));
         await copier.takeIntoUse(move.id, users, atMs);
         logger.info("volumes received and installed", { move: move.id });
@@ -143,10 +143,10 @@ export class Arrivals {
    * cohort awards replicas to this node, and admitting them checks the directory.
    */
   async #announce(move: Move): Promise<void> {
-    const { volumeHomes, dataPlaces, clock } = this.#ports;
-    const { epochs, parties, volumes } = move.cargo;
-    await Promise.all(epochs.map(({ volume, epoch }) => volumeHomes.arrived(volume, epoch)));
-    const registrations = parties
+    const { volumeLocations, dataPlaces, clock } = this.#ports;
+    const { epochs, parties: movedDeployments, volumes } = move.cargo;
+    await Promise.all(epochs.map(({ volume, epoch }) => volumeLocations.arrived(volume, epoch)));
+    const registrations = movedDeployments
       .filter(({ deployment }) => volumes.some(({ owner }) => owner.deployment === deployment))
       .flatMap(({ deployment, slots }) =>
         slots.map((replica) =>

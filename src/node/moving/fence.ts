@@ -18,7 +18,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { CopyFiles } from "../../ports/replicated-disks.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { dataHolderOf, placeOfVolume, type VolumePlace } from "../promises/spec/volume-locations.ts";
 import { copyIdOf } from "../replication/local-copies.ts";
@@ -30,7 +30,7 @@ export interface FencePorts {
   readonly view: FleetView;
   readonly volumes: Pick<VolumeStore, "owners">;
   readonly disks?: Pick<CopyFiles, "list"> | undefined;
-  readonly volumeHomes: Pick<VolumeHomes, "of">;
+  readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly deployments: Pick<DeploymentsApi, "inspect">;
 }
 
@@ -114,18 +114,23 @@ export class Fence {
     const node = this.#self;
     try {
       for (const forwarding of gone) {
-        const home = await this.#newLocationOf(forwarding, terms);
-        if (home === undefined) continue;
+        const dataNode = await this.#newLocationOf(forwarding, terms);
+        if (dataNode === undefined) continue;
         const left = await this.#leftBehind(terms);
         // Some of the replica's volumes are still here. Omit `hasMoved`, so that the leader keeps the slot
         // bound to this node until those volumes have moved too.
         if (left !== undefined)
-          return { node, reason: "policy", detail: splitData(terms, left, nodeNameOf(view, home)), home };
+          return {
+            node,
+            reason: "policy",
+            detail: splitData(terms, left, nodeNameOf(view, dataNode)),
+            home: dataNode,
+          };
         return {
           node,
           reason: "policy",
-          detail: `${movedReason} to ${nodeNameOf(view, home)}`,
-          home,
+          detail: `${movedReason} to ${nodeNameOf(view, dataNode)}`,
+          home: dataNode,
           hasMoved: true,
         };
       }
@@ -159,23 +164,23 @@ export class Fence {
    * abandoned, so that an empty volume on this node is safe.
    */
   async #newLocationOf({ key, to, epoch }: Forwarding, terms: PromiseTerms): Promise<NodeId | undefined> {
-    const { volumeHomes, deployments, disks } = this.#ports;
+    const { volumeLocations, deployments, disks } = this.#ports;
     const place = placesOf(terms).find((one) => one.key === key);
     if (epoch !== undefined && place !== undefined) {
-      const home = await volumeHomes.of(`${place.owner.namespace}/${place.volume}`);
-      if (home !== undefined && home.node !== this.#self) return home.node;
-      if (home !== undefined) return home.epoch > epoch ? undefined : to;
+      const location = await volumeLocations.of(`${place.owner.namespace}/${place.volume}`);
+      if (location !== undefined && location.node !== this.#self) return location.node;
+      if (location !== undefined) return location.epoch > epoch ? undefined : to;
     }
     // The data has returned as a copy of a replicated volume. The start checks whether that copy is current.
     const copies = place === undefined ? await disks?.list(copyIdOf(terms)) : undefined;
     if (copies?.some(({ id }) => id === copyIdOf(terms)) === true) return undefined;
     const found = await deployments.inspect(terms);
-    const { freshness, replicas = [], homes = [] } = found.ok ? found.value : {};
+    const { freshness, replicas = [], homes: locations = [] } = found.ok ? found.value : {};
     // Trust only a response from the leader that sent this award. Another lineage or a lagging Raft follower
     // may not know where the data is.
     if (freshness?.source !== "steward" || !replicas.some(({ promise }) => promise === terms.id))
       throw new ProblemError({ code: "no-steward", message: "the deployment's leader did not respond" });
-    return homes.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
+    return locations.some(({ replica }) => place !== undefined || replica === terms.replica) ? to : undefined;
   }
 }
 

@@ -127,7 +127,7 @@ export class MoveRequests implements MovesApi {
   }
 
   async #sourceOf({ namespace, name, replica, volume }: MoveRequest): Promise<NodeId> {
-    const { deployments, volumeHomes } = this.#ports;
+    const { deployments, volumeLocations } = this.#ports;
     const none = (what: string): ProblemError =>
       new ProblemError({
         code: "not-found",
@@ -135,24 +135,26 @@ export class MoveRequests implements MovesApi {
         ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
       });
     if (name === undefined) {
-      const home = await volumeHomes.of(`${namespace}/${volume}`);
-      if (home?.isMade !== true) throw none(`namespace ${namespace} has no shared volume ${volume}`);
-      return home.node;
+      const location = await volumeLocations.of(`${namespace}/${volume}`);
+      if (location?.isMade !== true) throw none(`namespace ${namespace} has no shared volume ${volume}`);
+      return location.node;
     }
     const found = await deployments.inspect({ namespace, name });
     if (!found.ok) throw new ProblemError(found.error);
-    const homes = (found.value.homes ?? []).filter((home) => home.replica === (replica ?? home.replica));
-    const [first] = homes;
+    const locations = (found.value.homes ?? []).filter(
+      (location) => location.replica === (replica ?? location.replica),
+    );
+    const [first] = locations;
     if (first === undefined && found.value.freshness.source !== "steward")
       throw new ProblemError(unknownProblem(found.value, "the location of its data is unknown"));
     if (first === undefined)
       throw none(
         `${replica === undefined ? "" : `replica ${replica} of `}${namespace}/${name} has no data in a volume`,
       );
-    if (homes.every(({ node }) => node === first.node)) return first.node;
+    if (locations.every(({ node }) => node === first.node)) return first.node;
     throw new ProblemError({
       code: "invalid-request",
-      message: `${namespace}/${name} has data on ${joined(homes.map(({ nodeName }) => nodeName))}, but a volume move can have only one source node`,
+      message: `${namespace}/${name} has data on ${joined(locations.map(({ nodeName }) => nodeName))}, but a volume move can have only one source node`,
       next: "specify which replica to move",
     });
   }

@@ -19,7 +19,7 @@ import { unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
 import { unnamedDataOf, type UnnamedDataRuntime } from "../promises/instances/unnamed-data.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { mounts, placesOf, unfinished } from "./fence.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
@@ -32,7 +32,7 @@ export interface PlanningPorts {
     listAwaitingLeaders(namespace: string): Promise<readonly ListedDeployment[]>;
   };
   readonly volumes: Pick<VolumeStore, "owners">;
-  readonly volumeHomes: Pick<VolumeHomes, "of">;
+  readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly view: FleetView;
   readonly promiseTable: PromiseTableDriver;
   readonly runtime: UnnamedDataRuntime;
@@ -56,28 +56,28 @@ export async function planMove(
     volumes.map((volume) => ({ owner, volume })),
   );
   const deployments = await affectedDeployments(ports, request, stored);
-  const { volumes, parties } = moveSetOf(request, { node: self, stored, deployments });
+  const { volumes, parties: movedDeployments } = moveSetOf(request, { node: self, stored, deployments });
   if (volumes.length === 0)
     throw new ProblemError({
       code: "not-found",
       message: `node ${here} has no volume data for ${namespace}/${name ?? request.volume}`,
       ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
     });
-  const views = deployments.filter(({ id }) => parties.some(({ deployment }) => deployment === id));
+  const views = deployments.filter(({ id }) => movedDeployments.some(({ deployment }) => deployment === id));
   for (const view of views) assertMovable(view, request);
-  if (request.discardUnnamed !== true) await refuseUnnamedData(ports, parties);
+  if (request.discardUnnamed !== true) await refuseUnnamedData(ports, movedDeployments);
   const shared = volumes.flatMap(({ owner, volume }) =>
     owner.name === undefined ? `${namespace}/${volume}` : [],
   );
   const epochs = shared.map(async (volume) => {
-    const home = await ports.volumeHomes.of(volume);
-    if (home?.node === self) return { volume, epoch: home.epoch + 1 };
+    const location = await ports.volumeLocations.of(volume);
+    if (location?.node === self) return { volume, epoch: location.epoch + 1 };
     throw new ProblemError({
       code: "conflict",
       message: `cannot move the volume ${volume}: node ${here} is not recorded as the node with the volume's current data`,
     });
   });
-  return { cargo: { volumes, parties, epochs: await Promise.all(epochs) }, views };
+  return { cargo: { volumes, parties: movedDeployments, epochs: await Promise.all(epochs) }, views };
 }
 
 /**
@@ -127,12 +127,12 @@ async function affectedDeployments(
 
 export async function refuseUnnamedData(
   { promiseTable, runtime }: PlanningPorts,
-  parties: MoveSet["parties"],
+  movedDeployments: MoveSet["parties"],
 ): Promise<void> {
   const moving = promiseTable
     .entries()
     .filter(({ terms }) =>
-      parties.some(
+      movedDeployments.some(
         ({ deployment, slots }) => deployment === terms.deployment && slots.includes(terms.replica),
       ),
     );
@@ -186,10 +186,10 @@ function runsOnce({ template, run }: PromiseTerms): boolean {
 }
 
 /** Returns whether the move includes the replica's slot and every volume that it mounts. */
-function isIncluded(terms: PromiseTerms, { parties, volumes }: MoveSet): boolean {
-  const party = parties.find(({ deployment }) => deployment === terms.deployment);
+function isIncluded(terms: PromiseTerms, { parties: movedDeployments, volumes }: MoveSet): boolean {
+  const moved = movedDeployments.find(({ deployment }) => deployment === terms.deployment);
   return (
-    party?.slots.includes(terms.replica) === true &&
+    moved?.slots.includes(terms.replica) === true &&
     placesOf(terms).every(({ owner, volume }) =>
       volumes.some((one) => one.owner.deployment === owner.deployment && one.volume === volume),
     )

@@ -52,9 +52,9 @@ export class PrimaryMoves {
     wanted: NodeId | undefined,
   ): Promise<MoveView> {
     const { peers, entropy } = this.#ports;
-    const { namespace, name, spec, homes = [] } = deployment;
+    const { namespace, name, spec, homes: dataNodes = [] } = deployment;
     assertMovable(deployment, request);
-    const replica = request.replica ?? (homes.length === 1 ? homes[0]?.replica : undefined);
+    const replica = request.replica ?? (dataNodes.length === 1 ? dataNodes[0]?.replica : undefined);
     if (replica === undefined)
       throw new ProblemError({
         code: "invalid-request",

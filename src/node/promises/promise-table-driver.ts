@@ -42,7 +42,7 @@ import { MountSteps } from "./mounts/mount-steps.ts";
 import { loadRecords, writesOf } from "./stored-promises.ts";
 import { replaceIfScratchFull, ScratchDirectories } from "./instances/scratch-directories.ts";
 import { OwnOutages } from "./own-outages.ts";
-import { siteOf } from "./admission/site.ts";
+import { nodeAttributesOf } from "./admission/node-attributes.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -189,7 +189,7 @@ export class PromiseTableDriver {
     }));
     return {
       node,
-      site: siteOf(this.#ports, this.#options),
+      attributes: nodeAttributesOf(this.#ports, this.#options),
       ...omitUndefined({ policy, promisesMax: this.#ports.promisesMax }),
       capacity,
       lines,

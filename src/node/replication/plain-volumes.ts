@@ -74,12 +74,12 @@ export class PlainVolumes {
   }
 
   async sources(volumes: readonly string[]): Promise<Sources> {
-    const { volumeHomes, peers } = this.#ports;
+    const { volumeLocations, peers } = this.#ports;
     const own = await this.own(volumes);
     const shared = [];
     // Only the name of a per-replica volume has a dot, and such a volume was never shared.
     for (const volume of volumes.filter((name) => !own.includes(name) && !name.includes("."))) {
-      const home = await volumeHomes.of(`${this.#terms.namespace}/${volume}`);
+      const home = await volumeLocations.of(`${this.#terms.namespace}/${volume}`);
       if (home?.isMade === true && home.node !== peers.self) shared.push({ volume, node: home.node });
       else if (await this.#hasShared(volume)) shared.push({ volume, node: peers.self });
     }
@@ -113,11 +113,11 @@ export class PlainVolumes {
   async settle(metadata: CopyMetadata): Promise<CopyMetadata> {
     const { conversion, volumes, sharedSources = [], namespace, writtenMs } = metadata;
     if (conversion !== "importing" && conversion !== "exporting") return metadata;
-    const { volumeHomes, peers } = this.#ports;
+    const { volumeLocations, peers } = this.#ports;
     // Other deployments must find the image before they can miss the plain volumes.
     await this.#copies.register(metadata);
     await this.#setAside(await this.own(volumes), sharedSources);
-    for (const volume of sharedSources) await volumeHomes.abandon(`${namespace}/${volume}`, peers.self);
+    for (const volume of sharedSources) await volumeLocations.abandon(`${namespace}/${volume}`, peers.self);
     const change = { conversion: undefined, sharedSources: undefined, writtenMs };
     return this.#copies.update(copyIdOf(metadata), change);
   }

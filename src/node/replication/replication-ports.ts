@@ -13,7 +13,7 @@ import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import type { ImageOwners } from "../fleet/directory/image-owners.ts";
-import type { VolumeHomes } from "../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
@@ -25,7 +25,7 @@ export interface ReplicationPorts extends MounterHost {
   readonly copier: Pick<VolumeCopier, "setAside">;
   readonly dataPlaces: DataLocations;
   readonly imageOwners: ImageOwners;
-  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;
   readonly keyring: Pick<Keyring, "isForgotten">;
   readonly discovery: Pick<Discovery, "subscribe" | "behind" | "known">;
   readonly peers: Peers;

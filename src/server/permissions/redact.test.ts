@@ -47,7 +47,7 @@ function schedulingReason(
 ): string {
   const promiseTable: PromiseTableSummary = {
     node: "a",
-    site: { name: "a" },
+    attributes: { name: "a" },
     capacity: { cpuMillis: 1_000, memoryBytes: 0 },
     lines: [{ ...foreign, ...line }],
     takenPorts: [],

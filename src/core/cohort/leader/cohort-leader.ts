@@ -18,7 +18,7 @@ import { PendingCalls, nodesToReload } from "./pending-calls.ts";
 import { nodeName, type KnownFleet } from "../fleet.ts";
 import { JobController } from "../jobs/job-controller.ts";
 import { Leases } from "./leases.ts";
-import { ForgottenHomes } from "../scheduling/forgotten-data-nodes.ts";
+import { ForgottenDataNodes } from "../scheduling/forgotten-data-nodes.ts";
 import { Reinstatement } from "../scheduling/reinstatement.ts";
 import { bootstrapTerm } from "../bootstrap.ts";
 import type { CohortInput, VoterChange } from "../messages.ts";
@@ -112,7 +112,7 @@ export class CohortLeader {
         preparation: this.#preparation,
       }),
       this.#copies,
-      new ForgottenHomes(),
+      new ForgottenDataNodes(),
       this.load,
       new OneOffExpiry(),
       { advance: (step) => this.#proposeLocks(step), deadline: () => this.#locks.deadline() },

@@ -196,8 +196,8 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
   if (templateHash !== draft.templateHash || !isWantedSlot(draft, replica)) return;
   // The other lineage's log decided which copy that replica uses.
   if (isReplicatedSlot(draft, replica)) return;
-  const home = draft.homes.get(replica);
-  if (home !== undefined && home !== node && keepsData(draft.spec.template)) return;
+  const dataNode = draft.homes.get(replica);
+  if (dataNode !== undefined && dataNode !== node && keepsData(draft.spec.template)) return;
   const { promise: id, phase, ready, restarts, sinceMs, containers } = report;
   if (phase === "stopping" || phase === "stopped") return;
   const rival = [...draft.promises.values()].find((one) => one.replica === replica && isOccupying(one));

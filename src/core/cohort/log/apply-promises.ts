@@ -12,7 +12,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { LeaderChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
 import { isFilling } from "../scheduling/filling.ts";
-import { hasRun, homesAfter } from "../scheduling/data-nodes.ts";
+import { hasRun, dataNodesAfter } from "../scheduling/data-nodes.ts";
 import { mayReinstate } from "../scheduling/reinstatement.ts";
 import { isWaiting } from "../dependencies.ts";
 import { isWantedSlot } from "../slots.ts";
@@ -71,7 +71,7 @@ export function applyResponse(draft: Draft, change: Change<"answer">): void {
     draft.promises.delete(id);
     const { replica } = promise;
     if (!draft.copies.has(replica))
-      draft.homes = homesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
+      draft.homes = dataNodesAfter(draft.homes, { replica, refusal, template: draft.spec.template });
     if (draft.copies.get(replica)?.moveTo === promise.node) cancelMove(draft, replica, refusal.detail);
     if (promise.stage === "awarded") {
       if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;

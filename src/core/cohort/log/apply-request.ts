@@ -422,7 +422,7 @@ function forgetData(
   const hadCopies = forgetCopies(draft, node, fallbacks);
   const held = new Set([...draft.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const abandoned = [...draft.homes].filter(
-    ([replica, home]) => home === node && !held.has(replica) && !isReplicatedSlot(draft, replica),
+    ([replica, dataNode]) => dataNode === node && !held.has(replica) && !isReplicatedSlot(draft, replica),
   );
   if (abandoned.length === 0) return receipt(draft, hadCopies);
   const slots = new Set(abandoned.map(([replica]) => replica));

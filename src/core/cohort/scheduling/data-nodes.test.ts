@@ -4,12 +4,12 @@ import { closedRefusalOf, type Refusal } from "../../../model/scheduling/offers.
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import type { UserChange } from "../log/commands.ts";
-import { homesAmong } from "./data-nodes.ts";
+import { dataNodesAmong } from "./data-nodes.ts";
 import { Harness, specOf } from "../testing/harness.ts";
 
 test("slots start on the nodes that have their data, and data of an unknown slot goes to the next free one", () => {
-  const homes = (places: Parameters<typeof homesAmong>[0], replicas: number) => [
-    ...homesAmong(places, replicas),
+  const dataNodes = (places: Parameters<typeof dataNodesAmong>[0], replicas: number) => [
+    ...dataNodesAmong(places, replicas),
   ];
   const known = [
     { node: "b", replica: 0 },
@@ -17,16 +17,16 @@ test("slots start on the nodes that have their data, and data of an unknown slot
     { node: "c", replica: 1 },
     { node: "d", replica: 5 },
   ];
-  expect(homes(known, 3)).toEqual([
+  expect(dataNodes(known, 3)).toEqual([
     [0, "b"],
     [1, "c"],
   ]);
-  expect(homes([{ node: "x" }, { node: "b" }, ...known], 3)).toEqual([
+  expect(dataNodes([{ node: "x" }, { node: "b" }, ...known], 3)).toEqual([
     [0, "b"],
     [1, "c"],
     [2, "x"],
   ]);
-  expect(homes([], 3)).toEqual([]);
+  expect(dataNodes([], 3)).toEqual([]);
 });
 
 describe("a slot with data", () => {

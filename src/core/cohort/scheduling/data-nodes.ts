@@ -16,7 +16,7 @@ import type { CohortState, PromiseRecord } from "../state.ts";
 import { joined, noReasons, type Reasons } from "./reasons.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 
-export type Homes = ReadonlyMap<number, NodeId>;
+export type DataNodes = ReadonlyMap<number, NodeId>;
 
 export interface BoundSlot {
   readonly replica: number;
@@ -24,18 +24,18 @@ export interface BoundSlot {
 }
 
 /** Splits the slots into those bound to one node and those that may run anywhere. */
-export function slotsByHome(
-  { homes, copies, spec }: Pick<CohortState, "homes" | "copies" | "spec">,
+export function slotsByDataNode(
+  { homes: dataNodes, copies, spec }: Pick<CohortState, "homes" | "copies" | "spec">,
   slots: readonly number[],
 ): { readonly bound: readonly BoundSlot[]; readonly free: readonly number[] } {
   const hasData = keepsData(spec.template);
-  if (homes.size === 0 || (!hasData && copies.size === 0)) return { bound: [], free: slots };
+  if (dataNodes.size === 0 || (!hasData && copies.size === 0)) return { bound: [], free: slots };
   // Replicas that share a volume run on the same node.
-  const common = sharedVolumesOf(spec).length === 0 ? undefined : [...homes.values()][0];
+  const common = sharedVolumesOf(spec).length === 0 ? undefined : [...dataNodes.values()][0];
   const bound: BoundSlot[] = [];
   const free: number[] = [];
   for (const replica of slots) {
-    const node = hasData || copies.has(replica) ? (homes.get(replica) ?? common) : undefined;
+    const node = hasData || copies.has(replica) ? (dataNodes.get(replica) ?? common) : undefined;
     if (node === undefined) free.push(replica);
     else bound.push({ replica, node });
   }
@@ -54,34 +54,34 @@ export function hasRun(phase: InstancePhase): boolean {
  * Returns `homes` after a refusal that names the node with the replica's shared volume. The slot is bound to
  * that node, unless the slot already has volume data of its own.
  */
-export function homesAfter(
-  homes: Homes,
+export function dataNodesAfter(
+  dataNodes: DataNodes,
   {
     replica,
     refusal,
     template,
   }: { readonly replica: number; readonly refusal: Refusal; readonly template: ReplicaTemplate },
-): Homes {
-  const { home } = refusal;
+): DataNodes {
+  const { home: dataNode } = refusal;
   // Trust a report of moved data only from the node that had the slot's data.
   const stays =
     refusal.hasMoved === true
-      ? (homes.get(replica) ?? refusal.node) !== refusal.node
-      : homes.has(replica) && keepsOwnData(template);
-  return home === undefined || stays ? homes : new Map([...homes, [replica, home]]);
+      ? (dataNodes.get(replica) ?? refusal.node) !== refusal.node
+      : dataNodes.has(replica) && keepsOwnData(template);
+  return dataNode === undefined || stays ? dataNodes : new Map([...dataNodes, [replica, dataNode]]);
 }
 
 /** Derives `homes` from the promises, for a state written by a release that did not store `homes`. */
-export function homesOf(
+export function dataNodesBySlot(
   promises: Iterable<PromiseRecord>,
   templates: CohortState["templates"],
 ): Map<number, NodeId> {
-  const homes = new Map<number, NodeId>();
+  const dataNodes = new Map<number, NodeId>();
   for (const { replica, node, phase, templateHash } of promises) {
     const template = templates.get(templateHash);
-    if (hasRun(phase) && template !== undefined && keepsData(template)) homes.set(replica, node);
+    if (hasRun(phase) && template !== undefined && keepsData(template)) dataNodes.set(replica, node);
   }
-  return homes;
+  return dataNodes;
 }
 
 /**
@@ -89,19 +89,19 @@ export function homesOf(
  * name. `places` is ordered newest first. Each slot goes to the node that last had the slot's data. Data
  * without a slot number goes to the next unassigned slot.
  */
-export function homesAmong(
+export function dataNodesAmong(
   places: readonly { readonly node: NodeId; readonly replica?: number }[],
   replicas: number,
-): Homes {
-  const homes = new Map<number, NodeId>();
+): DataNodes {
+  const dataNodes = new Map<number, NodeId>();
   for (const { node, replica } of places)
-    if (replica !== undefined && replica < replicas && !homes.has(replica)) homes.set(replica, node);
+    if (replica !== undefined && replica < replicas && !dataNodes.has(replica)) dataNodes.set(replica, node);
   const rest = places.filter(
-    ({ node, replica }) => replica === undefined && ![...homes.values()].includes(node),
+    ({ node, replica }) => replica === undefined && ![...dataNodes.values()].includes(node),
   );
   for (let slot = 0; slot < replicas && rest.length > 0; slot++)
-    if (!homes.has(slot)) homes.set(slot, defined(rest.shift(), "a node with data").node);
-  return homes;
+    if (!dataNodes.has(slot)) dataNodes.set(slot, defined(rest.shift(), "a node with data").node);
+  return dataNodes;
 }
 
 /** Returns one reason for each node whose data is awaited. */

@@ -74,12 +74,16 @@ export function slotsEverywhere(
 /**
  * Returns the slot whose data or replica is on the node, or else the lowest slot that has no data anywhere.
  */
-function slotFor({ homes, promises }: CohortState, node: NodeId, used: ReadonlySet<number>): number {
-  for (const [slot, home] of homes) if (home === node && !used.has(slot)) return slot;
+function slotFor(
+  { homes: dataNodes, promises }: CohortState,
+  node: NodeId,
+  used: ReadonlySet<number>,
+): number {
+  for (const [slot, dataNode] of dataNodes) if (dataNode === node && !used.has(slot)) return slot;
   for (const one of promises.values())
     if (one.node === node && one.stage === "promised" && !used.has(one.replica)) return one.replica;
   let slot = 0;
-  while (used.has(slot) || homes.has(slot)) slot++;
+  while (used.has(slot) || dataNodes.has(slot)) slot++;
   return slot;
 }
 

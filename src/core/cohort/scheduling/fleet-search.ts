@@ -9,7 +9,7 @@ import {
   isEverywhere,
   specMisfit,
   specPreference,
-  type Site,
+  type NodeAttributes,
 } from "../../../model/scheduling/constraints.ts";
 import type { PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
@@ -37,7 +37,11 @@ export class FleetSearch implements Controller {
     if (this.isPending || step.now < this.#nextAt) return this.isPending;
     this.isPending = true;
     this.#nextAt = Infinity;
-    step.emit({ kind: "search", request, home: refusals.find(({ home }) => home !== undefined)?.home });
+    step.emit({
+      kind: "search",
+      request,
+      home: refusals.find(({ home: dataNode }) => dataNode !== undefined)?.home,
+    });
     return true;
   }
 
@@ -105,7 +109,7 @@ export function mayTakeTime({ state, fleet }: LeaderStep, missing: readonly numb
 /** Returns whether a search should precede the offers, to give each slot a preferred node of its own. */
 export function isViewTooSmall(
   step: LeaderStep,
-  nodes: readonly Site[],
+  nodes: readonly NodeAttributes[],
   missing: readonly number[],
 ): boolean {
   if (!mayTakeTime(step, missing)) return false;

@@ -16,7 +16,7 @@ import { dispensableNodes, isReplicatedSlot } from "../storage/forget-copies.ts"
  */
 const commandMs = 5_000;
 
-export class ForgottenHomes {
+export class ForgottenDataNodes {
   #dueAt: Instant | undefined;
 
   deadline(): Instant | undefined {
@@ -30,7 +30,9 @@ export class ForgottenHomes {
     const node =
       state.homes
         .entries()
-        .find(([slot, home]) => isForgotten(home) && !isHeld(slot) && !isReplicatedSlot(state, slot))?.[1] ??
+        .find(
+          ([slot, dataNode]) => isForgotten(dataNode) && !isHeld(slot) && !isReplicatedSlot(state, slot),
+        )?.[1] ??
       state.copies
         .entries()
         .flatMap(([slot, record]) => dispensableNodes(state, slot, record))

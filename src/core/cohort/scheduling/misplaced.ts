@@ -36,14 +36,14 @@ function misplaced(
           );
   for (const promise of inOrder) {
     const { id, node } = promise;
-    const site = fleet.alive.get(node);
-    if (site === undefined) continue;
+    const attributes = fleet.alive.get(node);
+    if (attributes === undefined) continue;
     const count = (counts.get(node) ?? 0) + 1;
     counts.set(node, count);
-    let why = specMisfit(spec, site);
-    if (why !== undefined && !leavesWithoutOverlay(promise)) why = specMisfit(spec, withOverlay(site));
-    if (why !== undefined) found.set(id, `${site.name} is ${why}`);
-    else if (count > most) found.set(id, `${site.name} has as many others as may be on a machine`);
+    let why = specMisfit(spec, attributes);
+    if (why !== undefined && !leavesWithoutOverlay(promise)) why = specMisfit(spec, withOverlay(attributes));
+    if (why !== undefined) found.set(id, `${attributes.name} is ${why}`);
+    else if (count > most) found.set(id, `${attributes.name} has as many others as may be on a machine`);
   }
   return found;
 }

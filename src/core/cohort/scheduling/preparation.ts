@@ -101,7 +101,7 @@ export class Preparation {
       request = { ...request, fault: response, isDoubted: false, requestAt: now + options.backoffMaxMs };
     if (response?.kind === "refusal") {
       const refusedBy = new Map([...request.refusedBy, [request.node, response.refusal]]);
-      const next = homeOf(step, refusedBy, response.refusal) ?? nextOf(step, outdated, refusedBy);
+      const next = dataNodeOf(step, refusedBy, response.refusal) ?? nextOf(step, outdated, refusedBy);
       request = { ...request, fault: undefined };
       const needs = { deployment: state.deployment, count: 1, ...callNeedsOf(state.spec) };
       const isSearching =
@@ -184,13 +184,13 @@ function first(step: LeaderStep, outdated: PromiseRecord): NodeId {
 }
 
 /** Returns the node that has the replacement's shared volume, if that node can be asked. */
-function homeOf(
+function dataNodeOf(
   { fleet, state }: LeaderStep,
   refusedBy: ReadonlyMap<NodeId, Refusal>,
-  { home }: Refusal,
+  { home: dataNode }: Refusal,
 ): NodeId | undefined {
-  const isOpen = home !== undefined && fleet.alive.has(home) && !refusedBy.has(home);
-  return isOpen && !keepsOwnData(state.spec.template) ? home : undefined;
+  const isOpen = dataNode !== undefined && fleet.alive.has(dataNode) && !refusedBy.has(dataNode);
+  return isOpen && !keepsOwnData(state.spec.template) ? dataNode : undefined;
 }
 
 function nextOf(

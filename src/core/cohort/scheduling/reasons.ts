@@ -49,11 +49,13 @@ export function refusedData(
     refusal,
   }: { readonly node: NodeId; readonly replicas: readonly number[]; readonly refusal: Refusal },
 ): Reasons {
-  const site = fleet.alive.get(node);
+  const attributes = fleet.alive.get(node);
   // A placement refusal is permanent only if the node's labels or taints cause it. A conflict with other
   // replicas on the node is temporary.
   const unfit =
-    refusal.reason === "place" && site !== undefined ? specMisfit(state.spec, withOverlay(site)) : undefined;
+    refusal.reason === "place" && attributes !== undefined
+      ? specMisfit(state.spec, withOverlay(attributes))
+      : undefined;
   const name = nodeName(fleet, node);
   const obstacle = {
     ...({ kind: "data-refused", nodeName: name, replicas } as const),
@@ -89,7 +91,7 @@ export function noPlace(
   const isAnyAway =
     fleet.suspect.size > 0 || [...fleet.dead.values()].some(({ hasLeft }) => hasLeft !== true);
   const fits = [...fleet.alive.values()].some(
-    (site) => specMisfit(state.spec, withOverlay(site)) === undefined,
+    (attributes) => specMisfit(state.spec, withOverlay(attributes)) === undefined,
   );
   const isIncomplete = search.coverage < 1;
   const rest = isIncomplete

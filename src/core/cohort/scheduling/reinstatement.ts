@@ -11,7 +11,7 @@ import { isWantedSlot } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { isFilling } from "./filling.ts";
-import { slotsByHome } from "./data-nodes.ts";
+import { slotsByDataNode } from "./data-nodes.ts";
 
 type State = Pick<
   CohortState,
@@ -31,7 +31,7 @@ export function mayReinstate(state: State, promise: PromiseRecord): boolean {
   if (state.copies.has(replica)) return false;
   return (
     (templateHash === state.templateHash || isFilling(state, templateHash)) &&
-    slotsByHome(state, [replica]).bound.every((slot) => slot.node === node) &&
+    slotsByDataNode(state, [replica]).bound.every((slot) => slot.node === node) &&
     !state.promises.values().some((other) => other.replica === replica && isOccupying(other))
   );
 }

@@ -19,7 +19,7 @@ import {
 import type { Instant } from "../../machine.ts";
 import { OfferRound } from "./offer-round.ts";
 import { DataNodeScheduler } from "./data-node-scheduler.ts";
-import { awaited, slotsByHome, type BoundSlot } from "./data-nodes.ts";
+import { awaited, slotsByDataNode, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
 import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
@@ -52,7 +52,7 @@ interface Backoff {
 export class Scheduler {
   readonly #policy: PlacementPolicy;
   readonly #options: CohortOptions;
-  readonly #homes: DataNodeScheduler;
+  readonly #dataNodes: DataNodeScheduler;
   #nextCallId = 1;
   #round: OfferRound | undefined;
   #spare: Spare | undefined;
@@ -71,11 +71,11 @@ export class Scheduler {
   constructor(policy: PlacementPolicy, options: CohortOptions) {
     this.#policy = policy;
     this.#options = options;
-    this.#homes = new DataNodeScheduler(options);
+    this.#dataNodes = new DataNodeScheduler(options);
   }
 
   handleResponse(callId: number, node: NodeId, response: OfferResponse, now: Instant): void {
-    this.#homes.handleResponse(callId, node, response, now);
+    this.#dataNodes.handleResponse(callId, node, response, now);
     if (this.#round?.id === callId) this.#round.handleResponse(node, response);
     const spare = this.#spare;
     if (spare?.callId !== callId || response.kind === "refusal") return;
@@ -91,11 +91,11 @@ export class Scheduler {
   /** Clears the backoff of a node that accepted its award. */
   awardAccepted(node: NodeId): void {
     this.#backoffs.delete(node);
-    this.#homes.awardAccepted(node);
+    this.#dataNodes.awardAccepted(node);
   }
 
   awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
-    this.#homes.awardRefused(node, refusal, now);
+    this.#dataNodes.awardRefused(node, refusal, now);
     const attempt = (this.#backoffs.get(node)?.attempt ?? -1) + 1;
     this.#backoffs.set(node, {
       until: now + this.#pauseMs(attempt),
@@ -112,14 +112,14 @@ export class Scheduler {
   /** Retries after a user request, because the user may have fixed the problem. */
   reconsider(now: Instant): void {
     this.retryNow(now);
-    this.#homes.reconsider(now);
+    this.#dataNodes.reconsider(now);
     if (this.#refused !== undefined) this.#refused = { ...this.#refused, obstacles: undefined };
   }
 
   fleetChanged(before: KnownFleet | undefined, { state, fleet: after, now }: LeaderStep): void {
     if (this.#retry === undefined && state.unplaced.key === "") return;
     const improved = hintsImproved(before, after, isNearOthers(state.spec.place));
-    if (improved === "node") this.#homes.reconsider(now);
+    if (improved === "node") this.#dataNodes.reconsider(now);
     if (this.#retry === undefined) return;
     if (improved === "node") this.#retry.at = now;
     if (improved === "free") {
@@ -158,15 +158,15 @@ export class Scheduler {
    * Returns whether the award may preempt replicas of lower priority, because no other node has the capacity
    * or the data.
    */
-  makesRoom({ homes, copies }: CohortState, { replica, node }: PromiseRecord): boolean {
-    return this.#preempting.get(replica) === node || homes.get(replica) === node || copies.has(replica);
+  makesRoom({ homes: dataNodes, copies }: CohortState, { replica, node }: PromiseRecord): boolean {
+    return this.#preempting.get(replica) === node || dataNodes.get(replica) === node || copies.has(replica);
   }
 
   /** Advances the scheduling of the missing slots by one step. */
   advance(step: LeaderStep, missing: readonly number[], update: Reasons = noReasons): void {
-    const { bound, free } = slotsByHome(step.state, missing);
+    const { bound, free } = slotsByDataNode(step.state, missing);
     this.#awardExpected(step, free);
-    const home = this.#homes.advance(step, bound, {
+    const dataNode = this.#dataNodes.advance(step, bound, {
       uncleared: nodesToClear(step.state),
       call: (to, count) => {
         const callId = this.#nextCallId++;
@@ -176,11 +176,14 @@ export class Scheduler {
     });
     if (free.length === 0) this.#rest();
     else if (!step.isInFlight("award")) this.#search(step, free);
-    this.#logReasons(step, missing, joined(home.reasons, update));
+    this.#logReasons(step, missing, joined(dataNode.reasons, update));
     // No deadline is needed while an award is in flight, because its commit or drop triggers the next step.
     this.#deadline = step.isInFlight("award")
       ? undefined
-      : earlier(home.againAt, this.#round?.closesAt ?? (step.search.isPending ? undefined : this.#retry?.at));
+      : earlier(
+          dataNode.againAt,
+          this.#round?.closesAt ?? (step.search.isPending ? undefined : this.#retry?.at),
+        );
   }
 
   /**
@@ -451,8 +454,12 @@ function isStillServed({ state, fleet }: LeaderStep, successor: number): boolean
   const old = [...state.promises.values()].find(
     (one) => isServing(one) && state.replacements.get(one.replica) === successor,
   );
-  const site = old === undefined ? undefined : fleet.alive.get(old.node);
-  return site !== undefined && site.isLeaving !== true && specMisfit(state.spec, site) === undefined;
+  const attributes = old === undefined ? undefined : fleet.alive.get(old.node);
+  return (
+    attributes !== undefined &&
+    attributes.isLeaving !== true &&
+    specMisfit(state.spec, attributes) === undefined
+  );
 }
 
 function requestFor(state: CohortState, count: number): PlacementRequest {

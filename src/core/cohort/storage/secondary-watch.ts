@@ -124,14 +124,17 @@ export class SecondaryWatch {
     { record, moveReason }: WatchedSlot,
     secondary: NodeId,
   ): number | undefined {
-    const site = fleet.alive.get(secondary);
+    const attributes = fleet.alive.get(secondary);
     const { hasLeft, isForgotten } = fleet.dead.get(secondary) ?? {};
-    if (site?.isLeaving === true || hasLeft === true || isForgotten === true) return 0;
+    if (attributes?.isLeaving === true || hasLeft === true || isForgotten === true) return 0;
     // Replication uses the connections between agents, and so needs no overlay.
-    if (site !== undefined && specMisfit(state.spec, withOverlay(site)) !== undefined)
+    if (attributes !== undefined && specMisfit(state.spec, withOverlay(attributes)) !== undefined)
       return options.unfitGraceMs;
     const kind = this.#response?.kind;
-    if (moveReason !== undefined && (kind === "refusal" || site?.isClosed === true || isLost(secondary)))
+    if (
+      moveReason !== undefined &&
+      (kind === "refusal" || attributes?.isClosed === true || isLost(secondary))
+    )
       return 0;
     // No other node could pull a faulty image either, so that only ends a move.
     if (record.moveTo !== undefined && kind === "fault") return 0;

@@ -77,7 +77,7 @@ export function summaryOf(node: SimulatedNode): PromiseTableSummary {
   const has = { capacity, takenPorts: [], unable: new Map(), hasDisk: true, isStopping: false };
   return {
     node: node.id,
-    site: { name: node.id },
+    attributes: { name: node.id },
     ...has,
     sharesPorts: false,
     lines,

@@ -8,7 +8,7 @@ import { deploymentIndex } from "./deployment-index.ts";
 import type { Kind } from "./kind.ts";
 import { namespaces } from "./namespaces.ts";
 import { quotas } from "./quotas.ts";
-import { volumeHome } from "./volume-location.ts";
+import { volumeLocation } from "./volume-location.ts";
 import { loadedImages } from "./loaded-images.ts";
 
 const table = {
@@ -16,7 +16,7 @@ const table = {
   index: deploymentIndex,
   namespaces,
   "data-places": dataPlaces,
-  "volume-home": volumeHome,
+  "volume-home": volumeLocation,
   access,
   quotas,
   "loaded-images": loadedImages,

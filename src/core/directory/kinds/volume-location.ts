@@ -6,7 +6,7 @@ import { sharedVolumeSchema } from "../../../wire/schemas/domain.ts";
 import { countSchema, idSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
 
-export interface VolumeHome {
+export interface VolumeLocation {
   readonly volume: SharedVolume;
   readonly node: NodeId;
   /** Increases each time the volume is assigned to a node. */
@@ -21,7 +21,7 @@ export interface VolumeHome {
 
 export const reachMax = 15;
 
-export const volumeHome: Kind<VolumeHome> = {
+export const volumeLocation: Kind<VolumeLocation> = {
   schema: v.object({
     volume: sharedVolumeSchema,
     node: idSchema,

@@ -227,7 +227,7 @@ export function deploymentView(
     tolerates: Math.max(0, voterMarginOf(state.voters, fleet, freshness).spare),
     epoch: state.epoch,
     replicas: shownPromises(state).map((promise) => replicaView(state, promise, fleet)),
-    ...homesField(state, fleet),
+    ...dataNodesField(state, fleet),
     ...copiesField(state, freshness, {
       nameOf: (node) => nodeNameOf(fleet, node),
       isUp: (node) => mayRespond(fleet, node),
@@ -276,9 +276,12 @@ function scaleField(
   return { scale: { ...spec.scale, ...(isOverloaded === true ? { isOverloaded } : {}), ...load } };
 }
 
-function homesField({ homes, spec }: CohortState, fleet: FleetView): Pick<DeploymentView, "homes"> {
-  if (homes.size === 0 || !keepsData(spec.template)) return {};
-  const all = [...homes].map(([replica, node]) => ({ replica, node, nodeName: nodeNameOf(fleet, node) }));
+function dataNodesField(
+  { homes: dataNodes, spec }: CohortState,
+  fleet: FleetView,
+): Pick<DeploymentView, "homes"> {
+  if (dataNodes.size === 0 || !keepsData(spec.template)) return {};
+  const all = [...dataNodes].map(([replica, node]) => ({ replica, node, nodeName: nodeNameOf(fleet, node) }));
   return { homes: all.toSorted((a, b) => a.replica - b.replica) };
 }
 

@@ -1,5 +1,5 @@
 /** Converts the reasons why replicas cannot be scheduled into the uniform `UnschedulableReason` shape of the API. Pure. */
-import { slotsByHome } from "../../../core/cohort/scheduling/data-nodes.ts";
+import { slotsByDataNode } from "../../../core/cohort/scheduling/data-nodes.ts";
 import { wantedSlots } from "../../../core/cohort/slots.ts";
 import { isOccupying, type CohortState } from "../../../core/cohort/state.ts";
 import { unreachable } from "../../../model/assert.ts";
@@ -73,5 +73,5 @@ function reasonsOf(state: CohortState, obstacles: readonly Obstacle[]): readonly
 function countUnscheduled(state: CohortState): number {
   const taken = new Set([...state.promises.values()].filter(isOccupying).map(({ replica }) => replica));
   const empty = wantedSlots(state).filter((slot) => !taken.has(slot));
-  return slotsByHome(state, empty).free.length;
+  return slotsByDataNode(state, empty).free.length;
 }

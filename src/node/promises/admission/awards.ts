@@ -11,7 +11,7 @@ import type { PortSpec } from "../../../model/deployment/spec.ts";
 import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
-import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
 import { takenPorts } from "./offers.ts";
@@ -19,7 +19,7 @@ import { takenPorts } from "./offers.ts";
 export interface AwardPorts {
   readonly clock: Clock;
   readonly fabric: Fabric;
-  readonly volumeHomes: Pick<VolumeHomes, "claim">;
+  readonly volumeLocations: Pick<VolumeLocations, "claim">;
   /** Returns a refusal with the new location if the replica's data has moved away from this node. */
   readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
   readonly csiRefusal: (terms: PromiseTerms) => Promise<Refusal | undefined>;
@@ -107,11 +107,11 @@ export class Awards {
     const refusals = new Map<PromiseId, Refusal>();
     for (const terms of promises) {
       if (this.#promiseTable.has(terms.id)) continue;
-      const { forwarded, volumeHomes } = this.#ports;
+      const { forwarded, volumeLocations } = this.#ports;
       const refusal =
         (await forwarded(terms)) ??
         (await this.#ports.csiRefusal(terms)) ??
-        (await volumeHomes.claim(sharedVolumesOf(terms), terms.deployment));
+        (await volumeLocations.claim(sharedVolumesOf(terms), terms.deployment));
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;

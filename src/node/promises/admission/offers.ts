@@ -16,7 +16,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
-import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
 import { withStorage } from "./storage-offer.ts";
@@ -48,7 +48,7 @@ export interface OffersPorts extends PreparationsPorts {
   readonly membership: { readonly own: { readonly isOutboundOnly: boolean } };
   readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
-  readonly volumeHomes: Pick<VolumeHomes, "elsewhere">;
+  readonly volumeLocations: Pick<VolumeLocations, "elsewhere">;
   readonly volumes: Pick<VolumeStore, "firstMissingPath">;
 }
 
@@ -156,7 +156,7 @@ export class Offers {
   }: Pick<PlacementRequest, "deployment" | "volumes" | "guestVolumes" | "paths">): Promise<
     Refusal | undefined
   > {
-    const { promiseTable, volumeHomes, volumes: store } = this.#ports;
+    const { promiseTable, volumeLocations, volumes: store } = this.#ports;
     const missing = guestVolumes.find(
       (volume) =>
         !promiseTable
@@ -166,7 +166,7 @@ export class Offers {
     if (missing !== undefined)
       return { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
-    if (path === undefined) return volumeHomes.elsewhere(volumes, deployment);
+    if (path === undefined) return volumeLocations.elsewhere(volumes, deployment);
     return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
   }
 

@@ -129,9 +129,9 @@ function lossOf(
     found.filter(({ node }) => node !== lost || isOnlyOlder),
     replica,
   );
-  const home = deployment.homes?.find((one) => one.replica === replica)?.node;
-  const awaitsPeer = latest?.peer === lost && latest.node === (home ?? latest.node);
-  if (home !== lost && !awaitsPeer)
+  const dataNode = deployment.homes?.find((one) => one.replica === replica)?.node;
+  const awaitsPeer = latest?.peer === lost && latest.node === (dataNode ?? latest.node);
+  if (dataNode !== lost && !awaitsPeer)
     return obsolete.length === 0
       ? undefined
       : { obsolete, note: `replica ${replica} no longer waits for ${nameOf(lost)}` };

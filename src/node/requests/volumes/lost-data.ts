@@ -22,7 +22,7 @@ import { removeDataAdvice } from "../../../model/scheduling/unschedulable.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 import { volumesOn } from "../../containers/volumes-on.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
-import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { membersNamed } from "../../fleet/node-settings/run-on-node.ts";
@@ -32,7 +32,7 @@ export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
 export interface LostDataPorts {
   readonly peers: Peers;
   readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
-  readonly volumeHomes: Pick<VolumeHomes, "of" | "abandon">;
+  readonly volumeLocations: Pick<VolumeLocations, "of" | "abandon">;
   readonly discovery: Discovery;
 }
 
@@ -49,26 +49,26 @@ export interface LostData {
  * spec, if the deployment exists.
  */
 export async function lostData(
-  { dataPlaces, volumeHomes, discovery, peers }: LostDataPorts,
+  { dataPlaces, volumeLocations, discovery, peers }: LostDataPorts,
   key: DeploymentKey,
   node: string,
   spec: DeploymentSpec | undefined,
 ): Promise<Outcome<LostData, Problem>> {
   const deployment = deploymentIdOf(key.namespace, key.name);
   const volumes = spec === undefined ? [] : sharedVolumesOf(spec);
-  const homes = await Promise.all(volumes.map((volume) => volumeHomes.of(volume)));
+  const sharedLocations = await Promise.all(volumes.map((volume) => volumeLocations.of(volume)));
   const locations = await dataPlaces.of(deployment);
   const { rows, coverage } = await membersNamed(discovery, node);
   const message = `cannot determine whether ${node} is up, because a part of the fleet did not respond`;
   if (rows.length === 0 && coverage < 1) return refused({ code: "unreachable", message, next: "try again" });
   // A replacement machine may have the name of the lost one.
   const hasData = ({ id }: { readonly id: NodeId }): boolean =>
-    [...locations, ...homes].some((place) => place?.node === id);
+    [...locations, ...sharedLocations].some((place) => place?.node === id);
   const matches = rows.filter(
     ({ id, name }) => isSameName(name, node) || (node.length >= 8 && (discovery.isPartial || id === node)),
   );
   const known = matches.find(hasData) ?? matches[0];
-  const named = [...locations, ...homes].find(
+  const named = [...locations, ...sharedLocations].find(
     (place) => node.length >= 8 && place?.node.startsWith(node) === true,
   );
   const id = known?.id ?? named?.node;
@@ -87,7 +87,7 @@ export async function lostData(
       ...advise`${briefly({ kind: "inspect", deployment: deploymentName(key) })} shows which machine a replica is waiting for`,
     });
   // Another deployment may have abandoned the shared volume, which was then created elsewhere.
-  const isMoved = homes.some((home) => home !== undefined && home.node !== id);
+  const isMoved = sharedLocations.some((location) => location !== undefined && location.node !== id);
   if (isUp && !isMoved && !isRemoved)
     return refused({
       code: "conflict",
@@ -101,10 +101,10 @@ export async function lostData(
   const giveUp = async (): Promise<void> => {
     await Promise.all([
       ...places.map((place) => dataPlaces.unregister(deployment, place)),
-      ...volumes.map((volume) => volumeHomes.abandon(volume, id)),
+      ...volumes.map((volume) => volumeLocations.abandon(volume, id)),
     ]);
   };
-  return ok({ node: id, giveUp, volumes: volumes.filter((_, at) => homes[at]?.node === id) });
+  return ok({ node: id, giveUp, volumes: volumes.filter((_, at) => sharedLocations[at]?.node === id) });
 }
 
 /** Returns the commands that discard a deployment's volumes on a machine that is up. */

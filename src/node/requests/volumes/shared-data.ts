@@ -9,7 +9,7 @@ import { deploymentName, type DeploymentSpec, type ReplicaTemplate } from "../..
 import { localVolumeMountsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { DataLocations } from "../../fleet/directory/data-locations.ts";
-import type { VolumeHomes } from "../../fleet/directory/volume-homes.ts";
+import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { FleetView } from "../../cohorts/views/deployment-views.ts";
 import type { WriteDeadline } from "../../cohorts/routing/write-deadline.ts";
@@ -17,7 +17,7 @@ import type { WriteDeadline } from "../../cohorts/routing/write-deadline.ts";
 export interface SharedDataPorts {
   readonly peers: Peers;
   readonly dataPlaces: Pick<DataLocations, "of">;
-  readonly volumeHomes: Pick<VolumeHomes, "of">;
+  readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly view: FleetView;
 }
 
@@ -28,7 +28,7 @@ const shareTimeoutMs = 1_000;
  * deployment exists. A failed conversion returns an error only for an existing deployment.
  */
 export async function shareData(
-  { peers, dataPlaces, volumeHomes, view }: SharedDataPorts,
+  { peers, dataPlaces, volumeLocations, view }: SharedDataPorts,
   {
     deployment,
     spec,
@@ -49,7 +49,7 @@ export async function shareData(
   // The node with the newest data comes first.
   const nodes = new Set((await dataPlaces.of(deployment)).map(({ node }) => node));
   for (const volume of volumes) {
-    if (nodes.size === 0 || (await volumeHomes.of(volume)) !== undefined) continue;
+    if (nodes.size === 0 || (await volumeLocations.of(volume)) !== undefined) continue;
     for (const node of nodes) {
       deadline.beginWrite();
       try {

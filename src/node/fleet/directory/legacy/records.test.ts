@@ -96,17 +96,17 @@ test("records written by 0.1.0 keep their meaning", () => {
   ]);
   const key = volumeIdOf("shop/data");
   const names = { deployment: key, namespace: "shop", name: "data", group: `${key}.1.caaaaaaa` };
-  const homeOf = (version: number, deleted: boolean) =>
+  const locationOf = (version: number, deleted: boolean) =>
     newFormOf({
       kind: "charter",
       key,
       charter: { ...names, epoch: 1, version, founder: node, voters: [node], deleted },
     }).entries[0];
-  const home = { volume: "shop/data", node, epoch: 1, reach: 3 };
-  expect([homeOf(1, false), homeOf(2, false), homeOf(2, true), homeOf(3, true)]).toEqual([
-    { ...home, isMade: false, isGivenUp: false },
-    { ...home, isMade: true, isGivenUp: false },
-    { ...home, isMade: false, isGivenUp: true },
-    { ...home, isMade: true, isGivenUp: true },
+  const location = { volume: "shop/data", node, epoch: 1, reach: 3 };
+  expect([locationOf(1, false), locationOf(2, false), locationOf(2, true), locationOf(3, true)]).toEqual([
+    { ...location, isMade: false, isGivenUp: false },
+    { ...location, isMade: true, isGivenUp: false },
+    { ...location, isMade: false, isGivenUp: true },
+    { ...location, isMade: true, isGivenUp: true },
   ]);
 });

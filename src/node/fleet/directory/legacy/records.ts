@@ -9,7 +9,7 @@ import type { DataPlaceEntry } from "../../../../core/directory/kinds/data-locat
 import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
 import type { NamespaceEntry } from "../../../../core/directory/kinds/namespaces.ts";
 import { recordSchema } from "../../../../core/directory/kinds/record-schema.ts";
-import { reachMax, type VolumeHome } from "../../../../core/directory/kinds/volume-location.ts";
+import { reachMax, type VolumeLocation } from "../../../../core/directory/kinds/volume-location.ts";
 import type { DirectoryRecord } from "../../../../core/directory/record.ts";
 import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
 import { volumeIdOf } from "../../../../wire/encoding/digest.ts";
@@ -33,7 +33,7 @@ export function newFormOf(record: OldRecord | DirectoryRecord): DirectoryRecord 
   if ("charter" in record) {
     const { charter: cohortRecord } = record;
     return key === volumeIdOf(`${cohortRecord.namespace}/${cohortRecord.name}`)
-      ? { kind: "volume-home", key, entries: [homeIn(cohortRecord)] }
+      ? { kind: "volume-home", key, entries: [locationIn(cohortRecord)] }
       : { kind: "charter", key, entries: [cohortRecord] };
   }
   if (record.kind !== "index") return record;
@@ -72,7 +72,15 @@ function placeIn({ name, id, epoch, isPresent }: IndexEntry): DataPlaceEntry {
   };
 }
 
-function homeIn({ namespace, name, group, epoch, version, founder, deleted }: CohortRecord): VolumeHome {
+function locationIn({
+  namespace,
+  name,
+  group,
+  epoch,
+  version,
+  founder,
+  deleted,
+}: CohortRecord): VolumeLocation {
   return {
     volume: `${namespace}/${name}`,
     node: founder,

@@ -3,7 +3,7 @@ import type { DataPlaceEntry } from "../../../../core/directory/kinds/data-locat
 import type { IndexEntry } from "../../../../core/directory/kinds/deployment-index.ts";
 import type { NamespaceEntry } from "../../../../core/directory/kinds/namespaces.ts";
 import { kinds } from "../../../../core/directory/kinds/table.ts";
-import { reachMax, type VolumeHome } from "../../../../core/directory/kinds/volume-location.ts";
+import { reachMax, type VolumeLocation } from "../../../../core/directory/kinds/volume-location.ts";
 import type { DirectoryRecord } from "../../../../core/directory/record.ts";
 import type { CohortRecord } from "../../../../model/cohort/cohort-record.ts";
 import { groupIdOf } from "../../../../model/ids.ts";
@@ -17,7 +17,9 @@ export function oldFormOf(record: DirectoryRecord): OldRecord | undefined {
   if (record.kind === "charter")
     return record.entries[0] && { kind: "charter", key, charter: record.entries[0] };
   if (record.kind === "volume-home")
-    return record.entries[0] && { kind: "charter", key, charter: cohortRecordOfHome(key, record.entries[0]) };
+    return (
+      record.entries[0] && { kind: "charter", key, charter: cohortRecordOfLocation(key, record.entries[0]) }
+    );
   if (record.kind === "data-places") return { kind: "index", key, entries: record.entries.map(entryOfPlace) };
   if (record.kind !== "namespaces") return undefined;
   const entries = record.entries.map((entry) => {
@@ -47,9 +49,9 @@ function entryOfPlace(place: DataPlaceEntry): IndexEntry {
  * Converts a volume's location to the legacy form. The `version` field starts at 1, and is incremented when
  * the volume is created on disk and when it is abandoned.
  */
-function cohortRecordOfHome(
+function cohortRecordOfLocation(
   key: string,
-  { volume, node, epoch, reach, isMade, isGivenUp }: VolumeHome,
+  { volume, node, epoch, reach, isMade, isGivenUp }: VolumeLocation,
 ): CohortRecord {
   const [namespace = "", name = ""] = volume.split("/");
   return {

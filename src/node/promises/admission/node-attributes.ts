@@ -4,10 +4,10 @@ import type { PromiseTableSummary } from "../../../core/placement/promise-table.
 import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "../promise-table-ports.ts";
 
 /** Returns the facts about this node against which placement rules are evaluated. */
-export function siteOf(
+export function nodeAttributesOf(
   { labelsAndTaints, runtimes }: PromiseTableDriverPorts,
   { name, zone, architecture }: PromiseTableDriverOptions,
-): PromiseTableSummary["site"] {
+): PromiseTableSummary["attributes"] {
   return {
     name,
     labelsAndTaints: labelsAndTaints(),

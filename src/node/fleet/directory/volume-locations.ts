@@ -15,7 +15,7 @@
  * - S4: A node that restarted before creating the volume may have been replaced as the home by a node that is
  *   now unreachable. The restarted node continues only if it sees more than half of the fleet.
  */
-import { reachMax, type VolumeHome } from "../../../core/directory/kinds/volume-location.ts";
+import { reachMax, type VolumeLocation } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
@@ -34,7 +34,7 @@ import type { Discovery } from "../discovery/discovery.ts";
 import { unreachableDirectory } from "./forwarder.ts";
 import { directoryDefaults } from "../../../core/directory/protocol.ts";
 
-export interface VolumeHomesPorts {
+export interface VolumeLocationsPorts {
   readonly directory: Pick<Directory, "get" | "put" | "claimEntry">;
   readonly imageOwners: Pick<ImageOwners, "of">;
   readonly peers: Peers;
@@ -47,21 +47,21 @@ export interface VolumeHomesPorts {
 const requestTimeoutMs = 300;
 const searchPauseMs = 20;
 
-export class VolumeHomes {
-  readonly #ports: VolumeHomesPorts;
+export class VolumeLocations {
+  readonly #ports: VolumeLocationsPorts;
   readonly #self: NodeId;
   /** Volumes that this node has claimed since the agent started. They need no majority check (S4). */
   readonly #claimed = new Set<SharedVolume>();
 
-  constructor(ports: VolumeHomesPorts, self: NodeId) {
+  constructor(ports: VolumeLocationsPorts, self: NodeId) {
     this.#ports = ports;
     this.#self = self;
   }
 
   /** Returns the volume's directory record, or undefined if no node has the volume or a valid claim to it. */
-  async of(volume: SharedVolume): Promise<VolumeHome | undefined> {
-    const home = await this.#known(volume);
-    return home === undefined || (await this.#isVoid(home)) ? undefined : home;
+  async of(volume: SharedVolume): Promise<VolumeLocation | undefined> {
+    const location = await this.#known(volume);
+    return location === undefined || (await this.#isVoid(location)) ? undefined : location;
   }
 
   /** Returns a refusal if one of the volumes is on another node, or in another deployment's image. */
@@ -89,9 +89,12 @@ export class VolumeHomes {
     }
     const claimed = await this.#claim(volume);
     const isToMake = claimed.node === this.#self && !claimed.isMade;
-    const home = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
-    if (home.node === this.#self) return;
-    throw new VolumeError(`${volume} is on ${await this.#nameOf(home.node)}`, { code: "elsewhere", volume });
+    const location = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
+    if (location.node === this.#self) return;
+    throw new VolumeError(`${volume} is on ${await this.#nameOf(location.node)}`, {
+      code: "elsewhere",
+      volume,
+    });
   }
 
   /**
@@ -114,14 +117,17 @@ export class VolumeHomes {
    */
   async abandon(volume: SharedVolume, node: NodeId): Promise<void> {
     this.#claimed.delete(volume);
-    const home = await this.#known(volume);
-    if (home?.node === node && !home.isGivenUp) await this.#publish({ ...home, isGivenUp: true });
+    const location = await this.#known(volume);
+    if (location?.node === node && !location.isGivenUp) await this.#publish({ ...location, isGivenUp: true });
   }
 
   async #firstElsewhere(
     volumes: readonly SharedVolume[],
     deployment: DeploymentId,
-    resolveHome: (volume: SharedVolume, known: VolumeHome | undefined) => Promise<VolumeHome | undefined>,
+    resolveHome: (
+      volume: SharedVolume,
+      known: VolumeLocation | undefined,
+    ) => Promise<VolumeLocation | undefined>,
   ): Promise<Refusal | undefined> {
     for (const volume of volumes) {
       const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
@@ -136,10 +142,10 @@ export class VolumeHomes {
         // Only an owner may claim the volume, because its export creates the volume on the primary's node.
         if (owners[0] !== undefined && !owners.some((owner) => owner.deployment === deployment))
           return refuse("path", owners[0].reason);
-        const home = await resolveHome(volume, known);
-        if (home === undefined || home.node === this.#self) continue;
-        const refusal = refuse("policy", `${volume} is on ${await this.#nameOf(home.node)}`);
-        return home.isMade ? { ...refusal, home: home.node } : refusal;
+        const location = await resolveHome(volume, known);
+        if (location === undefined || location.node === this.#self) continue;
+        const refusal = refuse("policy", `${volume} is on ${await this.#nameOf(location.node)}`);
+        return location.isMade ? { ...refusal, home: location.node } : refusal;
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
         return refuse("busy", `cannot find out which node has ${volume}: ${error.message}`);
@@ -149,7 +155,7 @@ export class VolumeHomes {
   }
 
   /** Returns the volume's record, after claiming the volume for this node if it was unassigned. */
-  async #claim(volume: SharedVolume): Promise<VolumeHome> {
+  async #claim(volume: SharedVolume): Promise<VolumeLocation> {
     const known = await this.#known(volume);
     if (known !== undefined && !(await this.#isVoid(known))) return this.#noted(known);
     // With partial views, both sides of a partition refill their views, so `reach` cannot pick the larger one.
@@ -167,21 +173,21 @@ export class VolumeHomes {
     return this.#noted(claim.entry.node === this.#self ? await this.#publish(claim.entry) : claim.entry);
   }
 
-  async #known(volume: SharedVolume): Promise<VolumeHome | undefined> {
+  async #known(volume: SharedVolume): Promise<VolumeLocation | undefined> {
     return (await this.#ports.directory.get(refOf(volume))).entries[0];
   }
 
   /** Publishes the record, and resolves with the one that the directory nodes hold afterwards. */
-  async #publish(home: VolumeHome): Promise<VolumeHome> {
-    return (await this.#ports.directory.put(refOf(home.volume), home))[0] ?? home;
+  async #publish(location: VolumeLocation): Promise<VolumeLocation> {
+    return (await this.#ports.directory.put(refOf(location.volume), location))[0] ?? location;
   }
 
-  #noted(home: VolumeHome): VolumeHome {
-    if (home.node === this.#self) this.#claimed.add(home.volume);
-    return home;
+  #noted(location: VolumeLocation): VolumeLocation {
+    if (location.node === this.#self) this.#claimed.add(location.volume);
+    return location;
   }
 
-  async #isVoid({ volume, node, isMade, isGivenUp }: VolumeHome): Promise<boolean> {
+  async #isVoid({ volume, node, isMade, isGivenUp }: VolumeLocation): Promise<boolean> {
     if (isGivenUp || this.#ports.keyring.isForgotten(node)) return true;
     if (isMade || node === this.#self) return false;
     const { discovery } = this.#ports;
@@ -196,7 +202,7 @@ export class VolumeHomes {
   }
 
   /** Builds a record that assigns the volume to this node. */
-  #here(volume: SharedVolume, epoch: number): VolumeHome {
+  #here(volume: SharedVolume, epoch: number): VolumeLocation {
     const alive = this.#ports.discovery.sample().filter(({ status }) => status === "alive").length;
     return {
       volume,
