@@ -342,14 +342,17 @@ test.each<[string, Partial<Model>, number, string]>([
   ["prints CRLF and a BOM", { format: (names) => `\ufeff${names.toReversed().join("\r\n")}\r\n` }, 2, ""],
   ["prints nothing", { format: () => "" }, 1, "list failed: the hook's list omits m1, which is running"],
   ["fails", { failing: "list" }, 0, "list failed: the cloud is out of order"],
-])("only a sound list allows more machines: list %s", async (_what, hook, count, problem) => {
-  const model = Object.assign(full(), hook);
-  for (const name of ["web", "more"]) {
-    model.deploy(name, 2);
-    await model.run(30);
-  }
-  expect([model.created.length, model.cloud.size, model.problems]).toEqual([count, count, problem]);
-});
+])(
+  "machines are created only while the hook lists every running machine: list %s",
+  async (_what, hook, count, problem) => {
+    const model = Object.assign(full(), hook);
+    for (const name of ["web", "more"]) {
+      model.deploy(name, 2);
+      await model.run(30);
+    }
+    expect([model.created.length, model.cloud.size, model.problems]).toEqual([count, count, problem]);
+  },
+);
 
 test("a failing create is reported and retried with exponential backoff", async () => {
   const model = Object.assign(full(), { failing: "create" });

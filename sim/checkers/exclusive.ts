@@ -36,8 +36,8 @@ export class ExclusiveChecker {
         this.#newest.set(slot, token);
         this.count += 1;
       }
-      const isNews = other === undefined && token < newest;
-      if (isNews) this.violations.add(`W10: ${slot} runs with token ${token} after ${newest}`);
+      const isNew = other === undefined && token < newest;
+      if (isNew) this.violations.add(`W10: ${slot} runs with token ${token} after ${newest}`);
     }
   }
 }

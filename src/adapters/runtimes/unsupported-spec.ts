@@ -1,4 +1,7 @@
-/** The check of a container spec against the table of runtimes. A stored spec may predate a row. */
+/**
+ * The check of a container spec against the table of runtimes. A stored spec may use a field that its runtime
+ * has since been marked as not supporting.
+ */
 import type { RuntimeKind } from "../../model/runtimes/runtime-table.ts";
 import { unsupportedOf } from "../../model/runtimes/unsupported.ts";
 import type { ContainerSpec } from "../../ports/container-runtime.ts";

@@ -25,7 +25,7 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
   const record = cohortRecordOf(state);
   const { relations } = state;
   const { first, line = [] } = relations ?? {};
-  const declaration = state.status === "active" ? declarationOf(state) : undefined;
+  const declaration = state.status === "active" ? declarationFromState(state) : undefined;
   const programNames =
     record.deleted || declaration !== undefined ? [] : Object.keys(state.spec.programs ?? {});
   return {
@@ -38,9 +38,9 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
 }
 
 /** Returns the declaration for the directory record, or undefined if the spec is too large. */
-export function declarationOf(state: CohortState): RecordDeclaration | undefined {
+export function declarationFromState(state: CohortState): RecordDeclaration | undefined {
   const { job, ...rest } = state;
-  const bare = declarationIn({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
+  const bare = declarationIfSmall({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
   const declaration = bare === undefined || job === undefined ? bare : { ...bare, job: withoutOutput(job) };
   const fallback = fallbackOf(state);
   if (declaration === undefined || fallback === undefined) return declaration;
@@ -77,7 +77,7 @@ export function fallbackOf({
  * Returns only the fields of a declaration, or undefined if the spec is too large. Needs no `CohortState`,
  * and so also works before the cohort exists.
  */
-export function declarationIn({
+export function declarationIfSmall({
   spec,
   templateHash,
   pins,

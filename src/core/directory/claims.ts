@@ -11,7 +11,7 @@
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
 import type { DirectoryOptions } from "./protocol.ts";
-import { creationOf, isNews, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
+import { creationOf, isChangedBy, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
 
 export interface ClaimResponse {
   readonly record: DirectoryRecord;
@@ -145,7 +145,7 @@ function isSameCreation(one: DirectoryRecord | undefined, record: DirectoryRecor
 
 function isRival(one: DirectoryRecord, record: DirectoryRecord): boolean {
   const epochOf = (of: DirectoryRecord): number => creationOf(of)?.epoch ?? 0;
-  return !isSameCreation(one, record) && (epochOf(one) >= epochOf(record) || isNews(record, one));
+  return !isSameCreation(one, record) && (epochOf(one) >= epochOf(record) || isChangedBy(record, one));
 }
 
 /**
@@ -171,5 +171,5 @@ function pickWinner(responses: readonly ClaimResponse[]): DirectoryRecord | unde
 }
 
 function winnerFirst(a: DirectoryRecord, b: DirectoryRecord): number {
-  return Number(isNews(a, b)) - Number(isNews(b, a));
+  return Number(isChangedBy(a, b)) - Number(isChangedBy(b, a));
 }

@@ -20,7 +20,7 @@ import type {
 } from "./protocol.ts";
 import {
   creationOf,
-  isNews,
+  isChangedBy,
   mergeRecords,
   validateRecord,
   recordHash,
@@ -235,7 +235,7 @@ export class DirectoryMachine implements Machine<DirectoryInput, DirectoryEffect
       // compares such a record once, after a series of changes has ended.
       if (sizeOf(held.record) <= eagerHashEntriesMax) digests.push(digestOf(held));
       const here = this.#replicator.copyOf(held, now, copy.record);
-      if (isNews(copy.record, here.record)) newer.push(here);
+      if (isChangedBy(copy.record, here.record)) newer.push(here);
     }
     this.#outbox.send(from, {
       kind: "stored",

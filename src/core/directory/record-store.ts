@@ -7,7 +7,7 @@ import {
   entryOf,
   hasTombstones,
   entriesMax,
-  isNews,
+  isChangedBy,
   mergeRecords,
   namesOf,
   overlap,
@@ -105,7 +105,7 @@ export class RecordStore {
       return { held: fresh, hasChanged: true, before: undefined };
     }
     const before = known.record;
-    const hasChanged = incoming !== undefined && isNews(before, incoming);
+    const hasChanged = incoming !== undefined && isChangedBy(before, incoming);
     if (hasChanged) known.record = mergeRecords(before, incoming);
     updateTombstoneAges(known, before, copy, now);
     if (!hasChanged) return { held: known, hasChanged, before };

@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { nearestIds } from "./nearest-nodes.ts";
 import { recordSchema } from "./kinds/record-schema.ts";
 import { recordKinds } from "./kinds/table.ts";
-import { isNews, mergeRecords, validateRecord, recordHash, type DirectoryRecord } from "./record.ts";
+import { isChangedBy, mergeRecords, validateRecord, recordHash, type DirectoryRecord } from "./record.ts";
 import { anyRecord } from "./testing/any-records.ts";
 
 const key = "0123456789abcdef0123456789abcdef";
@@ -12,13 +12,13 @@ const key = "0123456789abcdef0123456789abcdef";
 for (const kind of recordKinds) {
   const record = anyRecord({ kind, key });
 
-  test(`${kind}: a record passes its schema, and isNews is true exactly when merging changes the hash`, () => {
+  test(`${kind}: a record passes its schema, and isChangedBy is true exactly when merging changes the hash`, () => {
     fc.assert(
       fc.property(record, record, (a, b) => {
         expect(v.parse(recordSchema, a)).toEqual(a);
         expect(validateRecord(a)).toBeUndefined();
         expect(recordHash(a) === recordHash(b)).toBe(Bun.deepEquals(a, b));
-        expect(isNews(a, b)).toBe(recordHash(mergeRecords(a, b)) !== recordHash(a));
+        expect(isChangedBy(a, b)).toBe(recordHash(mergeRecords(a, b)) !== recordHash(a));
       }),
       { numRuns: 200 },
     );
@@ -131,7 +131,7 @@ test("putting the initial entry again does not overwrite a later version", () =>
     key,
     entries: [{ ...entry, version }],
   });
-  expect(isNews(indexOf(1), indexOf(0))).toBe(false);
+  expect(isChangedBy(indexOf(1), indexOf(0))).toBe(false);
   expect(mergeRecords(indexOf(0), indexOf(1))).toEqual(indexOf(1));
   expect(mergeRecords(indexOf(1), indexOf(0))).toEqual(indexOf(1));
 });

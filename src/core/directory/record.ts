@@ -134,7 +134,10 @@ export function difference<K extends RecordKind>(
 }
 
 /** Returns whether merging `more` into `record` would change the hash of `record`. */
-export function isNews<K extends RecordKind>(record: DirectoryRecord<K>, more: DirectoryRecord<K>): boolean {
+export function isChangedBy<K extends RecordKind>(
+  record: DirectoryRecord<K>,
+  more: DirectoryRecord<K>,
+): boolean {
   const { kind } = record;
   return more.entries.some((entry) => {
     const known = entryOf(record, kinds[kind].name(entry));

@@ -14,7 +14,7 @@ import type { Copy, Digest, DirectoryMessage, DirectoryOptions } from "./protoco
 import {
   difference,
   entriesIn,
-  isNews,
+  isChangedBy,
   overlap,
   validateRecord,
   recordHash,
@@ -76,7 +76,7 @@ export class Replicator {
   /** Merges the result of a forwarded put, and drops the local copy if its directory nodes have all of it. */
   forwarded(record: DirectoryRecord, isSettled: boolean, now: Instant): void {
     const held = this.mergeFrom(this.#parts.id, { record, gone: [] }, now);
-    if (isSettled && held?.directoryNodes.length === 0 && !isNews(record, held.record))
+    if (isSettled && held?.directoryNodes.length === 0 && !isChangedBy(record, held.record))
       this.#drop(held.record, "handed-over");
   }
 

@@ -192,11 +192,11 @@ export class Subscriber {
     if (living !== undefined && isEnded && watch.isFresh) this.#markStale(watch);
     // Keep the cached listing if no record was found, because the directory nodes may be unreachable.
     if (living !== undefined || !isEnded) return;
-    const isNews = !watch.isFresh;
+    const hasChanged = !watch.isFresh;
     this.#clearPublisher(watch);
     watch.listing = undefined;
     watch.isFresh = true;
-    if (isNews) this.#changed(watch);
+    if (hasChanged) this.#changed(watch);
     if (!watch.isWanted) this.#close(watch);
   }
 

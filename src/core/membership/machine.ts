@@ -53,7 +53,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   readonly #options: MembershipOptions;
   readonly #rng: Rng;
   readonly #outbox = new Outbox();
-  readonly #queue: BroadcastQueue = new BroadcastQueue((update) => this.#partial?.isNews(update) ?? true);
+  readonly #queue: BroadcastQueue = new BroadcastQueue((update) => this.#partial?.isNew(update) ?? true);
   readonly #awareness: Awareness;
   readonly #view: View;
   readonly #roundTrips: RoundTrips;

@@ -26,7 +26,7 @@ export class PartialView {
   }
 
   /** Returns whether to gossip an update. Another node's state may be old, and could revive the dead. */
-  isNews(update: Update): boolean {
+  isNew(update: Update): boolean {
     const id = subjectOf(update);
     return id === this.#parts.roster.self.id || (!this.#isMerging && this.#parts.view.isNeighbour(id));
   }

@@ -96,9 +96,9 @@ export class Suspicion {
       return this.#confirm(accuser);
     }
     if (evidence < this.#evidence) return "known";
-    const isNews = evidence > this.#evidenceReceived;
+    const isNew = evidence > this.#evidenceReceived;
     this.#evidenceReceived = Math.max(this.#evidenceReceived, evidence);
-    if (this.reason === "refused" && reasonOf(evidence) === "timeout") return isNews ? "confirmed" : "known";
+    if (this.reason === "refused" && reasonOf(evidence) === "timeout") return isNew ? "confirmed" : "known";
     this.#adopt(accuser, evidence, now);
     return "changed";
   }

@@ -147,8 +147,8 @@ export class RoutingMachine implements Machine<RoutingInput, RoutingEffect> {
           if (response?.kind === "census" && this.census.last === undefined)
             this.#acceptCensus(response.census);
         });
-      const isNews = this.#introduce(found);
-      done?.(found !== undefined && !isNews);
+      const isNew = this.#introduce(found);
+      done?.(found !== undefined && !isNew);
     };
     const via = entries[this.#rng.int(entries.length || 1)];
     lookUp(this.#router, { key: this.#router.self, count, goal: "neighbours" }, finish, via);

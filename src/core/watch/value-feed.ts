@@ -35,11 +35,11 @@ export class ValueFeed {
   take(store: string, { isSure, version, values }: StoreState): readonly ValueLine[] {
     const has = this.#of(store);
     const lines: ValueLine[] = [];
-    const isNews = (had: number | undefined, now: number): boolean =>
+    const hasChanged = (had: number | undefined, now: number): boolean =>
       isSure ? had !== now : now > (had ?? 0);
     const isBehind = !isSure && has.values().some((had) => had > version);
     for (const { key, version: now, bytes, secret } of isBehind ? [] : values) {
-      if (!isNews(has.get(key), now)) continue;
+      if (!hasChanged(has.get(key), now)) continue;
       has.set(key, now);
       lines.push({ value: `${store}/${key}`, version: `${now}`, is: { bytes, secret } });
     }

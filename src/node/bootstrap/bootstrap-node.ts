@@ -7,7 +7,7 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { fleetOf, isUnknown } from "../../core/cohort/fleet.ts";
 import { firstAwards, bootstrapTerm } from "../../core/cohort/bootstrap.ts";
 import { ancestryAfter } from "../../core/cohort/lineages/recovered-state.ts";
-import { declarationIn, declarationOf } from "../../core/cohort/cohort-record.ts";
+import { declarationIfSmall, declarationFromState } from "../../core/cohort/cohort-record.ts";
 import { protocolOfState } from "../../core/cohort/state.ts";
 import { toleranceNotes, votersTarget } from "../../core/cohort/voters.ts";
 import type { BootstrapFailure } from "../../core/bootstrap/protocol.ts";
@@ -151,8 +151,8 @@ class BootstrapNode {
     const { clock } = this.#ports;
     const declaration =
       left === undefined
-        ? declarationIn({ spec, templateHash, pins, specVersion: 1, declaredMs: clock.wallMs() })
-        : declarationOf(left.state);
+        ? declarationIfSmall({ spec, templateHash, pins, specVersion: 1, declaredMs: clock.wallMs() })
+        : declarationFromState(left.state);
     return declaration === undefined ? {} : { declaration };
   }
 

@@ -30,10 +30,10 @@ export class EndpointListeners {
   readonly #listeners = new Set<EndpointsListener>();
   readonly #last = new Set<EndpointsListener>();
   /**
-   * Deployments whose listeners are still running. `isNews` is true if another change has arrived meanwhile,
+   * Deployments whose listeners are still running. `hasChanged` is true if another change has arrived meanwhile,
    * and `debts` lists the acks to send once that later change is applied.
    */
-  readonly #busy = new Map<DeploymentId, { isNews: boolean; readonly debts: PendingAck[] }>();
+  readonly #busy = new Map<DeploymentId, { hasChanged: boolean; readonly debts: PendingAck[] }>();
 
   constructor(ports: EndpointListenersPorts) {
     this.#ports = ports;
@@ -59,7 +59,7 @@ export class EndpointListeners {
   changed(deployment: DeploymentId, pendingAcks: readonly PendingAck[]): void {
     const busy = this.#busy.get(deployment);
     if (busy !== undefined) {
-      busy.isNews = true;
+      busy.hasChanged = true;
       busy.debts.push(...pendingAcks);
       return;
     }
@@ -83,7 +83,7 @@ export class EndpointListeners {
   ): Promise<void> {
     const { clock, logger } = this.#ports;
     const { deployment } = followed;
-    const busy = { isNews: false, debts: [] };
+    const busy = { hasChanged: false, debts: [] };
     this.#busy.set(deployment, busy);
     try {
       await withTimeout(clock, ackTimeoutMs, Promise.all(pending), () => new Error("timed out"));
@@ -95,7 +95,7 @@ export class EndpointListeners {
     }
     this.#busy.delete(deployment);
     this.#finish(followed, pendingAcks);
-    if (busy.isNews) this.changed(deployment, busy.debts);
+    if (busy.hasChanged) this.changed(deployment, busy.debts);
   }
 }
 

@@ -46,16 +46,16 @@ export function applyLineageMerge(
   const own = { group: draft.base.group, specVersion: draft.specVersion, line };
   const common = commonVersion(own, from);
   const taken = met.find(({ group }) => group === from.group)?.specVersion ?? 0;
-  const isNews = from.specVersion > Math.max(common, taken);
-  if (declared !== undefined && isNews) {
-    const isOnlyThere = draft.specVersion <= common;
+  const hasUnmergedSpec = from.specVersion > Math.max(common, taken);
+  if (declared !== undefined && hasUnmergedSpec) {
+    const isUnchangedHere = draft.specVersion <= common;
     const isForgotten = from.group === draft.base.group;
     // The spec comes from this cohort's own directory record, because the voters have lost the spec. Continue
     // from the spec version in that record.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
     const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
-    adoptDeclaration(draft, declared, { isOnlyThere, where, node, settings });
+    adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings });
   }
   if (declared !== undefined) addPins(draft, declared.templateHash, declared.pins);
   const known: Ancestor = {
@@ -99,7 +99,7 @@ export function applyEpochRaise(draft: Draft, { epoch }: Change<"hold">): boolea
 }
 
 interface MergeContext {
-  readonly isOnlyThere: boolean;
+  readonly isUnchangedHere: boolean;
   readonly where: string;
   readonly node: NodeId;
   /**
@@ -116,7 +116,7 @@ interface MergeContext {
 function adoptDeclaration(
   draft: Draft,
   declared: OtherDeclaration,
-  { isOnlyThere, where, node, settings }: MergeContext,
+  { isUnchangedHere, where, node, settings }: MergeContext,
 ): void {
   const { spec, templateHash, isDeleted } = declared;
   const isSame = isSameVersion(
@@ -130,9 +130,9 @@ function adoptDeclaration(
   // If only the guarantee differs, adopting the spec would replace no replica, and a running replica cannot
   // change its guarantee. Treat that as a conflict.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
-  if (!isOnlyThere || isOtherGuarantee) {
+  if (!isUnchangedHere || isOtherGuarantee) {
     const helps = restoreCommands(draft, declared, settings.length > 0);
-    const why = isOnlyThere ? "its replicas here have another guarantee" : "changed here as well";
+    const why = isUnchangedHere ? "its replicas here have another guarantee" : "changed here as well";
     const commands = helps
       .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
       .join(" && ");

@@ -115,8 +115,8 @@ export class Autoscaler {
     const loadPercent = (this.#loadPercent = decision.loadPercent);
     const wasOverloaded = state.isOverloaded === true;
     const isOverloaded = decision.isOverloaded ?? wasOverloaded;
-    const isNews = decision.replicas !== replicas || isOverloaded !== wasOverloaded;
-    if (!isNews || loadPercent === undefined || step.isInFlight("sized")) return;
+    const hasChanged = decision.replicas !== replicas || isOverloaded !== wasOverloaded;
+    if (!hasChanged || loadPercent === undefined || step.isInFlight("sized")) return;
     const { specVersion } = state;
     step.propose({
       kind: "sized",

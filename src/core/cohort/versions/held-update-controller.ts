@@ -63,8 +63,9 @@ export class HeldUpdateController {
       else if (verdict.kind !== "waiting") reached.push(name);
       else reasons.push([formatWaiting(name, condition), verdict.hindrance ?? []].flat().join(": "));
     }
-    const isNews = failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
-    if (isNews && !step.isInFlight("awaited"))
+    const hasChanged =
+      failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
+    if (hasChanged && !step.isInFlight("awaited"))
       step.propose({
         kind: "awaited",
         versions,

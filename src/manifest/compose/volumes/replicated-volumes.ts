@@ -63,7 +63,7 @@ export function checkReplicatedVolumes(
   }
 }
 
-/** Leaves out anonymous volumes, which are per replica. */
+/** Returns the service's named volumes. Anonymous volumes belong to one replica, and are omitted. */
 function namedVolumesOf({ template }: DeploymentSpec): ReadonlySet<string> {
   const own = template.copies === undefined ? [] : dataVolumesOf(template);
   const named = allVolumeMountsOf(template).filter(

@@ -16,7 +16,7 @@ import { recordKinds, type Entries, type RecordKind } from "../../../core/direct
 import {
   entriesIn,
   entriesMax,
-  isNews,
+  isChangedBy,
   mergeRecords,
   recordOf,
   type DirectoryRecord,
@@ -345,7 +345,7 @@ export class Directory {
   #changedRecords(cohortRecord: CohortRecord): readonly DirectoryRecord[] {
     return recordsOf(cohortRecord).filter((record) => {
       const held = this.#machine.held(record);
-      return held === undefined || isNews(held, record);
+      return held === undefined || isChangedBy(held, record);
     });
   }
 

@@ -77,19 +77,19 @@ export class PeerTable {
 
   #learnBlocks(others: readonly MemberRecord[], keepsBlocks: boolean): void {
     const known = new Set(others.map(({ id }) => id));
-    let isNews = false;
+    let hasChanged = false;
     for (const id of this.#places.keys())
-      if (!known.has(id) && !keepsBlocks) isNews = this.#places.delete(id);
+      if (!known.has(id) && !keepsBlocks) hasChanged = this.#places.delete(id);
     for (const { id, meta } of others) {
       const { block = meta.farBlock, wireguard: key } = meta;
       const before = this.#places.get(id);
       if (block === before?.block && (block === undefined || key === before?.key)) continue;
       if (block === undefined && keepsBlocks) continue;
-      isNews = true;
+      hasChanged = true;
       if (block === undefined) this.#places.delete(id);
       else this.#places.set(id, key === undefined ? { block } : { block, key });
     }
-    if (isNews) this.#ports.learned(this.#places);
+    if (hasChanged) this.#ports.learned(this.#places);
   }
 
   /**

@@ -284,10 +284,10 @@ export class PeerTable {
   }
 
   #setUnresponsive(known: KnownPeer, since: Instant | undefined): void {
-    const isNews = (known.unresponsiveSince === undefined) !== (since === undefined);
+    const hasChanged = (known.unresponsiveSince === undefined) !== (since === undefined);
     known.unresponsiveSince = since;
     if (since === undefined) known.isOutageTaken = false;
-    if (isNews) this.#pathsChanged();
+    if (hasChanged) this.#pathsChanged();
   }
 
   /** Returns the largest MTU that works for all peers. */
