@@ -3,7 +3,7 @@ import { storedHistoryOf } from "../../src/core/cohort/log/history-chain.ts";
 import type { HistoryEvent } from "../../src/model/cohort/event.ts";
 import { deploymentName } from "../../src/model/deployment/spec.ts";
 import type { Verification } from "../../src/model/history/verification.ts";
-import { verifyCopies } from "../../src/model/history/verify-copies.ts";
+import { verifyMemberHistories } from "../../src/model/history/verify-members.ts";
 import { verifyExport } from "../../src/model/history/verify-export.ts";
 import { sha256Hex } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
@@ -58,8 +58,8 @@ export class HistoryChecker {
             },
       ),
     );
-    for (const [deployment, copies] of Map.groupBy(all, ({ name }) => name)) {
-      const changed = copies.filter(({ events }) => !this.#seen.has(events));
+    for (const [deployment, histories] of Map.groupBy(all, ({ name }) => name)) {
+      const changed = histories.filter(({ events }) => !this.#seen.has(events));
       for (const { events } of changed) {
         this.#seen.add(events);
         for (const event of events) this.#exported.set(event.hash, event);
@@ -68,7 +68,7 @@ export class HistoryChecker {
       if (group !== undefined)
         this.#expectIntact(
           "E1",
-          verifyCopies({ deployment, group, copies, absences: [] }, undefined, sha256Hex),
+          verifyMemberHistories({ deployment, group, histories, absences: [] }, undefined, sha256Hex),
         );
     }
   }

@@ -8,7 +8,7 @@ import {
 import { timing } from "../../src/core/replication/protocol.ts";
 import { defined } from "../../src/model/assert.ts";
 import { verifyOff } from "../../src/model/storage/verification.ts";
-import { oldCopyKeptMs } from "../../src/node/containers/volume-copies.ts";
+import { oldCopyKeptMs } from "../../src/node/containers/volume-transfers.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import {
   ask,

@@ -1,4 +1,4 @@
-import { formatCopy, kindOf } from "../model/storage/config.ts";
+import { formatEmbeddedConfig, kindOf } from "../model/storage/config.ts";
 import type { DeploymentView } from "../model/views.ts";
 
 /**
@@ -6,10 +6,10 @@ import type { DeploymentView } from "../model/views.ts";
  * newest one.
  */
 export function returnedValueNotes(view: DeploymentView | undefined): readonly string[] {
-  return (view?.spec.template.configs ?? []).flatMap(({ declined, ...copy }) =>
+  return (view?.spec.template.configs ?? []).flatMap(({ declined, ...config }) =>
     declined === undefined
       ? []
-      : `rolls back to ${formatCopy(copy)}, although version ${declined.version} is the newest; ` +
-        `to use the newest value, set it again with muster ${kindOf(copy)} set ${view?.namespace}/${copy.name} --again`,
+      : `rolls back to ${formatEmbeddedConfig(config)}, although version ${declined.version} is the newest; ` +
+        `to use the newest value, set it again with muster ${kindOf(config)} set ${view?.namespace}/${config.name} --again`,
   );
 }

@@ -245,7 +245,7 @@ export class Agent implements NodeApi {
       network,
       peers,
       deployments: this.#modules.requests.deployments,
-      imageCopies: this.#modules.loadedImages.copies,
+      imageHolders: this.#modules.loadedImages.holders,
     };
     await prepareShutdown(all, this.#options.name, how);
     this.shouldForget = how.forget === true;

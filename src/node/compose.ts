@@ -47,7 +47,7 @@ import type { Logger } from "../ports/logger.ts";
 import { Agent } from "./agent.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import {
-  copyMessage,
+  cloneMessage,
   markIdentityAsClone,
   fingerprintOf,
   deleteIdentity,
@@ -287,7 +287,7 @@ function compose(options: NodeOptions, parts: Parts): Agent {
           ),
       },
       disown: (original) => {
-        logger.error(copyMessage(dataDirectory, original));
+        logger.error(cloneMessage(dataDirectory, original));
         markIdentityAsClone(dataDirectory, original);
       },
       residentBytes: () => process.memoryUsage.rss(),

@@ -56,7 +56,7 @@ import { Stores } from "./stores/stores.ts";
 import { ConfigRepository } from "./configs/config-repository.ts";
 import { ConfigValues } from "./configs/config-values.ts";
 import { Configs } from "./configs/configs.ts";
-import { withFirstCopies } from "./configs/initial-copies.ts";
+import { withInitialConfigs } from "./configs/initial-configs.ts";
 import { OwnRuntimes } from "./fleet/node-settings/own-runtimes.ts";
 import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
@@ -190,8 +190,8 @@ export class Modules {
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
     this.documents = new Documents(bootstrapPorts);
-    const mayBeCopy = (): boolean => this.cloneDetector.mayBeCopy;
-    this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeCopy }, options);
+    const mayBeClone = (): boolean => this.cloneDetector.mayBeClone;
+    this.csi = new CsiVolumes({ ...parts, stores: this.stores, mayBeClone }, options);
     const repository = new ConfigRepository(new ConfigValues(this.stores, entropy), ports.seal);
     this.requests = openRequests(
       {
@@ -201,7 +201,7 @@ export class Modules {
         reachability: this.reachability,
         quotas: this.quotas,
         csiVolumes: this.csi,
-        withFirstCopies: (deployments, spec) => withFirstCopies({ repository }, deployments, spec),
+        withInitialConfigs: (deployments, spec) => withInitialConfigs({ repository }, deployments, spec),
         endpointsDriver: this.endpointsDriver,
         network: this.network,
         reporter: this.reporter,
@@ -251,7 +251,7 @@ export class Modules {
     const questions = {
       peers: this.peers,
       cohortMembers: this.cohortMembers,
-      mayBeCopy: () => this.cloneDetector.mayBeCopy || !this.membership.isSettled,
+      mayBeClone: () => this.cloneDetector.mayBeClone || !this.membership.isSettled,
     };
     return new PromiseTableDriver(
       {
@@ -311,7 +311,7 @@ export class Modules {
         stepped: (member) => {
           this.#subscriptions.stepped(member);
           this.endpointsDriver.stepped(member);
-          this.configs.copyWatch.stepped(member);
+          this.configs.poller.stepped(member);
           this.watchService.stepped(member);
         },
         confirm: async (member) => this.recovery.confirm(member),

@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { SystemClock } from "../../src/adapters/system/system-clock.ts";
 import { MemoryCopier } from "../../src/adapters/volumes/memory-copier.ts";
 import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
-import { VolumeCopies, type VolumeCopiesPorts } from "../../src/node/containers/volume-copies.ts";
+import { VolumeTransfers, type VolumeTransfersPorts } from "../../src/node/containers/volume-transfers.ts";
 import { encode } from "../../src/wire/encoding/codec.ts";
 import { silentLogger } from "../integration/oci-rig.ts";
 import { streamPair } from "./stream-pair.ts";
@@ -19,8 +19,8 @@ async function node() {
     await volumes.directory(owner, volume, { replica: 0, promise: "g/1", atMs: 5 });
     volumes.files(owner.deployment, volume)?.set("file", "12345");
   }
-  const handlers: Parameters<VolumeCopiesPorts["peers"]["handleStream"]>[1][] = [];
-  const peers: VolumeCopiesPorts["peers"] = {
+  const handlers: Parameters<VolumeTransfersPorts["peers"]["handleStream"]>[1][] = [];
+  const peers: VolumeTransfersPorts["peers"] = {
     handleStream: (_name, handler) => handlers.push(handler),
     open: async (to, _name, header) => {
       const [near, far] = streamPair();
@@ -29,8 +29,8 @@ async function node() {
     },
   };
   const copier = new MemoryCopier({ volumes, clock });
-  const expects: VolumeCopiesPorts["expects"] = (_from, { move }) => move === "agreed";
-  return { copier, copies: new VolumeCopies({ peers, copier, clock, logger: silentLogger, expects }) };
+  const expects: VolumeTransfersPorts["expects"] = (_from, { move }) => move === "agreed";
+  return { copier, copies: new VolumeTransfers({ peers, copier, clock, logger: silentLogger, expects }) };
 }
 
 test("a pass covers all volumes, and a node accepts only the move that it expects", async () => {

@@ -6,8 +6,8 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import {
   configNamePattern,
   configNameRule,
-  copyOf,
-  formatDeclinedCopies,
+  embeddedConfigOf,
+  formatDeclinedConfigs,
   type ConfigWriteResponse,
   type ConfigKind,
   type ConfigVersion,
@@ -234,19 +234,19 @@ async function waitForConsumer(
   };
   const view = await poll(waitSubject, options, async () => {
     const seen = await client.inspect(own);
-    const copy = copyOf(seen.spec.template.configs, key.name);
+    const config = embeddedConfigOf(seen.spec.template.configs, key.name);
     const hasVersion =
-      copy === undefined ||
+      config === undefined ||
       workloadOf(seen.spec).kind === "one-off" ||
-      (copy.declined ?? copy).version >= version;
+      (config.declined ?? config).version >= version;
     return { done: hasVersion ? seen : undefined, state: `${name} ${waitSubject.lacks}` };
   });
-  const copy = copyOf(view.spec.template.configs, key.name);
-  if (copy === undefined || workloadOf(view.spec).kind === "one-off") return [];
-  if (copy.declined?.version === version)
+  const config = embeddedConfigOf(view.spec.template.configs, key.name);
+  if (config === undefined || workloadOf(view.spec).kind === "one-off") return [];
+  if (config.declined?.version === version)
     throw new CommandFailure({
       code: "failed",
-      message: `${name} ${formatDeclinedCopies({ ...view.spec.template, configs: [copy] }, formatReason).join()}`,
+      message: `${name} ${formatDeclinedConfigs({ ...view.spec.template, configs: [config] }, formatReason).join()}`,
       next: declinedHint,
     });
   const isUnderWay = view.rollout?.status !== "done" && view.rollout?.failure === undefined;
@@ -267,7 +267,7 @@ async function waitForConsumer(
     // If the rollout failed because of the new value, replace the default hint, which suggests changing the
     // manifest.
     const seen = await client.inspect(own).catch(() => undefined);
-    const isDeclined = copyOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
+    const isDeclined = embeddedConfigOf(seen?.spec.template.configs, key.name)?.declined?.version === version;
     throw isDeclined ? new CommandFailure({ ...error.problem, next: declinedHint }) : error;
   });
   return [`${name}: runs with version ${version}\n`];

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
-import { copyOf } from "../../model/storage/config.ts";
+import { embeddedConfigOf } from "../../model/storage/config.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { Transport } from "../../ports/transport.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -107,7 +107,7 @@ test("a new secret is reported as not delivered, and is delivered when the leade
   isSilent = false;
   const since = node.world.node(1).clock.now();
   await waitFor("app has version 3", async () => {
-    return copyOf((await viewOf("app")).spec.template.configs, "word")?.version === 3;
+    return embeddedConfigOf((await viewOf("app")).spec.template.configs, "word")?.version === 3;
   });
   // The leader's own periodic check would run only after ten minutes of simulated time.
   expect(node.world.node(1).clock.now() - since).toBeLessThan(5 * 60_000);

@@ -17,7 +17,7 @@ import type { CohortCommand, UserChange } from "./log/commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
 import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
-import type { ConfigCopy } from "../../model/storage/config.ts";
+import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import type { RuntimeLabel } from "../../model/runtimes/advertised.ts";
 import type { StorageNeed } from "../../model/storage/replication.ts";
 
@@ -333,7 +333,7 @@ export type CohortEffect =
       /** When the leader's log recorded that the node was dead and had broken promises. */
       readonly declaredDeadMs?: number;
       /** The contents of the configs that are reloaded without a restart, if any. */
-      readonly copies?: readonly ConfigCopy[];
+      readonly copies?: readonly EmbeddedConfig[];
       readonly ownConfigs?: readonly OwnConfig[];
       readonly cohort: CohortRef;
     }

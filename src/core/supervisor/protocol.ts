@@ -20,7 +20,7 @@ import type { ProblemReport, ReportedProblem } from "../../model/problems/report
 import type { Instant } from "../machine.ts";
 import type { ContainerTemplate, PortSpec, Resources } from "../../model/deployment/spec.ts";
 import type { PortNeeds } from "../../model/deployment/template.ts";
-import type { ConfigCopy } from "../../model/storage/config.ts";
+import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
 import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 import type { VmStart } from "../../model/runtimes/vm.ts";
@@ -200,7 +200,7 @@ export type SupervisorInput =
   | {
       readonly kind: "reloaded";
       readonly promise: PromiseId;
-      readonly copies: readonly ConfigCopy[];
+      readonly copies: readonly EmbeddedConfig[];
       readonly ownConfigs: readonly OwnConfig[];
       /** Replaces the field of the same name in `PromiseEntry`. */
       readonly reloading?: readonly string[];

@@ -13,7 +13,7 @@ import type { Reach } from "../network/reach.ts";
 import type { UpdatePolicy } from "./update-policy.ts";
 import type { ApiScope } from "../permissions/program.ts";
 import type { Scale } from "./autoscaling.ts";
-import type { ConfigCopy, FromConfig } from "../storage/config.ts";
+import type { EmbeddedConfig, FromConfig } from "../storage/config.ts";
 import type { SleepPolicy } from "./sleep.ts";
 import type { RemoteSource } from "../storage/remote-volume.ts";
 import type { CsiDriverSpec, CsiSource } from "../storage/csi.ts";
@@ -371,10 +371,10 @@ export interface ReplicaTemplate extends SharedSettings {
   /** The scope of the replica's own API socket. If undefined, the replica has no socket. */
   readonly api?: ApiScope;
   /**
-   * A copy of each config that the template uses, sorted by name. Muster adds the copies, which are not part
+   * The content of each config that the template uses, sorted by name. Muster adds these, which are not part
    * of the template hash. Undefined if the template uses no configs.
    */
-  readonly configs?: readonly ConfigCopy[];
+  readonly configs?: readonly EmbeddedConfig[];
   /** The manifest's `configs`, sorted by name. Contents that are reloaded are not in the template hash. */
   readonly ownConfigs?: readonly OwnConfig[];
 }

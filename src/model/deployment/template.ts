@@ -14,7 +14,7 @@ import {
   type Resources,
   type SharedSettings,
 } from "./spec.ts";
-import { formatCopy, isReloaded } from "../storage/config.ts";
+import { formatEmbeddedConfig, isReloaded } from "../storage/config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 import { neededRuntime } from "../runtimes/advertised.ts";
@@ -348,7 +348,7 @@ export function formatImages(template: ReplicaTemplate): string {
  */
 export function versionContents(template: ReplicaTemplate): string {
   const fixed = (template.configs ?? []).filter(({ name }) => !isReloaded(template, name));
-  return [formatImages(template), ...fixed.map(formatCopy)].join(", ");
+  return [formatImages(template), ...fixed.map(formatEmbeddedConfig)].join(", ");
 }
 
 /**

@@ -20,7 +20,7 @@ export interface Verification {
   readonly verdict: (typeof verdicts)[number];
   /** The number of events in the longest copy, or of distinct events in a file. */
   readonly events: number;
-  /** The names of the nodes whose copies were read. Empty for a file. */
+  /** The names of the nodes whose histories were read. Empty for a file. */
   readonly nodes: readonly string[];
   /** The newest event. Present only if the history is intact, because only then is its hash worth keeping. */
   readonly head?: Checkpoint;

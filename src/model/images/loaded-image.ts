@@ -3,7 +3,7 @@ import type { Image } from "./image.ts";
 import type { Pin } from "./pin.ts";
 
 /** The number of nodes that keep a copy of a loaded image. */
-export const imageCopies = 3;
+export const imageHolderCount = 3;
 
 /** The architecture of an image that runs on every node. */
 export const wasmArchitecture = "wasm";

@@ -1,6 +1,6 @@
 /**
  * Configs and secrets: named, versioned contents in a namespace. A secret is an encrypted ("sealed") config,
- * so the code says "config" for both. A template refers to a config with `from` and embeds a copy of it, so
+ * so the code says "config" for both. A template refers to a config with `from` and embeds its content, so
  * that the template alone is enough to start a replica.
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
@@ -20,11 +20,11 @@ export const configNameRule = "a name of at most 63 letters, digits, dots, hyphe
 export const configBytesMax = 95 * 1024;
 export const configVersionsMax = 10;
 /**
- * Limits on the number and total length of the config copies in one template, because each award carries all
- * of the template's copies.
+ * Limits on the number and total length of the embedded configs in one template, because each award carries all
+ * of the template's configs.
  */
-export const copiesMax = 64;
-export const copiesLengthMax = 512 * 1024;
+export const embeddedConfigsMax = 64;
+export const embeddedLengthMax = 512 * 1024;
 
 /** The value of `reload` that rewrites a file without signalling the container. */
 export const noSignal = "none";
@@ -34,7 +34,7 @@ export interface FromConfig {
   readonly from: string;
 }
 
-export interface ConfigCopy {
+export interface EmbeddedConfig {
   readonly name: string;
   readonly version: number;
   /**
@@ -57,7 +57,7 @@ export interface DeclinedVersion {
   readonly cause: string;
 }
 
-export function kindOf({ secret }: Pick<ConfigCopy, "secret">): ConfigKind {
+export function kindOf({ secret }: Pick<EmbeddedConfig, "secret">): ConfigKind {
   return secret === true ? "secret" : "config";
 }
 
@@ -94,21 +94,24 @@ export function isReloaded(template: ReplicaTemplate, name: string): boolean {
   return !fixedConfigNames(template).has(name);
 }
 
-export function reloadedCopies(template: ReplicaTemplate): readonly ConfigCopy[] {
+export function reloadedConfigs(template: ReplicaTemplate): readonly EmbeddedConfig[] {
   return (template.configs ?? []).filter(({ name }) => isReloaded(template, name));
 }
 
-export function copyOf(copies: readonly ConfigCopy[] | undefined, name: string): ConfigCopy | undefined {
-  return copies?.find((copy) => copy.name === name);
+export function embeddedConfigOf(
+  configs: readonly EmbeddedConfig[] | undefined,
+  name: string,
+): EmbeddedConfig | undefined {
+  return configs?.find((config) => config.name === name);
 }
 
-type CopyContent = Pick<ConfigCopy, "content" | "binary">;
+type EmbeddedContent = Pick<EmbeddedConfig, "content" | "binary">;
 
 /**
  * Returns whether two contents are equal. Also compares `binary`, because a text may equal the base64 of
  * other bytes.
  */
-export function isSameContent(a: CopyContent | undefined, b: CopyContent): boolean {
+export function isSameContent(a: EmbeddedContent | undefined, b: EmbeddedContent): boolean {
   return a?.content === b.content && a.binary === b.binary;
 }
 
@@ -125,51 +128,54 @@ export function variableFrom(template: ReplicaTemplate, name: string): string | 
  * Returns whether the given config version is newer than both the version in `held` and the version that
  * `held` declined.
  */
-export function isNewerVersion(held: ConfigCopy, { setMs }: Pick<ConfigCopy, "setMs">): boolean {
+export function isNewerVersion(held: EmbeddedConfig, { setMs }: Pick<EmbeddedConfig, "setMs">): boolean {
   return setMs > Math.max(held.setMs, held.declined?.setMs ?? 0);
 }
 
-/** Returns the copies in `offered` that are newer versions of configs that the template uses. */
-export function newerCopiesFor(
+/** Returns the configs in `offered` that are newer versions of configs that the template uses. */
+export function newerConfigsFor(
   { configs = [] }: ReplicaTemplate,
-  offered: readonly ConfigCopy[],
-): readonly ConfigCopy[] {
-  return offered.filter((copy) =>
-    configs.some((held) => held.name === copy.name && isNewerVersion(held, copy)),
+  offered: readonly EmbeddedConfig[],
+): readonly EmbeddedConfig[] {
+  return offered.filter((config) =>
+    configs.some((held) => held.name === config.name && isNewerVersion(held, config)),
   );
 }
 
-/** Returns the template with its copies replaced by the given copies of the same name. */
-export function withCopies(template: ReplicaTemplate, copies: readonly ConfigCopy[]): ReplicaTemplate {
+/** Returns the template with its configs replaced by the given configs of the same name. */
+export function withEmbeddedConfigs(
+  template: ReplicaTemplate,
+  embedded: readonly EmbeddedConfig[],
+): ReplicaTemplate {
   const { configs } = template;
   return configs === undefined
     ? template
-    : { ...template, configs: configs.map((held) => copyOf(copies, held.name) ?? held) };
+    : { ...template, configs: configs.map((held) => embeddedConfigOf(embedded, held.name) ?? held) };
 }
 
 export function hasDeclined({ configs = [] }: ReplicaTemplate): boolean {
   return configs.some(({ declined }) => declined !== undefined);
 }
 
-/** Returns the template without its embedded config copies, as a user declares it. */
-export function withoutCopies({ configs: _configs, ...template }: ReplicaTemplate): ReplicaTemplate {
+/** Returns the template without its embedded configs, as a user declares it. */
+export function withoutEmbeddedConfigs({ configs: _configs, ...template }: ReplicaTemplate): ReplicaTemplate {
   return template;
 }
 
-/** Formats a config copy, such as `secret db-password version 3`. */
-export function formatCopy(copy: Pick<ConfigCopy, "name" | "version" | "secret">): string {
-  return `${kindOf(copy)} ${copy.name} version ${copy.version}`;
+/** Formats an embedded config, such as `secret db-password version 3`. */
+export function formatEmbeddedConfig(config: Pick<EmbeddedConfig, "name" | "version" | "secret">): string {
+  return `${kindOf(config)} ${config.name} version ${config.version}`;
 }
 
 /** Returns one line for each config whose newest version the deployment rolled back from. */
-export function formatDeclinedCopies(
+export function formatDeclinedConfigs(
   { configs = [] }: ReplicaTemplate,
   formatCause: (cause: string) => string,
 ): readonly string[] {
-  return configs.flatMap(({ declined, ...copy }) =>
+  return configs.flatMap(({ declined, ...config }) =>
     declined === undefined
       ? []
-      : `stays on ${formatCopy(copy)}: version ${declined.version} ${formatCause(declined.cause)}`,
+      : `stays on ${formatEmbeddedConfig(config)}: version ${declined.version} ${formatCause(declined.cause)}`,
   );
 }
 

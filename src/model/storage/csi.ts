@@ -1,7 +1,7 @@
 /** CSI drivers and their volumes: the spec's fields and the stored records. See docs/internals/protocols/csi.md. */
 import type { NodeId } from "../ids.ts";
 import type { ContainerTemplate, Mount, ReplicaTemplate } from "../deployment/spec.ts";
-import type { ConfigCopy } from "./config.ts";
+import type { EmbeddedConfig } from "./config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 
 export type CsiValues = Readonly<Record<string, string>>;
@@ -131,7 +131,7 @@ export interface CsiRecord {
   /** Undefined until CreateVolume has responded. */
   readonly volume?: CsiVolume;
   /** The mount's secret, for a removal after the deployment is deleted. */
-  readonly secret?: ConfigCopy;
+  readonly secret?: EmbeddedConfig;
   readonly attachments: readonly CsiAttachment[];
   readonly usedAtMs: number;
   readonly isDeleting?: true;

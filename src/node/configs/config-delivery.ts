@@ -1,10 +1,10 @@
 /** Delivery of a new version of a config or secret to the deployments that use it, with retries for leaders that did not respond. */
 import type { DeploymentKey } from "../../api/deployments.ts";
 import {
-  copyOf,
+  embeddedConfigOf,
   isReloaded,
   isSameContent,
-  type ConfigCopy,
+  type EmbeddedConfig,
   type NotifiedUser,
 } from "../../model/storage/config.ts";
 import { byField } from "../../model/cohort/event.ts";
@@ -23,7 +23,7 @@ export interface ConfigDeliveryPorts {
 }
 
 interface Delivery {
-  readonly copy: ConfigCopy;
+  readonly copy: EmbeddedConfig;
   readonly by: string | undefined;
 }
 
@@ -67,25 +67,25 @@ export class ConfigDelivery {
   }
 
   /** Returns undefined for a deployment that does not use the config. */
-  async #send(view: ListedDeployment, { copy, by }: Delivery): Promise<NotifiedUser | undefined> {
+  async #send(view: ListedDeployment, { copy: config, by }: Delivery): Promise<NotifiedUser | undefined> {
     const { name, status, freshness } = view;
     if (status !== "active") return undefined;
     if (!isKnown(view)) return { name, effect: "untold" };
     const { template } = view.spec;
-    const before = copyOf(template.configs, copy.name);
+    const before = embeddedConfigOf(template.configs, config.name);
     if (before === undefined || workloadOf(view.spec).kind === "one-off") return undefined;
-    const requestId = sha256Hex(`configs ${copy.name} ${copy.setMs} ${freshness.index}`);
+    const requestId = sha256Hex(`configs ${config.name} ${config.setMs} ${freshness.index}`);
     const response = await this.#ports.deployments.change(
       view,
       { requestId, ...byField(by) },
-      { kind: "configs", copies: [copy] },
+      { kind: "configs", copies: [config] },
     );
     if (!response.ok) return { name, effect: "untold" };
     const { templateHash, epoch, index, changed } = response.value;
     const taken = { templateHash, epoch, index };
     if (templateHash !== view.templateHash) return { name, effect: "update", taken };
-    if (!changed || isSameContent(before, copy)) return { name, effect: "none", taken };
-    return { name, effect: isReloaded(template, copy.name) ? "reload" : "next-run", taken };
+    if (!changed || isSameContent(before, config)) return { name, effect: "none", taken };
+    return { name, effect: isReloaded(template, config.name) ? "reload" : "next-run", taken };
   }
 
   #retry(key: DeploymentKey, delivery: Delivery, delayMs: number, until: number): void {

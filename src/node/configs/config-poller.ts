@@ -3,14 +3,14 @@
  * update of the deployment, and every ten minutes. A config version whose delivery failed is therefore still
  * rolled out.
  */
-import { newerCopiesFor } from "../../model/storage/config.ts";
+import { newerConfigsFor } from "../../model/storage/config.ts";
 import type { GroupId } from "../../model/ids.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
-import { copyFrom, type ConfigRepository } from "./config-repository.ts";
+import { embeddedConfigFrom, type ConfigRepository } from "./config-repository.ts";
 
 export interface ConfigPollerPorts {
   readonly repository: ConfigRepository;
@@ -79,10 +79,10 @@ export class ConfigPoller {
     const names = (spec.template.configs ?? []).map(({ name }) => name);
     const newest = await this.#ports.repository.newest(spec.namespace, names, false);
     if (!newest.ok) return newest.error.message;
-    const copies = newerCopiesFor(spec.template, newest.value.map(copyFrom));
-    if (copies.length === 0) return undefined;
-    const requestId = sha256Hex(`look ${index} ${copies.map(({ setMs }) => setMs).join()}`);
-    const response = await member.change(requestId, { kind: "configs", copies }, undefined);
+    const configs = newerConfigsFor(spec.template, newest.value.map(embeddedConfigFrom));
+    if (configs.length === 0) return undefined;
+    const requestId = sha256Hex(`look ${index} ${configs.map(({ setMs }) => setMs).join()}`);
+    const response = await member.change(requestId, { kind: "configs", copies: configs }, undefined);
     return response.ok ? undefined : response.error.message;
   }
 }

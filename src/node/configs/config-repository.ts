@@ -9,7 +9,7 @@ import {
   configNamePattern,
   configStoreName,
   configVersionsMax,
-  type ConfigCopy,
+  type EmbeddedConfig,
   type ConfigVersion,
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -20,7 +20,7 @@ import type { ConfigValues } from "./config-values.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 
-export type StoredConfigVersion = ConfigVersion & Omit<ConfigCopy, "declined">;
+export type StoredConfigVersion = ConfigVersion & Omit<EmbeddedConfig, "declined">;
 
 const headerSchema = v.object({
   setMs: millisSchema,
@@ -157,6 +157,10 @@ async function found<T>(reads: readonly AsyncOutcome<T | undefined>[]): AsyncOut
   return ok(values);
 }
 
-export function copyFrom({ by: _by, restores: _restores, ...copy }: StoredConfigVersion): ConfigCopy {
-  return copy;
+export function embeddedConfigFrom({
+  by: _by,
+  restores: _restores,
+  ...config
+}: StoredConfigVersion): EmbeddedConfig {
+  return config;
 }

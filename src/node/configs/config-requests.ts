@@ -14,10 +14,10 @@ import { advise } from "../../model/problems/advice-text.ts";
 import {
   configBytesMax,
   configVersionsMax,
-  copyOf,
+  embeddedConfigOf,
   isSameContent,
   kindOf,
-  withCopies,
+  withEmbeddedConfigs,
   type ConfigWriteResponse,
   type ConfigKind,
   type ConfigUser,
@@ -41,8 +41,8 @@ import { replacementProblem, type PromisesOn } from "./data-loss-check.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import type { ConfigDelivery } from "./config-delivery.ts";
-import { copyFrom, type ConfigRepository, type StoredConfigVersion } from "./config-repository.ts";
-import { copiesProblem } from "./initial-copies.ts";
+import { embeddedConfigFrom, type ConfigRepository, type StoredConfigVersion } from "./config-repository.ts";
+import { embeddedConfigsProblem } from "./initial-configs.ts";
 import { reservedProblem } from "./reserved-configs.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 
@@ -178,7 +178,7 @@ export class ConfigRequests implements ConfigsApi {
   ): ConfigResult<ConfigWriteResponse> {
     const { repository, clock, deployments, delivery } = this.#ports;
     const deliver = (version: StoredConfigVersion) =>
-      delivery.deliver(key.namespace, { copy: copyFrom(version), by: options.by });
+      delivery.deliver(key.namespace, { copy: embeddedConfigFrom(version), by: options.by });
     const views = await deployments.listAwaitingLeaders(key.namespace);
     for (let attempt = 1; attempt <= attemptsMax; attempt++) {
       const versions = await repository.versions(key, 1, false);
@@ -241,7 +241,7 @@ function versionToUndoTo(
   const running = views
     .filter(isKnown)
     .flatMap(({ status, spec }) =>
-      status === "active" ? (copyOf(spec.template.configs, newest.name) ?? []) : [],
+      status === "active" ? (embeddedConfigOf(spec.template.configs, newest.name) ?? []) : [],
     )
     .filter(({ declined }) => declined?.setMs === newest.setMs)
     .toSorted((a, b) => b.setMs - a.setMs);
@@ -259,12 +259,12 @@ function contentError(newContent: FileContent): string | undefined {
 
 function usersIn(views: readonly ListedDeployment[], config: string): readonly ConfigUser[] {
   return views.filter(isKnown).flatMap(({ name, status, spec }) => {
-    const copy = status === "active" ? copyOf(spec.template.configs, config) : undefined;
-    if (copy === undefined) return [];
+    const embedded = status === "active" ? embeddedConfigOf(spec.template.configs, config) : undefined;
+    if (embedded === undefined) return [];
     return {
       name,
-      version: copy.version,
-      ...omitUndefined({ declined: copy.declined }),
+      version: embedded.version,
+      ...omitUndefined({ declined: embedded.declined }),
     };
   });
 }
@@ -283,7 +283,7 @@ function usersProblem(
     isConfined === true ? reservedProblem(views.filter(isKnown), key.name, formatKey(key)) : undefined;
   if (reserved !== undefined) return reserved;
   for (const { spec } of views.filter(isKnown).filter((view) => usersIn([view], key.name).length > 0)) {
-    const unfit = copiesProblem(spec, withCopies(spec.template, [next]).configs ?? []);
+    const unfit = embeddedConfigsProblem(spec, withEmbeddedConfigs(spec.template, [next]).configs ?? []);
     if (unfit !== undefined) return unfit;
   }
   return isConfined === true ? unknownUserProblem(views, key) : undefined;

@@ -13,17 +13,17 @@ export type ConfigsPorts = Omit<ConfigRequestsPorts, "delivery" | "promisesOn"> 
 export class Configs {
   readonly requests: ConfigRequests;
   readonly delivery: ConfigDelivery;
-  readonly copyWatch: ConfigPoller;
+  readonly poller: ConfigPoller;
 
   constructor(ports: ConfigsPorts) {
     const promisesOn: PromisesOn = (nodes) => gatherLivePromises(ports, nodes);
     this.delivery = new ConfigDelivery(ports);
     this.requests = new ConfigRequests({ ...ports, delivery: this.delivery, promisesOn });
-    this.copyWatch = new ConfigPoller(ports);
+    this.poller = new ConfigPoller(ports);
   }
 
   close(): void {
-    this.copyWatch.close();
+    this.poller.close();
     this.delivery.close();
   }
 }

@@ -2,7 +2,12 @@
  * The data loss check before a config or secret changes. A new version replaces the replicas that use the
  * config. The replacement deletes their unnamed data: the files that they wrote outside named volumes.
  */
-import { copyOf, isReloaded, isSameContent, type ConfigCopy } from "../../model/storage/config.ts";
+import {
+  embeddedConfigOf,
+  isReloaded,
+  isSameContent,
+  type EmbeddedConfig,
+} from "../../model/storage/config.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -21,13 +26,13 @@ export type PromisesOn = (nodes: ReadonlySet<NodeId>) => Promise<LivePromises>;
 export async function replacementProblem(
   promisesOn: PromisesOn,
   views: readonly ListedDeployment[],
-  next: Pick<ConfigCopy, "name" | "content" | "binary">,
+  next: Pick<EmbeddedConfig, "name" | "content" | "binary">,
   subject: string,
 ): Promise<Problem | undefined> {
   const replaced = views.filter(isKnown).flatMap((view) => {
     const { template } = view.spec;
-    const copy = copyOf(template.configs, next.name);
-    const isChanged = copy !== undefined && !isSameContent(copy, next);
+    const config = embeddedConfigOf(template.configs, next.name);
+    const isChanged = config !== undefined && !isSameContent(config, next);
     return view.status === "active" && isChanged && !isReloaded(template, next.name)
       ? longRunningReplicas(view)
       : [];

@@ -20,7 +20,7 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import { Forwards, type ForwardsPorts } from "./forwards.ts";
-import { Copies, type CopiesPorts } from "./copies.ts";
+import { FileCopy, type FileCopyPorts } from "./file-copy.ts";
 import { asUnreachable, problemFrom } from "./failures.ts";
 import { LogStreams } from "./log-streams.ts";
 import {
@@ -43,7 +43,7 @@ import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts } from "
 import type { MemberSelection } from "../fleet/listings.ts";
 
 export interface ContainersPorts
-  extends CopiesPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
+  extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
   readonly inspect: (key: DeploymentKey) => Promise<Outcome<DeploymentView, Problem>>;
   readonly promiseTable: PromiseTableDriver;
 }
@@ -62,7 +62,7 @@ export class Containers implements ContainersApi {
   readonly #ports: ContainersPorts;
   readonly #node: ContainersOptions;
   readonly #sessions: Sessions;
-  readonly #copies: Copies;
+  readonly #fileCopy: FileCopy;
   readonly #forwards: Forwards;
   readonly #logs: LogStreams;
   readonly #runLogs: RunLogs;
@@ -71,7 +71,7 @@ export class Containers implements ContainersApi {
     this.#ports = ports;
     this.#node = node;
     this.#sessions = new Sessions(ports);
-    this.#copies = new Copies(ports);
+    this.#fileCopy = new FileCopy(ports);
     this.#forwards = new Forwards(ports, node);
     this.#logs = new LogStreams(ports);
     this.#runLogs = new RunLogs(ports, this.#logs);
@@ -154,7 +154,7 @@ export class Containers implements ContainersApi {
     confinement?: Confinement,
   ): Promise<Outcome<AsyncIterable<Uint8Array>, Problem>> {
     return this.#withContainer(key, { ...choice, ...confinement }, hasFiles, (chosen) =>
-      this.#copies.out(chosen, path),
+      this.#fileCopy.out(chosen, path),
     );
   }
 
@@ -165,7 +165,7 @@ export class Containers implements ContainersApi {
     confinement?: Confinement,
   ): Promise<Outcome<void, Problem>> {
     return this.#withContainer(key, { ...choice, ...confinement }, hasFiles, (chosen) =>
-      this.#copies.in(chosen, path, archive),
+      this.#fileCopy.in(chosen, path, archive),
     );
   }
 

@@ -1,7 +1,7 @@
 /** Enters this node in a volume's record, which must precede the volume's creation and attachment (S2). */
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { ConfigCopy } from "../../model/storage/config.ts";
+import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import { csiNeedOf, type CsiAttachment, type CsiMount, type CsiRecord } from "../../model/storage/csi.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
@@ -24,7 +24,7 @@ export interface Claim {
   readonly terms: PromiseTerms;
   readonly mount: CsiMount;
   readonly driver: LocalDriver;
-  readonly secret: ConfigCopy | undefined;
+  readonly secret: EmbeddedConfig | undefined;
   /** Rejects unless the promise still needs the volume and has its lease. */
   readonly confirm: () => Promise<void>;
 }

@@ -2,11 +2,11 @@
 import * as v from "valibot";
 import type { InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { copyOf, type ConfigCopy } from "../../model/storage/config.ts";
+import { embeddedConfigOf, type EmbeddedConfig } from "../../model/storage/config.ts";
 import type { CsiDefaults, CsiDriverSpec, CsiValues } from "../../model/storage/csi.ts";
 import { CsiError, type CsiDriver, type CsiDriverInfo, type CsiHost } from "../../ports/csi.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
-import { resolveCopy } from "../promises/spec/config-files.ts";
+import { resolveEmbeddedConfig } from "../promises/spec/config-files.ts";
 
 export interface DriverPorts {
   readonly csi: CsiHost;
@@ -33,32 +33,32 @@ export function driverPromiseOf({ promiseTable }: DriverPorts, name: string): Pr
 export async function openDriver(
   ports: DriverPorts,
   name: string,
-  secret?: ConfigCopy,
+  secret?: EmbeddedConfig,
 ): Promise<LocalDriver> {
   const template = driverPromiseOf(ports, name)?.template;
   if (template?.csi === undefined)
     throw new CsiError("unknown", `the CSI driver ${name} does not run on the node`);
   const client = await ports.csi.driver(template.csi);
-  const copy = secret ?? secretOf(template, template.csi);
+  const config = secret ?? secretOf(template, template.csi);
   const secrets =
-    copy === undefined
+    config === undefined
       ? {}
-      : parseSecrets(copy.name, resolveCopy({ configs: [copy] }, copy.name, ports.seal));
+      : parseSecrets(config.name, resolveEmbeddedConfig({ configs: [config] }, config.name, ports.seal));
   return { spec: template.csi, info: await client.info(), client, secrets };
 }
 
-export function secretOf({ configs }: ReplicaTemplate, { secret }: CsiDefaults): ConfigCopy | undefined {
+export function secretOf({ configs }: ReplicaTemplate, { secret }: CsiDefaults): EmbeddedConfig | undefined {
   if (secret === undefined) return undefined;
-  const copy = copyOf(configs, secret);
-  if (copy === undefined) throw new Error(`the deployment has no copy of ${secret}: apply it again`);
-  return copy;
+  const config = embeddedConfigOf(configs, secret);
+  if (config === undefined) throw new Error(`the deployment has no copy of ${secret}: apply it again`);
+  return config;
 }
 
 const secretsSchema = v.record(v.pipe(v.string(), v.regex(/^[\w.-]+$/)), v.string());
 
 export function parseSecrets(
   name: string,
-  { content, binary }: Pick<ConfigCopy, "content" | "binary">,
+  { content, binary }: Pick<EmbeddedConfig, "content" | "binary">,
 ): CsiValues {
   const json = v.safeParse(v.pipe(v.string(), v.parseJson(), secretsSchema), content);
   const pairs = content

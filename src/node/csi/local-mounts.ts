@@ -4,7 +4,7 @@
  */
 import * as v from "valibot";
 import type { CsiUse } from "../../ports/csi.ts";
-import { configCopySchema } from "../../wire/schemas/template.ts";
+import { embeddedConfigSchema } from "../../wire/schemas/template.ts";
 import { KeyedMutex } from "../turn/keyed-mutex.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 import { ignoreNotFound, openDriver, type DriverPorts, type LocalDriver } from "./drivers.ts";
@@ -20,7 +20,7 @@ const mountSchema = v.object({
   id: v.string(),
   nodeId: v.string(),
   isForMany: v.boolean(),
-  secret: v.exactOptional(configCopySchema),
+  secret: v.exactOptional(embeddedConfigSchema),
   /** The last step that may be in effect. */
   step: v.picklist(steps),
   /** The driver has confirmed all steps, so none can still be in progress. */

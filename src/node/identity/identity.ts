@@ -90,7 +90,7 @@ export function deleteIdentity(dataDirectory: string): void {
  * Returns the message that a cloned machine logs, and reports again at its next start. `original` is the
  * address of the machine that was cloned.
  */
-export function copyMessage(dataDirectory: string, original: string): string {
+export function cloneMessage(dataDirectory: string, original: string): string {
   const directory = join(dataDirectory, identityDirectory);
   return (
     `this machine is a copy of the one at ${original}, with the same identity, so its agent stops; ` +
@@ -126,7 +126,7 @@ export async function loadIdentity(dataDirectory: string): Promise<Identity | un
     }
   };
   if (existsSync(join(directory, fileNames.copyOf)))
-    throw new IdentityError("copied", copyMessage(dataDirectory, read(fileNames.copyOf).trim()));
+    throw new IdentityError("copied", cloneMessage(dataDirectory, read(fileNames.copyOf).trim()));
   const files: IdentityFiles = {
     keyPem: read(fileNames.key),
     certificatePem: read(fileNames.certificate),

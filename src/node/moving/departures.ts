@@ -15,7 +15,7 @@ import type { Logger } from "../../ports/logger.ts";
 import type { VolumeCopier } from "../../ports/volume-copier.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
-import type { Transfer, VolumeCopies } from "../containers/volume-copies.ts";
+import type { Transfer, VolumeTransfers } from "../containers/volume-transfers.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
 import { mounts, movedReason, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
@@ -24,7 +24,7 @@ import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
 
 export interface DeparturesPorts extends PlanningPorts, TargetPorts, NotifyCohortsPorts {
   readonly copier: VolumeCopier;
-  readonly copies: VolumeCopies;
+  readonly transfers: VolumeTransfers;
   readonly dataPlaces: Pick<DataLocations, "of" | "unregister">;
   readonly logger: Logger;
 }
@@ -112,7 +112,7 @@ export class Departures {
 
   async #pass(move: Move, isLast: boolean, signal: AbortSignal): Promise<StepResult> {
     const context = this.#contextOf(move);
-    const transfer = (context.transfer ??= await this.#ports.copies.open(
+    const transfer = (context.transfer ??= await this.#ports.transfers.open(
       move.to,
       move.id,
       move.cargo.volumes,

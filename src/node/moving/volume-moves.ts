@@ -10,7 +10,7 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
-import { VolumeCopies } from "../containers/volume-copies.ts";
+import { VolumeTransfers } from "../containers/volume-transfers.ts";
 import type { Keyring } from "../identity/keyring.ts";
 import { Arrivals, type ArrivalsPorts } from "./arrivals.ts";
 import { Departures, type DeparturesPorts } from "./departures.ts";
@@ -21,7 +21,7 @@ import type { Members } from "../../core/cohort/messages.ts";
 
 export type VolumeMovesPorts = Omit<
   ArrivalsPorts & DeparturesPorts & FencePorts & LedgerLanePorts & MoveRequestsPorts,
-  "ledger" | "copies" | "departures" | "viewOf" | "standing" | "perform" | "stepped"
+  "ledger" | "transfers" | "departures" | "viewOf" | "standing" | "perform" | "stepped"
 > & { readonly keyring: Pick<Keyring, "isForgotten">; readonly fleet: () => Members };
 
 const cleanupIntervalMs = 3_600_000;
@@ -31,7 +31,7 @@ export class VolumeMoves {
   readonly fence: Fence;
   readonly #ports: VolumeMovesPorts;
   readonly #ledger: LedgerLane;
-  readonly #copies: VolumeCopies;
+  readonly #transfers: VolumeTransfers;
   readonly #departures: Departures;
   readonly #arrivals: Arrivals;
   readonly #isOpen = Promise.withResolvers<void>();
@@ -52,7 +52,7 @@ export class VolumeMoves {
       },
       stepped: () => this.#stepped(),
     }));
-    this.#copies = new VolumeCopies({
+    this.#transfers = new VolumeTransfers({
       ...ports,
       expects: (from, copy) => {
         const { move, step } = ledger.machine.arrivals.get(copy.move) ?? {};
@@ -61,7 +61,7 @@ export class VolumeMoves {
         );
       },
     });
-    const parts = { ...ports, ledger, copies: this.#copies };
+    const parts = { ...ports, ledger, transfers: this.#transfers };
     const departures = (this.#departures = new Departures(parts));
     this.#arrivals = new Arrivals(parts);
     this.fence = new Fence(parts, peers.self);
@@ -112,7 +112,7 @@ export class VolumeMoves {
   #cleanUp(): void {
     const { clock, logger } = this.#ports;
     this.#cancelCleanup = clock.at(clock.now() + cleanupIntervalMs, () => this.#cleanUp());
-    Promise.all([this.#arrivals.dropLeftovers(), this.#copies.removeExpired()]).catch((error: unknown) => {
+    Promise.all([this.#arrivals.dropLeftovers(), this.#transfers.removeExpired()]).catch((error: unknown) => {
       logger.warn("failed to remove leftovers of volume moves", { error: String(error) });
     });
   }

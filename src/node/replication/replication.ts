@@ -15,7 +15,7 @@ import type { CopyMetadata } from "../../model/storage/replication.ts";
 import { pause } from "../../ports/clock.ts";
 import type { CopyId, StoredCopy, VolumeUsage } from "../../ports/replicated-disks.ts";
 import { usableState } from "../cohorts/copy-survey.ts";
-import { oldCopyKeptMs } from "../containers/volume-copies.ts";
+import { oldCopyKeptMs } from "../containers/volume-transfers.ts";
 import type { VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 import { HungDiskError } from "./disk-checks.ts";
 import { Handovers } from "./handover.ts";

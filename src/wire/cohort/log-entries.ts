@@ -29,7 +29,7 @@ import {
   textSchema,
   openEnumSchema,
 } from "../schemas/scalars.ts";
-import { copiesSchema, portsSchema, templateSchema } from "../schemas/template.ts";
+import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
 import { storePrefix } from "../../model/storage/store.ts";
@@ -106,7 +106,7 @@ const undoChange = {
   to: v.exactOptional(countSchema),
   keepsCopies: v.exactOptional(v.literal(true)),
 };
-const configsChange = { kind: v.literal("configs"), ...confinement, copies: copiesSchema };
+const configsChange = { kind: v.literal("configs"), ...confinement, copies: embeddedConfigsSchema };
 const pauseChange = { kind: v.literal("pause"), ...confinement };
 const resumeChange = { kind: v.literal("resume"), ...confinement };
 const beginRunChange = { kind: v.literal("begin-run"), ...confinement };

@@ -49,7 +49,7 @@ import {
   promiseIdSchema,
   textSchema,
 } from "../schemas/scalars.ts";
-import { copiesSchema, portsSchema, templateSchema, ownConfigsSchema } from "../schemas/template.ts";
+import { embeddedConfigsSchema, portsSchema, templateSchema, ownConfigsSchema } from "../schemas/template.ts";
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
 import { replicationMethods } from "./replication.ts";
 import { movingMethods } from "./volume-moves.ts";
@@ -114,7 +114,7 @@ const inquireRequestSchema = v.object({
   /** When the leader's log recorded that the node was dead and had broken promises. */
   declaredDeadMs: v.exactOptional(millisSchema),
   /** The current contents of the configs that running containers reload without a restart. */
-  copies: v.exactOptional(copiesSchema),
+  copies: v.exactOptional(embeddedConfigsSchema),
   ownConfigs: v.exactOptional(ownConfigsSchema),
 });
 const inquireResponseSchema = v.object({

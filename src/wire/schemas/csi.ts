@@ -2,7 +2,7 @@
 import * as v from "valibot";
 import type { CsiAttachment, CsiCreation, CsiNeed, CsiRecord } from "../../model/storage/csi.ts";
 import { countSchema, idSchema, textSchema } from "./scalars.ts";
-import { configCopySchema, type Checked, type FieldsOf } from "./template.ts";
+import { embeddedConfigSchema, type Checked, type FieldsOf } from "./template.ts";
 
 const optional = v.exactOptional;
 const values = v.record(v.string(), v.string());
@@ -39,7 +39,7 @@ export const csiRecordSchema: Checked<CsiRecord> = v.object({
   volume: optional(
     v.object({ id: v.string(), context: values, bytes: countSchema, topologies: v.array(values) }),
   ),
-  secret: optional(configCopySchema),
+  secret: optional(embeddedConfigSchema),
   attachments: v.array(
     v.object({
       node: idSchema,

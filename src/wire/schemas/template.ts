@@ -24,7 +24,12 @@ import {
 } from "../../model/deployment/spec.ts";
 import { apiScopes } from "../../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
-import { configNamePattern, configNameRule, copiesMax, type ConfigCopy } from "../../model/storage/config.ts";
+import {
+  configNamePattern,
+  configNameRule,
+  embeddedConfigsMax,
+  type EmbeddedConfig,
+} from "../../model/storage/config.ts";
 import { remoteTypes } from "../../model/storage/remote-volume.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
 import type { CsiDriverSpec, CsiSource } from "../../model/storage/csi.ts";
@@ -121,7 +126,7 @@ const optional = v.exactOptional;
 export const configNameSchema = v.pipe(v.string(), v.regex(configNamePattern, `expected ${configNameRule}`));
 const volumeOwnerSchema = v.pipe(v.string(), v.regex(volumeOwnerPattern, `expected ${volumeOwnerRule}`));
 export const declinedSchema = v.object({ version: countSchema, setMs: millisSchema, cause: textSchema });
-export const configCopySchema: Checked<ConfigCopy> = v.object({
+export const embeddedConfigSchema: Checked<EmbeddedConfig> = v.object({
   name: configNameSchema,
   version: countSchema,
   setMs: millisSchema,
@@ -129,10 +134,10 @@ export const configCopySchema: Checked<ConfigCopy> = v.object({
   binary: optional(v.literal(true)),
   secret: optional(v.literal(true)),
   declined: optional(declinedSchema),
-} satisfies FieldsOf<ConfigCopy>);
-export const copiesSchema: Checked<readonly ConfigCopy[]> = v.pipe(
-  v.array(configCopySchema),
-  v.maxLength(copiesMax),
+} satisfies FieldsOf<EmbeddedConfig>);
+export const embeddedConfigsSchema: Checked<readonly EmbeddedConfig[]> = v.pipe(
+  v.array(embeddedConfigSchema),
+  v.maxLength(embeddedConfigsMax),
 );
 
 function ownConfigsOf(is: TemplateRules): Checked<readonly OwnConfig[]> {
@@ -349,7 +354,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     document: optional(is.document),
     missing: optional(is.missing),
     api: optional(is.choice(apiScopes)),
-    configs: optional(copiesSchema),
+    configs: optional(embeddedConfigsSchema),
     ownConfigs: optional(ownConfigsOf(is)),
   } satisfies FieldsOf<ReplicaTemplate>);
 }

@@ -9,7 +9,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, versionContents, type VolumeMount } from "../../../model/deployment/template.ts";
 import { ignoreNotFound, ProblemError } from "../../../model/problems/problem.ts";
-import { copyOf } from "../../../model/storage/config.ts";
+import { embeddedConfigOf } from "../../../model/storage/config.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import type { DeploymentDetails, Named } from "../page-messages.ts";
 import { applicationOf } from "./application-poller.ts";
@@ -131,7 +131,7 @@ function secretsOf({
     ...named.map((one) => ({
       // A key of a Kubernetes Secret is stored as `SECRET.KEY-DIGEST`.
       name: document === undefined ? one.name : one.name.replace(/-[\da-f]{12}$/, ""),
-      version: copyOf(configs, one.name)?.version,
+      version: embeddedConfigOf(configs, one.name)?.version,
       uses: [...new Set(usesOf(one.name))],
     })),
     ...[...paths].map((path) => ({ name: path.replace(/.*\//, ""), version: undefined, uses: [path] })),

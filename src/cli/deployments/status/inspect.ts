@@ -24,7 +24,7 @@ import { formatDuration } from "../../../format/duration.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
 import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/deployment/template.ts";
 import { reservedCpuOf, formatScale } from "../../../model/deployment/autoscaling.ts";
-import { kindOf, formatDeclinedCopies } from "../../../model/storage/config.ts";
+import { kindOf, formatDeclinedConfigs } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
@@ -131,7 +131,7 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   for (const copy of template.configs ?? [])
     facts.push([kindOf(copy), `${copy.name}, version ${copy.version}`]);
   if (template.ownConfigs !== undefined) facts.push(["own configs", String(template.ownConfigs.length)]);
-  for (const text of formatDeclinedCopies(template, formatReason)) facts.push(["note", text]);
+  for (const text of formatDeclinedConfigs(template, formatReason)) facts.push(["note", text]);
   if (view.freshness.note !== undefined) facts.push(["note", view.freshness.note]);
   if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
   facts.push(...problemFacts(view, view.troubles));

@@ -11,7 +11,7 @@ import { connect, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
-import { formatDeclinedCopies } from "../../../model/storage/config.ts";
+import { formatDeclinedConfigs } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatBriefCopies } from "../../../format/copies-status.ts";
@@ -119,7 +119,7 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
  */
 function statusCell(view: DiagnosedDeployment): string {
   const isFailureShown = view.troubles.some(({ kind }) => kind === "version-failed");
-  const stays = formatDeclinedCopies(view.spec.template, formatReason).map((text) =>
+  const stays = formatDeclinedConfigs(view.spec.template, formatReason).map((text) =>
     isFailureShown ? text.replace(/:.*/s, "") : text,
   );
   return [formatStatus(view, view.troubles), ...stays].join("; ");

@@ -13,7 +13,7 @@ import type { CohortState, PromiseRecord } from "../state.ts";
 import { earlier, type LeaderStep } from "./leader-step.ts";
 import { keptImages, lacksPins, pinsOfAward } from "../versions/pins.ts";
 import { portWaitOf } from "../versions/port-wait.ts";
-import { reloadedCopies } from "../../../model/storage/config.ts";
+import { reloadedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { CohortCommand } from "../log/commands.ts";
 import { ownConfigsBytesMax, reloadedOwnConfigs } from "../../../model/storage/own-config.ts";
@@ -186,7 +186,7 @@ export class PendingCalls {
         this.#inquiries.set(to, { ...inquiry, dueAt });
         const { cohort } = step;
         const isAnew = lacksNetworks(step, to) || lacksPins(state, to) ? ({ isAnew: true } as const) : {};
-        const copies = reloadedCopies(state.spec.template);
+        const copies = reloadedConfigs(state.spec.template);
         const ownConfigs = reloadedOwnConfigs(state.spec.template);
         const reloads = {
           ...(copies.length === 0 ? {} : { copies }),
@@ -233,7 +233,7 @@ function inBatches(promises: readonly PromiseTerms[]): readonly (readonly Promis
   return [...batches.values()];
 }
 
-const kindsThatChangeCopies: ReadonlySet<string> = new Set([
+const kindsThatChangeConfigs: ReadonlySet<string> = new Set([
   "configs",
   "declare",
   "awaited",
@@ -247,11 +247,11 @@ const kindsThatChangeCopies: ReadonlySet<string> = new Set([
  * the award may have carried older contents.
  */
 export function nodesToReload({ spec, promises }: CohortState, command: CohortCommand): readonly NodeId[] {
-  const mayChange = kindsThatChangeCopies.has(command.kind);
+  const mayChange = kindsThatChangeConfigs.has(command.kind);
   // A rollback restores the own configs of the earlier version.
   const mayChangeOwn = mayChange || command.kind === "undo" || command.kind === "failed";
   const isNeeded =
-    (mayChange && reloadedCopies(spec.template).length > 0) ||
+    (mayChange && reloadedConfigs(spec.template).length > 0) ||
     (mayChangeOwn && reloadedOwnConfigs(spec.template).length > 0);
   if (!isNeeded) return [];
   return [...promises.values()]

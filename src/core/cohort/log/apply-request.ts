@@ -39,11 +39,11 @@ import { applyMove } from "../scheduling/data-moves.ts";
 import { storeKeyOf } from "../../../model/storage/store.ts";
 import { changeStore } from "../store/change.ts";
 import { emptyStore, type StoreChange } from "../store/state.ts";
-import { hasDeclined, withCopies, type ConfigCopy } from "../../../model/storage/config.ts";
+import { hasDeclined, withEmbeddedConfigs, type EmbeddedConfig } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
-import { isHashTaken, takeCopies, withKeptCopies } from "../versions/config-copies.ts";
+import { isHashTaken, takeConfigs, withKeptConfigs } from "../versions/embedded-configs.ts";
 import { undoTarget } from "../versions/undo.ts";
 import { applyStorage } from "../storage/slot-storage.ts";
 import { hasUnleasedReplica, rolledBack, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
@@ -211,9 +211,9 @@ function applyStore(draft: Draft, change: StoreChange): RequestOutcome {
  * Applies new config versions. If replicas must be replaced, this works like a restart: the spec stays the
  * same and gets a new hash.
  */
-function applyConfigs(draft: Draft, copies: readonly ConfigCopy[]): RequestOutcome {
+function applyConfigs(draft: Draft, configs: readonly EmbeddedConfig[]): RequestOutcome {
   const hadDeclined = hasDeclined(draft.spec.template);
-  const update = takeCopies(draft, copies);
+  const update = takeConfigs(draft, configs);
   // The stored configs again match those that the deployment runs with, so clear the failed-rollout status.
   // Applying the running version's manifest again has the same effect.
   if (update === true && hadDeclined && !hasDeclined(draft.spec.template)) endFailure(draft);
@@ -251,8 +251,11 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   // Keep the config contents that are embedded in the current template. Newer contents arrive in a separate
   // `configs` log entry.
   const spec = isSame
-    ? { ...change.spec, template: withCopies(change.spec.template, draft.spec.template.configs ?? []) }
-    : withKeptCopies(draft, change.spec);
+    ? {
+        ...change.spec,
+        template: withEmbeddedConfigs(change.spec.template, draft.spec.template.configs ?? []),
+      }
+    : withKeptConfigs(draft, change.spec);
   const before = waitingUpdate(draft);
   // The held update's hash was derived from `specVersion + 1`, so skip that number to keep the hashes
   // distinct.
@@ -283,7 +286,7 @@ export function applyHeldUpdate(draft: Draft, update: HeldUpdate | undefined): v
   const { spec, templateHash, pins, isConfined } = update;
   const guaranteeRefusal = guaranteeProblem(draft, spec);
   if (guaranteeRefusal !== undefined) return cancelUpdate(draft, update, guaranteeRefusal.error.message);
-  applySpec(draft, withKeptCopies(draft, spec), templateHash, {
+  applySpec(draft, withKeptConfigs(draft, spec), templateHash, {
     keepsVersion: true,
     keepsRunning: spec.replicas < draft.spec.replicas,
   });

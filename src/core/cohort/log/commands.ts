@@ -23,7 +23,7 @@ import type { OtherDeclaration } from "../lineages/apply-lineages.ts";
 import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/update-order.ts";
 import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
-import type { ConfigCopy } from "../../../model/storage/config.ts";
+import type { EmbeddedConfig } from "../../../model/storage/config.ts";
 import type { StorageChange } from "../storage/slot-storage.ts";
 import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
 import type { CopyFallback } from "../storage/forget-copies.ts";
@@ -90,7 +90,7 @@ type RequestedChange =
    * The latest config versions. The deployment adopts each version that is newer than the one in its spec.
    * Logged only if the spec uses configs.
    */
-  | { readonly kind: "configs"; readonly copies: readonly ConfigCopy[] }
+  | { readonly kind: "configs"; readonly copies: readonly EmbeddedConfig[] }
   /** Pauses the rolling update until `resume`. */
   | { readonly kind: "pause" }
   | { readonly kind: "resume" }

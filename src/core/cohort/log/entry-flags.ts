@@ -6,7 +6,7 @@
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { RequestStamp, UserChange } from "./commands.ts";
-import { withoutRotation } from "../lineages/rotated-copies.ts";
+import { withoutRotation } from "../lineages/rotated-configs.ts";
 import { hasUnknownEnd, type CohortState } from "../state.ts";
 import { declaredHash } from "../versions/running-version.ts";
 

@@ -3,7 +3,7 @@ import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { contentOf, type Checkpoint } from "../../../model/history/chain.ts";
 import type { Verification } from "../../../model/history/verification.ts";
-import { verifyCopies } from "../../../model/history/verify-copies.ts";
+import { verifyMemberHistories } from "../../../model/history/verify-members.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 import { applyCommand } from "./apply.ts";
@@ -34,12 +34,12 @@ function grown(from: CohortState, events: number, reason = "test"): CohortState 
 }
 
 function verify(states: readonly CohortState[], against?: Checkpoint): Verification {
-  const copies = states.map((state, at) => ({
+  const histories = states.map((state, at) => ({
     ...storedHistoryOf(state, { voters: [], learners: [] }),
     nodeName: `n${at + 1}`,
   }));
-  return verifyCopies(
-    { deployment: "default/web", group: plain.group, copies, absences: [] },
+  return verifyMemberHistories(
+    { deployment: "default/web", group: plain.group, histories, absences: [] },
     against,
     sha256Hex,
   );

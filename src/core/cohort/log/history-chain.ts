@@ -2,7 +2,7 @@
 import { defined } from "../../../model/assert.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { linked, zeroHash, type Checkpoint, type Sha256 } from "../../../model/history/chain.ts";
-import type { StoredHistory } from "../../../model/history/verify-copies.ts";
+import type { StoredHistory } from "../../../model/history/verify-members.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { historyMax, type CohortState } from "../state.ts";
 

@@ -13,7 +13,7 @@ import { isServing, type CohortState } from "../state.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { runOfTemplate } from "../jobs/progress.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "./versions.ts";
-import { templateToReturnTo } from "./config-copies.ts";
+import { templateToReturnTo } from "./embedded-configs.ts";
 import { rolledBack, conflictProblem } from "../storage/spec-rules.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;

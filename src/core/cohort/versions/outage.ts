@@ -7,7 +7,7 @@ import { stopsFirstWarning, updateStopsFirst } from "../../../model/deployment/s
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
-import { haveSameContents } from "./config-copies.ts";
+import { haveSameContents } from "./embedded-configs.ts";
 import { slowestStartMs } from "./past-runs.ts";
 import { lastThatRan } from "./versions.ts";
 

@@ -8,7 +8,7 @@ import { baseHash } from "../../../model/deployment/spec-version.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { UserChange } from "../log/commands.ts";
 import { isServing, type CohortState } from "../state.ts";
-import { haveSameContents, withKeptCopies } from "./config-copies.ts";
+import { haveSameContents, withKeptConfigs } from "./embedded-configs.ts";
 
 interface Wanted {
   readonly template: ReplicaTemplate;
@@ -41,6 +41,6 @@ export function declaredHash(
   { spec, templateHash, pins, runsAgain }: Extract<UserChange, { readonly kind: "declare" }>,
 ): string {
   if (runsAgain === true || templateHash === baseHash(state.templateHash)) return templateHash;
-  const { template } = withKeptCopies(state, spec);
+  const { template } = withKeptConfigs(state, spec);
   return runningHash(state, { template, templateHash, pins }) ?? templateHash;
 }

@@ -1,9 +1,9 @@
 /** Computes the template and hash that `rollout undo` restores. */
-import { withCopies } from "../../../model/storage/config.ts";
+import { withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { baseHash, restartedHash } from "../../../model/deployment/spec-version.ts";
 import type { Draft } from "../log/draft.ts";
-import { haveSameContents, templateToReturnTo } from "./config-copies.ts";
+import { haveSameContents, templateToReturnTo } from "./embedded-configs.ts";
 import { runningHash } from "./running-version.ts";
 import type { FormerVersion } from "./versions.ts";
 
@@ -23,7 +23,7 @@ export function undoTarget(
     haveSameDigests(pins, draft.pins.get(draft.templateHash));
   if (!keepsCopies || isSameRelease)
     return { template: templateToReturnTo(draft, former, "was undone"), templateHash: former.templateHash };
-  const template = withCopies(former.template, draft.spec.template.configs ?? []);
+  const template = withEmbeddedConfigs(former.template, draft.spec.template.configs ?? []);
   if (haveSameContents(template, former.template)) return { template, templateHash: former.templateHash };
   const running = runningHash(draft, { template, templateHash: former.templateHash, pins });
   return { template, templateHash: running ?? restartedHash(former.templateHash, draft.specVersion + 1) };

@@ -1,9 +1,9 @@
-/** Fetches a deployment's history from every Raft member, and verifies the copies. Needs no leader. */
+/** Fetches a deployment's history from every Raft member, and verifies each. Needs no leader. */
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { Finding, Verification } from "../../../model/history/verification.ts";
-import { verifyCopies, type HistoryCopy } from "../../../model/history/verify-copies.ts";
+import { verifyMemberHistories, type MemberHistory } from "../../../model/history/verify-members.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { sha256Hex } from "../../../wire/encoding/digest.ts";
@@ -22,10 +22,12 @@ export async function verifyHistory(
   against: Checkpoint | undefined,
 ): Promise<Verification> {
   const { group } = record;
-  const responses = new Map<NodeId, Outcome<HistoryCopy, Finding>>();
-  const fetchFrom = async (nodes: readonly NodeId[]): Promise<readonly HistoryCopy[]> => {
+  const responses = new Map<NodeId, Outcome<MemberHistory, Finding>>();
+  const fetchFrom = async (nodes: readonly NodeId[]): Promise<readonly MemberHistory[]> => {
     const missing = nodes.filter((node) => !responses.has(node));
-    await Promise.all(missing.map(async (node) => responses.set(node, await fetchCopy(ports, node, record))));
+    await Promise.all(
+      missing.map(async (node) => responses.set(node, await fetchHistory(ports, node, record))),
+    );
     return [...responses.values()].flatMap((one) => (one.ok ? one.value : []));
   };
   // The directory record lists no learners, and may lag behind a change of voters.
@@ -33,21 +35,25 @@ export async function verifyHistory(
     .filter((one) => one.group === group)
     .toSorted((a, b) => b.count - a.count);
   const voters = newest?.voters ?? record.voters;
-  const copies = await fetchFrom([...voters, ...(newest?.learners ?? [])]);
+  const histories = await fetchFrom([...voters, ...(newest?.learners ?? [])]);
   const absences = [...responses].flatMap(([node, one]): readonly Finding[] =>
     one.ok ? [] : [voters.includes(node) ? one.error : { ...one.error, kind: "note" }],
   );
-  return verifyCopies({ deployment: deploymentName(record), group, copies, absences }, against, sha256Hex);
+  return verifyMemberHistories(
+    { deployment: deploymentName(record), group, histories, absences },
+    against,
+    sha256Hex,
+  );
 }
 
-async function fetchCopy(
+async function fetchHistory(
   ports: Ports,
   node: NodeId,
   { deployment }: CohortRecord,
-): Promise<Outcome<HistoryCopy, Finding>> {
+): Promise<Outcome<MemberHistory, Finding>> {
   const view = await locatedView(ports, [node]);
   const nodeName = nodeNameOf(view, node);
-  const absent = (text: string): Outcome<HistoryCopy, Finding> =>
+  const absent = (text: string): Outcome<MemberHistory, Finding> =>
     refused({ kind: "unverified", nodeName, message: `${nodeName} ${text}` });
   const response = await ports.peers
     .call(node, methods.history, { deployment }, timeoutMs)

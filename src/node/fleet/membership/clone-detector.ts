@@ -53,7 +53,7 @@ export class CloneDetector {
   }
 
   /** True if this machine is the clone, or a check is still in progress. */
-  get mayBeCopy(): boolean {
+  get mayBeClone(): boolean {
     return this.#isCopy || this.#request !== undefined;
   }
 

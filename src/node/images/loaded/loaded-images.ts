@@ -17,7 +17,7 @@ import { pause } from "../../../ports/clock.ts";
 import { ImageError, type ImageUse } from "../../../ports/image-store.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
 import type { AgentOptions } from "../../options.ts";
-import { ImageCopies, type ImageCopiesPorts } from "./image-copies.ts";
+import { ImageHolders, type ImageHoldersPorts } from "./image-holders.ts";
 import { LoadForwarding } from "./load-forwarding.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
@@ -25,7 +25,7 @@ import { LoadResolver } from "./load-resolver.ts";
 import { locateAll } from "../../fleet/listings.ts";
 
 export type LoadedImagesPorts = LoadRecordPorts &
-  Omit<ImageCopiesPorts, "record" | "resolver"> & {
+  Omit<ImageHoldersPorts, "record" | "resolver"> & {
     readonly deployments: () => Promise<readonly ListedDeployment[]>;
   };
 
@@ -37,7 +37,7 @@ const settlePollMs = 100;
 export class LoadedImages {
   readonly record: LoadRecord;
   readonly resolver: LoadResolver;
-  readonly copies: ImageCopies;
+  readonly holders: ImageHolders;
   readonly forwarding: LoadForwarding;
   readonly #ports: LoadedImagesPorts;
   readonly #options: Options;
@@ -46,15 +46,15 @@ export class LoadedImages {
     this.#ports = ports;
     this.#options = options;
     const recordChanged = (): void => {
-      this.copies.watch();
+      this.holders.watch();
       ports.recordChanged();
     };
     const record = (this.record = new LoadRecord({ ...ports, recordChanged }));
     const resolver = (this.resolver = new LoadResolver({ ...ports, record }, options.architecture));
-    this.copies = new ImageCopies({ ...ports, record, resolver }, options.policy);
+    this.holders = new ImageHolders({ ...ports, record, resolver }, options.policy);
     this.forwarding = new LoadForwarding({
       ...ports,
-      refusal: (reference) => this.copies.refusal({ reference }),
+      refusal: (reference) => this.holders.refusal({ reference }),
       publish: (image, signal) => this.publish(image, false, signal),
     });
     ports.discovery.serve(methods.deleteLoadedImage, ({ bytes }) => bytes > 0);
@@ -70,7 +70,7 @@ export class LoadedImages {
 
   close(): void {
     this.forwarding.close();
-    this.copies.close();
+    this.holders.close();
     this.record.close();
   }
 
@@ -90,7 +90,7 @@ export class LoadedImages {
       this.#pinnedImages(),
     );
     await this.record.setOverridden(reference, false);
-    const { nodes, failures } = await this.copies.replicate(entry);
+    const { nodes, failures } = await this.holders.replicate(entry);
     return {
       isLocal: false,
       nodes: this.#namesOf(nodes),
@@ -161,7 +161,7 @@ export class LoadedImages {
         const own = load && this.resolver.ownVariant(load);
         return own === undefined || own === load ? [reference] : [reference, digestReference(own)];
       });
-    const references = [...withVariants(use.references), ...this.copies.held().map(digestReference)];
+    const references = [...withVariants(use.references), ...this.holders.held().map(digestReference)];
     return { ...use, references, kept: withVariants(use.kept ?? []) };
   }
 
@@ -171,7 +171,7 @@ export class LoadedImages {
    */
   withStatus(images: readonly StoredImage[], use: ImageUse): readonly StoredImage[] {
     const { index } = this.record;
-    const held = new Set(this.copies.held().map(({ digest }) => digest));
+    const held = new Set(this.holders.held().map(({ digest }) => digest));
     const named = [...use.references, ...(use.kept ?? [])].flatMap((one) => index.loadsOf(one).slice(0, 1));
     const used = new Set([...use.digests, ...named.map((load) => this.resolver.ownVariant(load)?.digest)]);
     return images.map((image) => {
@@ -208,7 +208,7 @@ export class LoadedImages {
 
   #refuseHeld(reference: string): void {
     const loads = this.record.index.loadsOf(reference);
-    const held = this.copies.held().find((entry) => loads.includes(entry));
+    const held = this.holders.held().find((entry) => loads.includes(entry));
     if (held === undefined) return;
     throw new ProblemError({
       code: "conflict",

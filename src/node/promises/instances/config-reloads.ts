@@ -1,6 +1,6 @@
 /**
  * Reloads configs in running containers: writes new config versions into the containers' files, and sends
- * each container its reload signal. A `ConfigCopy` is the content of one version of a config.
+ * each container its reload signal. An `EmbeddedConfig` is the content of one version of a config.
  *
  * The promise table records a config version only after all signals have been sent. If the agent dies before
  * that, it sends the signals again after its restart, so no signal is missed. An own config has no version and
@@ -10,12 +10,12 @@ import { ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import type { Instant } from "../../../core/machine.ts";
 import {
-  copyOf,
-  newerCopiesFor,
+  embeddedConfigOf,
+  newerConfigsFor,
   noSignal,
-  reloadedCopies,
-  withCopies,
-  type ConfigCopy,
+  reloadedConfigs,
+  withEmbeddedConfigs,
+  type EmbeddedConfig,
 } from "../../../model/storage/config.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -41,7 +41,7 @@ const unprobedStartMs = 10_000;
 const unreadyMsMax = 5 * 60_000;
 
 interface Contents {
-  readonly copies: readonly ConfigCopy[];
+  readonly copies: readonly EmbeddedConfig[];
   readonly ownConfigs: readonly OwnConfig[];
 }
 
@@ -50,7 +50,7 @@ interface Run {
   readonly id: string;
   readonly startedAt: Instant;
   /** The config versions that have been written to the container's files. */
-  readonly taken: readonly ConfigCopy[];
+  readonly taken: readonly EmbeddedConfig[];
   readonly takenOwn: readonly OwnConfig[];
   /** The signals that still have to be sent or repeated. */
   readonly signals: ReadonlySet<string>;
@@ -63,7 +63,7 @@ interface Replica {
    * Config versions that are newer than the versions in the promise table. A container that restarts also
    * gets these newer versions.
    */
-  copies: readonly ConfigCopy[];
+  copies: readonly EmbeddedConfig[];
   /** The own configs that the leader sent last, until the promise table has them. */
   ownConfigs: readonly OwnConfig[];
   /** The log position of that message. Own configs have no version by which to order them. */
@@ -133,12 +133,12 @@ export class Reloads {
     run: { id: string; template: ContainerTemplate },
     start: () => Promise<T>,
   ): Promise<T> {
-    if (reloadedCopies(terms.template).length + reloadedOwnConfigs(terms.template).length === 0)
+    if (reloadedConfigs(terms.template).length + reloadedOwnConfigs(terms.template).length === 0)
       return start();
     return this.#serialized(async () => {
       const { template } = this.#ports.entries().find((one) => one.terms.id === terms.id)?.terms ?? terms;
-      const { copies, ownConfigs, runs } = this.#replicaOf(terms.id);
-      const taken = reloadedCopies(withCopies(template, copies));
+      const { copies: configs, ownConfigs, runs } = this.#replicaOf(terms.id);
+      const taken = reloadedConfigs(withEmbeddedConfigs(template, configs));
       const takenOwn = reloadedOwnConfigs(withOwnConfigs(template, ownConfigs));
       await this.#write(run.id, run.template, { copies: taken, ownConfigs: takenOwn });
       const startedAt = this.#ports.clock.now();
@@ -168,10 +168,10 @@ export class Reloads {
     const { runtime, keep } = this.#ports;
     const { id: promise, template } = view.terms;
     const replica = this.#replicaOf(promise);
-    const newer = newerCopiesFor(withCopies(template, replica.copies), offered.copies);
-    const news = newerCopiesFor(
+    const newer = newerConfigsFor(withEmbeddedConfigs(template, replica.copies), offered.copies);
+    const news = newerConfigsFor(
       template,
-      reloadedCopies(withCopies(withCopies(template, replica.copies), newer)),
+      reloadedConfigs(withEmbeddedConfigs(withEmbeddedConfigs(template, replica.copies), newer)),
     );
     replica.copies = news;
     const current = withOwnConfigs(template, replica.ownConfigs);
@@ -210,10 +210,10 @@ export class Reloads {
    */
   async #reloadContainer(view: PromiseEntryView, id: string, container: ContainerTemplate): Promise<boolean> {
     const { runtime, clock, logger, keepAwake } = this.#ports;
-    const { copies, ownConfigs, runs } = this.#replicaOf(view.terms.id);
+    const { copies: configs, ownConfigs, runs } = this.#replicaOf(view.terms.id);
     const run = runs.get(container.name)?.id === id ? runs.get(container.name) : undefined;
     const { startedAt = -Infinity, taken = [], signals = new Set<string>() } = run ?? {};
-    const fresh = copies.filter(({ name, setMs }) => copyOf(taken, name)?.setMs !== setMs);
+    const fresh = configs.filter(({ name, setMs }) => embeddedConfigOf(taken, name)?.setMs !== setMs);
     const inFiles = withOwnConfigs(view.terms.template, run?.takenOwn);
     // The previous agent may have written any content to these files.
     const interrupted =
@@ -225,7 +225,7 @@ export class Reloads {
     const next: Run = {
       id,
       startedAt,
-      taken: copies,
+      taken: configs,
       takenOwn: ownConfigs,
       signals: signals.union(written),
       signalledAt: written.size > 0 ? undefined : run?.signalledAt,
@@ -271,14 +271,14 @@ export class Reloads {
   async #write(
     id: string,
     { files }: ContainerTemplate,
-    { copies, ownConfigs }: Contents,
+    { copies: configs, ownConfigs }: Contents,
   ): Promise<ReadonlySet<string>> {
     const { runtime, seal } = this.#ports;
     const signals = new Set<string>();
-    const names = new Set([...copies, ...ownConfigs].map(({ name }) => name));
+    const names = new Set([...configs, ...ownConfigs].map(({ name }) => name));
     for (const [index, file] of files.entries()) {
       if (file.from === undefined || file.reload === undefined || !names.has(file.from)) continue;
-      await runtime.rewrite(id, index, resolveFile(file, { configs: copies, ownConfigs }, seal));
+      await runtime.rewrite(id, index, resolveFile(file, { configs, ownConfigs }, seal));
       if (file.reload !== noSignal) signals.add(file.reload);
     }
     return signals;

@@ -10,7 +10,7 @@ export interface LeaseRequestPorts extends LeaderRoutePorts {
    * Returns true if this machine may be a clone of another machine. A clone must not renew leases, because
    * the original machine may run the same instances.
    */
-  readonly mayBeCopy: () => boolean;
+  readonly mayBeClone: () => boolean;
 }
 
 /** Request timeout. The supervisor retries at the same interval. */
@@ -18,7 +18,7 @@ const requestTimeoutMs = 1_000;
 
 export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["requestLeases"] {
   return async ({ group, voters }, promises) => {
-    if (ports.mayBeCopy()) return [];
+    if (ports.mayBeClone()) return [];
     const deadline = ports.clock.now() + requestTimeoutMs;
     const request = { group, promises: [...promises] };
     const response = await callLeader(ports, { group, voters }, deadline, async (node, timeoutMs) => {

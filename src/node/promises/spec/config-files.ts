@@ -1,8 +1,14 @@
 /**
  * Decrypts secret files, and resolves variables and files that come from configs, into the form that the
- * runtime needs. A `ConfigCopy` is the content of a config, embedded in the replica's template.
+ * runtime needs. An `EmbeddedConfig` is the content of a config, embedded in the replica's template.
  */
-import { bareLine, copyOf, kindOf, type ConfigCopy, type FromConfig } from "../../../model/storage/config.ts";
+import {
+  bareLine,
+  embeddedConfigOf,
+  kindOf,
+  type EmbeddedConfig,
+  type FromConfig,
+} from "../../../model/storage/config.ts";
 import { contentIn, contentOfBytes } from "../../../model/container/file-content.ts";
 import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
@@ -31,11 +37,11 @@ export function resolveContainer(
 }
 
 export function resolveVariable({ from }: FromConfig, sources: Sources, seal: FileSeal): ExpansionValue {
-  const { content, binary, secret } = resolveCopy(sources, from, seal);
+  const { content, binary, secret } = resolveEmbeddedConfig(sources, from, seal);
   if (binary === true) throw new Error(`${from} is binary, and cannot be a variable`);
   // Strip the trailing newline only from a plain config of the namespace. For a secret, the newline was already
   // removed when the secret was set, unless the user chose to keep it.
-  const isExact = secret === true || copyOf(sources.configs, from) === undefined;
+  const isExact = secret === true || embeddedConfigOf(sources.configs, from) === undefined;
   return { text: isExact ? content : bareLine(content), isSecret: secret === true };
 }
 
@@ -44,7 +50,7 @@ export function resolveFile(
   sources: Sources,
   seal: FileSeal,
 ): FileSpec {
-  if (from !== undefined) return { ...file, ...resolveCopy(sources, from, seal) };
+  if (from !== undefined) return { ...file, ...resolveEmbeddedConfig(sources, from, seal) };
   if (file.secret !== true) return file;
   const bytes = seal.unseal(file.content ?? "");
   if (bytes === undefined)
@@ -52,16 +58,17 @@ export function resolveFile(
   return { ...file, ...contentOfBytes(bytes) };
 }
 
-export function resolveCopy(
+export function resolveEmbeddedConfig(
   sources: Sources,
   name: string,
   seal: FileSeal,
-): Pick<ConfigCopy, "content" | "binary" | "secret"> {
-  const copy = sources.ownConfigs?.find((one) => one.name === name) ?? copyOf(sources.configs, name);
-  if (copy === undefined) throw new Error(`its deployment has no copy of ${name}: declare it anew`);
-  if (copy.secret !== true) return contentIn(copy);
-  const bytes = seal.unseal(copy.content);
+): Pick<EmbeddedConfig, "content" | "binary" | "secret"> {
+  const config =
+    sources.ownConfigs?.find((one) => one.name === name) ?? embeddedConfigOf(sources.configs, name);
+  if (config === undefined) throw new Error(`its deployment has no copy of ${name}: declare it anew`);
+  if (config.secret !== true) return contentIn(config);
+  const bytes = seal.unseal(config.content);
   if (bytes === undefined)
-    throw new Error(`the ${kindOf(copy)} ${name} was sealed by another fleet: set it anew`);
+    throw new Error(`the ${kindOf(config)} ${name} was sealed by another fleet: set it anew`);
   return { ...contentOfBytes(bytes), secret: true };
 }

@@ -78,7 +78,7 @@ import { writeToCohort, writeToLeader } from "../../cohorts/routing/cohort-write
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
   /** Embeds the current content of the configs and secrets that the spec refers to. */
-  readonly withFirstCopies: (
+  readonly withInitialConfigs: (
     deployments: Pick<DeploymentsApi, "inspect">,
     spec: DeploymentSpec,
   ) => Promise<Outcome<DeploymentSpec, Problem>>;
@@ -146,7 +146,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const full = this.#ports.discovery.isPartial && (await fullIndexProblem(this.#ports.directory, spec));
     if (full) return refused(full);
     const sourced = await withSource(this.#ports, this, spec, options);
-    const withCopies = sourced.ok ? await this.#ports.withFirstCopies(this, sourced.value) : sourced;
+    const withCopies = sourced.ok ? await this.#ports.withInitialConfigs(this, sourced.value) : sourced;
     if (!withCopies.ok) return withCopies;
     const change = { kind: "declare", spec, createOnly: options.createOnly } as const;
     return this.#admission.pass(spec, change, options, () => this.#declare(withCopies.value, options));
@@ -246,7 +246,7 @@ export class DeploymentRequests implements DeploymentsApi {
     const denial =
       declarationProblem(confinement, spec, held) ?? (await this.#admission.plan(spec, confinement));
     if (denial !== undefined) return refused(denial);
-    const copied = await this.#ports.withFirstCopies(this, spec);
+    const copied = await this.#ports.withInitialConfigs(this, spec);
     return copied.ok ? sealedSpec(spec, held, this.#ports.seal, confinement) : copied;
   }
 

@@ -14,7 +14,7 @@ import { waitForDrain } from "./wait-for-drain.ts";
 import { haltNode } from "./halt-node.ts";
 import { handOver, neededProblem, type HandoverPorts } from "../../cohorts/handover.ts";
 import { handOverCopies, type CopyHandoverPorts } from "./hand-over-copies.ts";
-import type { ImageCopies } from "../../images/loaded/image-copies.ts";
+import type { ImageHolders } from "../../images/loaded/image-holders.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 
 export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHandoverPorts, "peers"> {
@@ -23,7 +23,7 @@ export interface LeavingPorts extends Omit<HandoverPorts, "fleet">, Omit<CopyHan
   readonly condition: OwnCondition;
   readonly promiseTable: PromiseTableDriver;
   readonly endpointsDriver: EndpointsDriver;
-  readonly imageCopies: Pick<ImageCopies, "handOver">;
+  readonly imageHolders: Pick<ImageHolders, "handOver">;
   readonly network: Pick<Network, "leave"> | undefined;
 }
 
@@ -94,6 +94,6 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
     condition.leaving(false);
     throw new ProblemError(neededProblem(name, stuck));
   }
-  if (!isForced) await ports.imageCopies.handOver();
+  if (!isForced) await ports.imageHolders.handOver();
   await withdrawAllReplicas(ports, peers.self, "its node leaves the fleet");
 }

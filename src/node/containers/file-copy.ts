@@ -14,7 +14,7 @@ import { requireRunOf, type ChosenContainer } from "./chosen-container.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { awakeArchive, awakeDuring } from "./keep-awake.ts";
 
-export interface CopiesPorts {
+export interface FileCopyPorts {
   readonly peers: Peers;
   readonly promiseTable: Pick<PromiseTableDriver, "get" | "keepAwake">;
   readonly runtime: ContainerRuntime;
@@ -25,10 +25,10 @@ const openTimeoutMs = 2_000;
 /** Size limit of one archive chunk, well below the size limit of a message between nodes. */
 const chunkBytesMax = 256 * 1024;
 
-export class Copies {
-  readonly #ports: CopiesPorts;
+export class FileCopy {
+  readonly #ports: FileCopyPorts;
 
-  constructor(ports: CopiesPorts) {
+  constructor(ports: FileCopyPorts) {
     this.#ports = ports;
     ports.peers.handleStream(copyMethod, (_from, header, stream) => void this.#serve(header, stream));
   }

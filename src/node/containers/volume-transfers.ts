@@ -15,10 +15,10 @@ import type {
   VolumeSender,
 } from "../../ports/volume-copier.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
-import { movingVolumeSchema, volumeCopyMethod } from "../../wire/rpc/volume-copy.ts";
+import { movingVolumeSchema, volumeTransferMethod } from "../../wire/rpc/volume-transfer.ts";
 import type { Peers } from "../peers/peers.ts";
 
-export interface VolumeCopiesPorts {
+export interface VolumeTransfersPorts {
   readonly peers: Pick<Peers, "open" | "handleStream">;
   readonly copier: VolumeCopier;
   readonly clock: Clock;
@@ -35,13 +35,13 @@ export interface Pass extends PassCounts {
 const openTimeoutMs = 2_000;
 export const oldCopyKeptMs = 7 * 24 * 3_600_000;
 
-export class VolumeCopies {
-  readonly #ports: VolumeCopiesPorts;
+export class VolumeTransfers {
+  readonly #ports: VolumeTransfersPorts;
 
-  constructor(ports: VolumeCopiesPorts) {
+  constructor(ports: VolumeTransfersPorts) {
     this.#ports = ports;
     ports.peers.handleStream(
-      volumeCopyMethod,
+      volumeTransferMethod,
       (from, header, stream) => void this.#receive(from, header, stream),
     );
   }
@@ -52,7 +52,7 @@ export class VolumeCopies {
     const senders: VolumeSender[] = [];
     try {
       for (const { owner, volume } of volumes) {
-        const stream = await peers.open(to, volumeCopyMethod, { move, owner, volume }, openTimeoutMs);
+        const stream = await peers.open(to, volumeTransferMethod, { move, owner, volume }, openTimeoutMs);
         senders.push(copier.send({ owner, volume }, stream));
       }
     } catch (error) {

@@ -1,19 +1,19 @@
 /**
- * Tracks which version of each config a deployment uses. A "copy" is the content of one config version,
- * embedded in the template. Each deployment version therefore has its own copies, which a rollback restores.
- * Replicas with the same template hash have the same copies, except for configs that are reloaded without a
+ * Tracks which version of each config a deployment uses. An embedded config is one version's content,
+ * stored in the template. Each deployment version therefore has its own configs, which a rollback restores.
+ * Replicas with the same template hash have the same configs, except for configs that are reloaded without a
  * restart.
  */
 import {
-  copyOf,
-  formatCopy,
+  embeddedConfigOf,
+  formatEmbeddedConfig,
   isNewerVersion,
   isReloaded,
   isSameContent,
-  newerCopiesFor,
-  reloadedCopies,
-  withCopies,
-  type ConfigCopy,
+  newerConfigsFor,
+  reloadedConfigs,
+  withEmbeddedConfigs,
+  type EmbeddedConfig,
 } from "../../../model/storage/config.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
@@ -40,19 +40,21 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
  * must be replaced, instead returns the new spec for the caller to apply, and a prefix for the history
  * event's text.
  */
-export function takeCopies(
+export function takeConfigs(
   draft: Draft,
-  offered: readonly ConfigCopy[],
+  offered: readonly EmbeddedConfig[],
 ): boolean | { readonly spec: DeploymentSpec; readonly description: string } {
   const { template } = draft.spec;
-  const news = newerCopiesFor(template, offered);
+  const news = newerConfigsFor(template, offered);
   if (news.length === 0) return false;
-  const spec = { ...draft.spec, template: withCopies(template, news) };
-  const description = news.map(formatCopy).join(", ");
+  const spec = { ...draft.spec, template: withEmbeddedConfigs(template, news) };
+  const description = news.map(formatEmbeddedConfig).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
   // A config version whose content the replicas already have, such as the undo of a failed change, needs no
   // new replicas.
-  const isSame = news.every((copy) => isSameContent(copyOf(template.configs, copy.name), copy));
+  const isSame = news.every((config) =>
+    isSameContent(embeddedConfigOf(template.configs, config.name), config),
+  );
   if (!isReload && !isSame && !runsToEnd(draft)) return { spec, description: `${description} for ` };
   draft.spec = spec;
   draft.specVersion += 1;
@@ -66,15 +68,15 @@ export function takeCopies(
  * by the node that received the API request. Those contents are used only if they are newer than the
  * deployment's.
  */
-export function withKeptCopies(
+export function withKeptConfigs(
   { spec: { template: held } }: Pick<Draft, "spec">,
   spec: DeploymentSpec,
 ): DeploymentSpec {
   const kept = (held.configs ?? []).filter((own) => {
-    const incoming = copyOf(spec.template.configs, own.name);
+    const incoming = embeddedConfigOf(spec.template.configs, own.name);
     return incoming !== undefined && !isNewerVersion(own, incoming);
   });
-  return kept.length === 0 ? spec : { ...spec, template: withCopies(spec.template, kept) };
+  return kept.length === 0 ? spec : { ...spec, template: withEmbeddedConfigs(spec.template, kept) };
 }
 
 /**
@@ -98,7 +100,9 @@ export function isHashTaken(
  */
 export function haveSameContents(template: ReplicaTemplate, other: ReplicaTemplate): boolean {
   return (other.configs ?? []).every(
-    (copy) => isReloaded(template, copy.name) || isSameContent(copyOf(template.configs, copy.name), copy),
+    (config) =>
+      isReloaded(template, config.name) ||
+      isSameContent(embeddedConfigOf(template.configs, config.name), config),
   );
 }
 
@@ -113,9 +117,9 @@ export function templateToReturnTo(
   cause: string,
 ): ReplicaTemplate {
   const isBlamed = baseHash(former.templateHash) === baseHash(templateHash);
-  const reloaded = reloadedCopies(former.template);
-  const copies = (former.template.configs ?? []).map((old): ConfigCopy => {
-    const own = copyOf(held.configs, old.name);
+  const reloaded = reloadedConfigs(former.template);
+  const configs = (former.template.configs ?? []).map((old): EmbeddedConfig => {
+    const own = embeddedConfigOf(held.configs, old.name);
     if (own === undefined) return old;
     if (reloaded.includes(old) || isSameContent(own, old)) return own;
     const isNewer = isBlamed && own.setMs > old.setMs;
@@ -124,5 +128,5 @@ export function templateToReturnTo(
       (isNewer ? { version: own.version, setMs: own.setMs, cause: cause.slice(0, causeMax) } : undefined);
     return declined !== undefined && declined.setMs > old.setMs ? { ...old, declined } : old;
   });
-  return withCopies(former.template, copies);
+  return withEmbeddedConfigs(former.template, configs);
 }

@@ -5,7 +5,7 @@
  * version into the hash, and the lineages may have rotated at different spec versions.
  */
 import { commonVersion } from "../../../model/cohort/ancestry.ts";
-import { newerCopiesFor } from "../../../model/storage/config.ts";
+import { newerConfigsFor } from "../../../model/storage/config.ts";
 import { pinFor } from "../../../model/images/pin.ts";
 import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
 import { baseHash, isSameVersion, numberInHash } from "../../../model/deployment/spec-version.ts";
@@ -40,7 +40,7 @@ export function withoutRotation(met: Met, state: CohortState): Met {
   // silently.
   const isReplacedHere =
     numberInHash(templateHash) > common ||
-    newerCopiesFor(spec.template, other.spec.template.configs ?? []).length > 0;
+    newerConfigsFor(spec.template, other.spec.template.configs ?? []).length > 0;
   return isSame && isReplacedHere && other.templateHash !== templateHash
     ? { ...met, declared: { ...other, spec, templateHash } }
     : met;

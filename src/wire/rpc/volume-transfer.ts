@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import { idSchema, nameSchema } from "../schemas/scalars.ts";
 
-export const volumeCopyMethod = "node.volume-copy";
+export const volumeTransferMethod = "node.volume-copy";
 
 export const movingVolumeSchema = v.object({
   move: v.pipe(v.string(), v.minLength(1), v.maxLength(96)),

@@ -1,6 +1,6 @@
 /**
- * Verification of the copies of a history that a cohort's members store. The chain reveals a changed snapshot.
- * A changed log entry gets fresh hashes when it is replayed, so only another copy or a checkpoint reveals it.
+ * Verification of the histories that a cohort's members store. The chain reveals a changed snapshot.
+ * A changed log entry gets fresh hashes when it is replayed, so only another member or a checkpoint reveals it.
  */
 import type { HistoryEvent } from "../cohort/event.ts";
 import type { DeploymentName, GroupId, NodeId } from "../ids.ts";
@@ -33,34 +33,34 @@ export interface StoredHistory {
   readonly events: readonly HistoryEvent[];
 }
 
-export interface HistoryCopy extends StoredHistory {
+export interface MemberHistory extends StoredHistory {
   readonly nodeName: string;
 }
 
-export interface GatheredCopies {
+export interface GatheredHistories {
   readonly deployment: DeploymentName;
   /** The current lineage. */
   readonly group: GroupId;
-  readonly copies: readonly HistoryCopy[];
-  /** A finding for each voter that has provided no copy. */
+  readonly histories: readonly MemberHistory[];
+  /** A finding for each voter that has provided no history. */
   readonly absences: readonly Finding[];
 }
 
-export function verifyCopies(
-  { deployment, group, copies, absences }: GatheredCopies,
+export function verifyMemberHistories(
+  { deployment, group, histories, absences }: GatheredHistories,
   against: Checkpoint | undefined,
   sha256: Sha256,
 ): Verification {
-  const breaks = copies.map((copy) => firstBreak(copy, sha256));
-  const sound = copies
-    .filter((_copy, at) => breaks[at] === undefined)
+  const breaks = histories.map((history) => firstBreak(history, sha256));
+  const sound = histories
+    .filter((_history, at) => breaks[at] === undefined)
     .toSorted((a, b) => Number(b.group === group) - Number(a.group === group) || b.count - a.count);
   const findings = [
     ...breaks.flatMap((finding) => finding ?? []),
-    ...sound.flatMap((copy) => firstDifference(copy, sound) ?? []),
+    ...sound.flatMap((history) => firstDifference(history, sound) ?? []),
     ...absences,
   ];
-  const agreeing = sound.filter((copy) => !findings.some(({ nodeName }) => nodeName === copy.nodeName));
+  const agreeing = sound.filter((history) => !findings.some(({ nodeName }) => nodeName === history.nodeName));
   const newest = agreeing.find(({ events }) => events.some(isChained));
   if (newest !== undefined)
     findings.push(
@@ -72,8 +72,8 @@ export function verifyCopies(
       kind: "unverified",
       message: "the history has no hashes yet: the chain starts once the deployment has a leader",
     });
-  const nodes = copies.map(({ nodeName }) => nodeName).toSorted();
-  const events = Math.max(0, ...copies.map((copy) => copy.events.length));
+  const nodes = histories.map(({ nodeName }) => nodeName).toSorted();
+  const events = Math.max(0, ...histories.map((history) => history.events.length));
   return verificationOf({ deployment, events, nodes }, newest?.events.findLast(isChained), findings);
 }
 
@@ -81,56 +81,56 @@ function firstNumber({ count, events }: StoredHistory): number {
   return count - events.length + 1;
 }
 
-function eventAt(copy: StoredHistory, number: number): HistoryEvent | undefined {
-  return copy.events[number - firstNumber(copy)];
+function eventAt(history: StoredHistory, number: number): HistoryEvent | undefined {
+  return history.events[number - firstNumber(history)];
 }
 
-function damage({ nodeName }: HistoryCopy, number: number, text: string): Finding {
+function damage({ nodeName }: MemberHistory, number: number, text: string): Finding {
   return { kind: "damaged", nodeName, number, message: `event ${number} on ${nodeName} ${text}` };
 }
 
-/** Recomputes one copy's chain. Events without hashes may precede the chain on a member that ran 0.2.0. */
-function firstBreak(copy: HistoryCopy, sha256: Sha256): Finding | undefined {
+/** Recomputes one member's chain. Events without hashes may precede the chain on a member that ran 0.2.0. */
+function firstBreak(history: MemberHistory, sha256: Sha256): Finding | undefined {
   let head: Checkpoint | undefined;
-  for (const [at, event] of copy.events.entries()) {
+  for (const [at, event] of history.events.entries()) {
     if (head === undefined && (event.hash ?? event.previousHash ?? event.number) === undefined) continue;
-    const number = head === undefined ? Math.max(1, firstNumber(copy) + at) : head.number + 1;
+    const number = head === undefined ? Math.max(1, firstNumber(history) + at) : head.number + 1;
     if (!isChained(event) || hashOf(event, sha256) !== event.hash)
-      return damage(copy, number, "does not match its hash");
+      return damage(history, number, "does not match its hash");
     if (head !== undefined && event.number !== number)
-      return damage(copy, number, "is missing or out of order");
+      return damage(history, number, "is missing or out of order");
     if (head !== undefined && event.previousHash !== head.hash)
-      return damage(copy, head.number, "does not have the hash that the next event names");
+      return damage(history, head.number, "does not have the hash that the next event names");
     head = event;
   }
-  if (head !== undefined && head.number !== copy.count)
+  if (head !== undefined && head.number !== history.count)
     return damage(
-      copy,
-      Math.min(head.number, copy.count) + 1,
-      head.number < copy.count ? "is missing" : "is beyond the history's end",
+      history,
+      Math.min(head.number, history.count) + 1,
+      head.number < history.count ? "is missing" : "is beyond the history's end",
     );
-  return copy.events.length < copy.retained
-    ? damage(copy, Math.max(1, firstNumber(copy) - 1), "is missing")
+  return history.events.length < history.retained
+    ? damage(history, Math.max(1, firstNumber(history) - 1), "is missing")
     : undefined;
 }
 
-/** Returns the first event in which a copy is not part of a majority of the copies of its lineage. */
-function firstDifference(copy: HistoryCopy, all: readonly HistoryCopy[]): Finding | undefined {
-  for (const [at, event] of copy.events.entries()) {
-    const [number, content] = [firstNumber(copy) + at, contentOf(event)];
-    const holders = all.filter((one) => one.group === copy.group && eventAt(one, number) !== undefined);
+/** Returns the first event in which a history is not part of a majority of the histories of its lineage. */
+function firstDifference(history: MemberHistory, all: readonly MemberHistory[]): Finding | undefined {
+  for (const [at, event] of history.events.entries()) {
+    const [number, content] = [firstNumber(history) + at, contentOf(event)];
+    const holders = all.filter((one) => one.group === history.group && eventAt(one, number) !== undefined);
     const others = holders.filter((one) => contentOf(eventAt(one, number) ?? event) !== content);
     if (2 * others.length < holders.length) continue;
     const names = others.map(({ nodeName }) => nodeName).toSorted();
-    const finding = damage(copy, number, `differs from the event on ${names.join(", ")}`);
-    return others.every((other) => haveForked(copy, other))
+    const finding = damage(history, number, `differs from the event on ${names.join(", ")}`);
+    return others.every((other) => haveForked(history, other))
       ? { ...finding, kind: "unverified", message: `${finding.message}: ${forkAtElectionText}` }
       : finding;
   }
   return undefined;
 }
 
-function haveForked(a: HistoryCopy, b: HistoryCopy): boolean {
+function haveForked(a: MemberHistory, b: MemberHistory): boolean {
   for (const [at, event] of a.events.entries()) {
     const other = eventAt(b, firstNumber(a) + at) ?? event;
     if (contentOf(other) !== contentOf(event)) return isForkAtElection(event, other);
@@ -148,7 +148,7 @@ const originTexts: Readonly<Record<HistoryOrigin, string>> = {
   backup: "restored from a backup",
 };
 
-function* notesOn(newest: HistoryCopy, all: readonly HistoryCopy[]): Generator<Finding> {
+function* notesOn(newest: MemberHistory, all: readonly MemberHistory[]): Generator<Finding> {
   const own = lineageName(newest.group);
   const first = newest.events.find(isChained);
   if (newest.origin !== undefined)
@@ -192,14 +192,14 @@ function* notesOn(newest: HistoryCopy, all: readonly HistoryCopy[]): Generator<F
 
 function checkAgainst(
   { number, hash }: Checkpoint,
-  newest: HistoryCopy,
-  all: readonly HistoryCopy[],
+  newest: MemberHistory,
+  all: readonly MemberHistory[],
 ): readonly Finding[] {
-  const hashAt = (copy: HistoryCopy): string | undefined =>
-    eventAt(copy, number)?.hash ?? eventAt(copy, number + 1)?.previousHash;
+  const hashAt = (history: MemberHistory): string | undefined =>
+    eventAt(history, number)?.hash ?? eventAt(history, number + 1)?.previousHash;
   const lineage = all.filter(({ group }) => group === newest.group);
-  if (lineage.some((copy) => hashAt(copy) === hash)) return [];
-  if (number <= newest.count && lineage.every((copy) => hashAt(copy) === undefined))
+  if (lineage.some((history) => hashAt(history) === hash)) return [];
+  if (number <= newest.count && lineage.every((history) => hashAt(history) === undefined))
     return [
       {
         kind: "unverified",
@@ -224,11 +224,11 @@ function checkAgainst(
 }
 
 /** Returns where else a user may have seen a different hash, without any tampering. */
-function otherSourceOf(copy: HistoryCopy): string | undefined {
-  if (copy.origin !== undefined) return "the earlier chain";
+function otherSourceOf(history: MemberHistory): string | undefined {
+  if (history.origin !== undefined) return "the earlier chain";
   // A recovery adds events before `founded`, and the surviving log may have lacked the newest events.
-  const others = [...new Set([...copy.ancestors, ...copy.merged])].map(lineageName);
+  const others = [...new Set([...history.ancestors, ...history.merged])].map(lineageName);
   if (others.length > 0)
-    return `a fork between the lineage ${lineageName(copy.group)} and ${others.join(" or ")}`;
-  return copy.events.some(({ kind }) => kind === "met") ? "events that most voters have lost" : undefined;
+    return `a fork between the lineage ${lineageName(history.group)} and ${others.join(" or ")}`;
+  return history.events.some(({ kind }) => kind === "met") ? "events that most voters have lost" : undefined;
 }

@@ -1,4 +1,4 @@
-/** Keeps each loaded image on `imageCopies` nodes, and replaces a holder that drains, leaves or dies. */
+/** Keeps each loaded image on `imageHolderCount` nodes, and replaces a holder that drains, leaves or dies. */
 import type { Members } from "../../../core/cohort/messages.ts";
 import { compareText } from "../../../core/directory/kinds/kind.ts";
 import type { LoadEntry } from "../../../core/directory/kinds/loaded-images.ts";
@@ -6,7 +6,7 @@ import { errorMessage } from "../../../model/error-message.ts";
 import { policyRefusal, type NodePolicy } from "../../../model/fleet/node-policy.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pulledName, splitVersion } from "../../../model/images/image-name.ts";
-import { imageCopies } from "../../../model/images/loaded-image.ts";
+import { imageHolderCount } from "../../../model/images/loaded-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -15,7 +15,7 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { digestReference, runsOn } from "./load-index.ts";
 import type { LoadResolver, LoadResolverPorts } from "./load-resolver.ts";
 
-export interface ImageCopiesPorts extends LoadResolverPorts {
+export interface ImageHoldersPorts extends LoadResolverPorts {
   readonly resolver: LoadResolver;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -26,7 +26,7 @@ export interface ImageCopiesPorts extends LoadResolverPorts {
 export interface CopyResult {
   /** The nodes that have confirmed a copy, including this one. */
   readonly nodes: readonly NodeId[];
-  /** The reasons why there are too few copies. */
+  /** The reasons why there are too few holders. */
   readonly failures: readonly string[];
 }
 
@@ -43,8 +43,8 @@ const copyWaitMs = 2_000;
 const copyTimeoutMs = 10_000;
 const handOverMaxMs = 20_000;
 
-export class ImageCopies {
-  readonly #ports: ImageCopiesPorts;
+export class ImageHolders {
+  readonly #ports: ImageHoldersPorts;
   readonly #policy: NodePolicy | undefined;
   readonly #closing = new AbortController();
   /** The copies that other nodes have requested, by slot. Each resolves with its failure, if any. */
@@ -53,7 +53,7 @@ export class ImageCopies {
   readonly #failed = new Map<string, { readonly nodes: string; readonly retryAt: number }>();
   #cancel: (() => void) | undefined;
 
-  constructor(ports: ImageCopiesPorts, policy: NodePolicy | undefined) {
+  constructor(ports: ImageHoldersPorts, policy: NodePolicy | undefined) {
     this.#ports = ports;
     this.#policy = policy;
     ports.peers.handle(methods.copyLoadedImage, async (from, { slot, digest }) => {
@@ -108,12 +108,12 @@ export class ImageCopies {
         failures.push(`${node.name} has no copy: ${failure}`);
       }
     };
-    await Promise.all(Array.from({ length: imageCopies }, copyOnce));
+    await Promise.all(Array.from({ length: imageHolderCount }, copyOnce));
     this.#closing.signal.throwIfAborted();
     const nodes = [...new Set([...confirmed, peers.self])];
     // A holder without a replacement stays listed, so that it still keeps its copy if it comes back.
-    await record.setHolders(entry, [...new Set([...nodes, ...entry.holders])].slice(0, imageCopies));
-    return { nodes, failures: confirmed.length < imageCopies ? failures : [] };
+    await record.setHolders(entry, [...new Set([...nodes, ...entry.holders])].slice(0, imageHolderCount));
+    return { nodes, failures: confirmed.length < imageHolderCount ? failures : [] };
   }
 
   /** Replaces this node as a holder. Call this after the node has announced that it is leaving. */
@@ -183,7 +183,7 @@ export class ImageCopies {
     if (first !== peers.self) return;
     const eligible = this.#eligible(entry, alive);
     const healthy = eligible.filter(({ id }) => entry.holders.includes(id));
-    if (healthy.length >= Math.min(imageCopies, eligible.length)) return;
+    if (healthy.length >= Math.min(imageHolderCount, eligible.length)) return;
     if ((await images.find(digestReference(entry))) !== undefined) await this.#replicateOrThrow(entry);
   }
 
