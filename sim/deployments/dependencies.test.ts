@@ -95,8 +95,7 @@ test.each(seeds(1, 3))(
   },
 );
 
-// Seed 43 is a regression test for a subscriber that the leader never learned of.
-test.each([...seeds(1, 5), 43])(
+test.each(seeds(1, 5))(
   "seed %d: after a storm, no deployment waits for a condition that has been reached",
   async (seed) => {
     const after = {

@@ -1,15 +1,25 @@
 /** The regressions of all subjects. */
-import { creation } from "./creation.ts";
-import { staleState } from "./stale-state.ts";
-import { fleetState } from "./fleet-state.ts";
+import { adoption } from "./adoption.ts";
 import { copySync } from "./copy-sync.ts";
+import { creation } from "./creation.ts";
+import { fleetState } from "./fleet-state.ts";
+import { merges } from "./merges.ts";
+import { nodeStartup } from "./node-startup.ts";
+import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
+import { staleState } from "./stale-state.ts";
+import { voters } from "./voters.ts";
 
 export const regressions: readonly Regression[] = [
-  ...creation,
-  ...staleState,
-  ...fleetState,
+  ...adoption,
   ...copySync,
+  ...creation,
+  ...fleetState,
+  ...merges,
+  ...nodeStartup,
+  ...recovery,
   ...replicatedVolumes,
+  ...staleState,
+  ...voters,
 ];

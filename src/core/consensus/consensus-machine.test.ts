@@ -478,3 +478,12 @@ test("a member that shuts down wakes its quiesced peers", () => {
   expect([b, c].map(({ machine }) => machine.isQuiesced)).toEqual([false, false]);
   expect(b.machine.deadline()).toBeDefined();
 });
+
+test("a log dump includes a new entry at once, but counts it as committed only when a majority has it", () => {
+  const [a, , , members] = electFirst(["a", "b", "c"]);
+  const { index } = a.machine.dumpLog();
+  a.step({ kind: "propose", data: bytes("x") }, 0);
+  expect(a.machine.dumpLog()).toMatchObject({ index: index + 1, decided: index });
+  deliver(members, 0);
+  expect(a.machine.dumpLog().decided).toBe(index + 1);
+});

@@ -85,7 +85,7 @@ function memberSummaryOf({
   };
 }
 
-function memberOf(member: CohortMember): Member {
+export function memberOf(member: CohortMember): Member {
   const { voters, votersOutgoing } = member.status();
   return {
     ...memberSummaryOf(member),

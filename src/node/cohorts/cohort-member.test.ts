@@ -13,6 +13,7 @@ import type { Store, StoreWrite } from "../../ports/store.ts";
 import { encode } from "../../wire/encoding/codec.ts";
 import { CohortMember } from "./cohort-member.ts";
 import { CohortMembers } from "./cohort-members.ts";
+import { memberOf } from "../bootstrap/recovery-inputs.ts";
 import { logDefaults } from "../log-options.ts";
 import { Turn } from "../turn/turn.ts";
 import { singleContainer } from "../../model/deployment/template.ts";
@@ -190,6 +191,16 @@ test("a leader elected after an unconfirmed bootstrap accepts changes only once 
     member.close();
     expect(await change).toMatchObject({ ok: isSettled });
   }
+});
+
+test("recovery sees a member's uncommitted change in its newest state only", async () => {
+  const data = encode({ kind: "scale", replicas: 2, requestId: "r2", atMs: 0, actor: "user", proposal: 1 });
+  const entries = [{ kind: "normal", term: 1, index: 2, data }] as const;
+  const { member, turn } = started({ ...initialState(), entries }, false);
+  await turn.idle();
+  const { applied, newest } = memberOf(member);
+  member.close();
+  expect([applied?.spec.replicas, newest?.spec.replicas]).toEqual([0, 2]);
 });
 
 describe("data written by a newer release", () => {

@@ -22,6 +22,7 @@ import type {
   NodeRemains,
   RecoveryEffect,
   RecoveryInput,
+  RecoveryRequest,
   VoterResponse,
 } from "./protocol.ts";
 
@@ -57,6 +58,7 @@ class Harness {
   readonly #tickets = new Map<string, number>();
   now = 0;
   member: Member | undefined;
+  lastRequest: RecoveryRequest | undefined;
 
   constructor(member?: Member) {
     this.member = member;
@@ -110,6 +112,7 @@ class Harness {
     if (effect.kind !== "ask") return effect.kind;
     const { request, ticket } = effect;
     this.#tickets.set(request.kind, ticket);
+    this.lastRequest = request;
     if (request.kind === "read") return `read ${request.newest.node[0]}`;
     return "change" in request ? [request.kind, ...Object.values(request.change)].join(" ") : request.kind;
   }
@@ -195,7 +198,12 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
   for (const node of [alone, overtaken])
     expect(node.polled("unknown-group", "unknown-group", "silent")).toEqual(["look-up"]);
   expect(alone.lookedUp(rival)).toEqual(["holds", "event holds", "propose hold 2"]);
-  expect(overtaken.lookedUp(recoveredLog(rival, [c], "e0000000"))).toEqual([]);
+  const third = recoveredLog(rival, [c], "e0000000");
+  expect(overtaken.lookedUp(third)).toEqual([]);
+  overtaken.wait();
+  overtaken.respond({ kind: "look" });
+  overtaken.polled("silent");
+  expect(overtaken.lastRequest).toMatchObject({ kind: "hand-over", to: { group: third.group } });
 });
 
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { defined } from "../../../model/assert.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { Harness, specOf } from "../testing/harness.ts";
 
@@ -48,4 +49,44 @@ test("scaling to 0 stops the deployment, and other counts are refused", () => {
   });
   expect(scale("r2", 0).places()).toEqual(["g/1 0@a releasing", "g/2 1@b releasing"]);
   expect(harness.members({ labelsAndTaints: marks }).places()).toHaveLength(2);
+});
+
+const reportOf = (promise: string) =>
+  ({ promise, seq: 2, phase: "running", ready: true, restarts: 0, sinceMs: 1, containers: [] }) as const;
+
+test("a returning node keeps its replica although a lower slot is free", () => {
+  const harness = onTwo().members({ labelsAndTaints: marks });
+  harness.offers({ a: 0, b: 0, c: 1 }).promiseAll().report("c", "g/3", 1, "running");
+  harness
+    .members({ labelsAndTaints: marks, dead: ["b", "c"] })
+    .members({ labelsAndTaints: marks, alive: ["c"] });
+  const { inquiry } = defined(harness.takeEffects("inquire").at(-1), "an inquiry");
+  harness.feed({ kind: "report", node: "c", reports: [reportOf("g/3")], inquiry });
+  expect(harness.places()).toContain("g/3 2@c promised");
+});
+
+/** Proposes a merge in which node c hands over a replica in slot 5, and leaves it uncommitted. */
+function merging(): Harness {
+  const harness = onTwo();
+  harness.holdsLog = true;
+  const from = { group: "h", specVersion: 0, line: [] };
+  const held = [{ replica: 5, templateHash: "web:1", report: reportOf("h/1") }];
+  return harness.feed({ kind: "request", requestId: "r", change: { kind: "met", node: "c", from, held } });
+}
+
+test("the leader does not change the slots while a merge is uncommitted", () => {
+  const harness = merging();
+  harness.effects = [];
+  harness.members({ labelsAndTaints: marks }).commit();
+  expect(harness.takeEffects("propose").map(({ command }) => command.kind)).not.toContain("fitted");
+  expect(harness.places()).toContain("h/1 5@c promised");
+});
+
+test("an adopted replica gets its slot back if the slot was removed right after the merge", () => {
+  const harness = merging().members({ labelsAndTaints: marks }).commit();
+  const { index } = defined(harness.machine.state, "a state");
+  const command = { kind: "fitted", slots: [0, 1, 2], atMs: 0, actor: "b", proposal: 0 } as const;
+  harness.effects = [];
+  harness.feed({ kind: "committed", index: index + 1, term: 1, command });
+  expect(harness.takeEffects("propose")).toMatchObject([{ command: { kind: "fitted", slots: [0, 1, 5] } }]);
 });

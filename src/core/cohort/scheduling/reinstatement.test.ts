@@ -59,3 +59,10 @@ test("an exclusive replica is not reinstated, because it stopped when its lease 
   harness.members({ dead: ["c"] }).pass(20_000);
   expect(harness.members({ alive: ["c"] }).takeEffects("release")).toMatchObject([{ promises: ["g/2"] }]);
 });
+
+test("the leader queries the node again after a reinstatement, because it ignored the node's reports until then", () => {
+  const harness = back();
+  harness.holdsLog = true;
+  response(harness, "running").effects = [];
+  expect(harness.commit().takeEffects("inquire")).toMatchObject([{ to: "c" }]);
+});

@@ -1,0 +1,126 @@
+/** A replica that can run only on its node keeps running while lineages are recovered and merged. */
+import { afterEach, expect, test } from "bun:test";
+import { checked } from "../../src/cli/deployments/run/flags-to-spec.ts";
+import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import { singleContainer } from "../../src/model/deployment/template.ts";
+import type { Transport } from "../../src/ports/transport.ts";
+import { decodeAs } from "../../src/wire/encoding/codec.ts";
+import { methods } from "../../src/wire/rpc/methods.ts";
+import { keyOf, resultOf } from "../scheduling/harness.ts";
+import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+import type { SimulatedNode } from "../world/world.ts";
+
+afterEach(closeWorld);
+
+const web = { ...keyOf("web"), replicas: 1, template: singleContainer({ image: "web" }) };
+const pinnedTo = ({ name }: SimulatedNode): DeploymentSpec => ({ ...web, place: { on: [`node=${name}`] } });
+const runningPromises = (): string[] => world.running().map(({ promise }) => promise);
+const loggedPromises = (): string[] => [...(agent().cohorts()[0]?.state?.promises.keys() ?? [])];
+const lineageCount = (): number =>
+  new Set(world.live.flatMap((node) => agentOf(node).cohorts()).map(({ id }) => id)).size;
+
+/** Boots a fleet, and returns a set of nodes whose requests to merge a lineage are lost. */
+async function boot(nodes: number): Promise<Set<SimulatedNode>> {
+  const blocked = new Set<SimulatedNode>();
+  const transport = (real: Transport, node: SimulatedNode): Transport => {
+    const call = real.call.bind(real);
+    real.call = async (to, method, payload, options) => {
+      if (blocked.has(node) && method === methods.change.name) {
+        const { group, change } = decodeAs(methods.change.request, payload);
+        if (change.kind === "met" && change.from.group !== group) throw new Error("blocked");
+      }
+      return call(to, method, payload, options);
+    };
+    return real;
+  };
+  await bootWorld({ seed: 1, nodes, recoverAfterMs: 3_000, doubles: { transport } });
+  return blocked;
+}
+
+async function declare(spec: DeploymentSpec, node = world.node(1)): Promise<void> {
+  await resultOf(agentOf(node).deployments.declare(spec, { requestId: node.name, createOnly: true }));
+  await world.run(2_000);
+}
+
+/** Partitions the fleet, and waits for long enough that each side recovers its deployments. */
+async function cutOff(...side: readonly SimulatedNode[]): Promise<void> {
+  for (const a of side) for (const b of world.nodes) if (!side.includes(b)) world.net.cut(a.id, b.id);
+  await world.run(10_000);
+}
+
+async function heal(): Promise<void> {
+  expect(lineageCount()).toBe(2);
+  world.net.healAll();
+  await world.run(5_000);
+}
+
+async function expectMergedWith(promises: readonly string[]): Promise<void> {
+  expect(await world.until(() => lineageCount() === 1, 20_000)).toBe(true);
+  await world.run(2_000);
+  expect(promises).toHaveLength(1);
+  expect(runningPromises()).toEqual([...promises]);
+}
+
+test("the leader does not forget a replica that its node still holds for the losing lineage", async () => {
+  const blocked = await boot(3);
+  await declare(pinnedTo(world.node(3)));
+  const before = runningPromises();
+  await cutOff(world.node(3));
+  blocked.add(world.node(3));
+  await heal();
+  expect(loggedPromises()).toEqual(expect.arrayContaining(before));
+  blocked.clear();
+  await expectMergedWith(before);
+});
+
+test("a replica of the losing lineage is adopted if another node merges first", async () => {
+  const blocked = await boot(5);
+  const [other, holder] = [world.node(4), world.node(5)];
+  await cutOff(other, holder);
+  await declare(pinnedTo(holder));
+  await declare(pinnedTo(holder), other);
+  const before = runningPromises();
+  blocked.add(other).add(holder);
+  await heal();
+  blocked.delete(other);
+  await world.run(10_000);
+  blocked.clear();
+  await expectMergedWith(before);
+});
+
+test("an adopted replica gets the winning lineage's config file", async () => {
+  const blocked = await boot(3);
+  const holder = world.node(3);
+  const files = [{ path: "/conf", from: "conf", reload: "none" }];
+  const specWith = (content: string): DeploymentSpec => ({
+    ...checked({ name: "web", image: "web", configs: { conf: { content } }, files }, "default"),
+    place: { on: [`node=${holder.name}`] },
+  });
+  const contents = () => holder.machine.all().map(({ spec }) => spec.files?.[0]?.content);
+  await cutOff(holder);
+  await declare(specWith("loser"), holder);
+  await declare(specWith("winner"));
+  const before = runningPromises();
+  blocked.add(holder);
+  await heal();
+  expect(contents()).toEqual(["loser"]);
+  // The leader's inquiry then arrives during a commit, so the transfer of the promise has to wait.
+  holder.syncMs = [50, 50];
+  blocked.clear();
+  await expectMergedWith(before);
+  expect(contents()).toEqual(["winner"]);
+});
+
+test("recovery from the directory adopts an everywhere replica whose slot was added later", async () => {
+  await boot(3);
+  await declare({ ...web, place: { everywhere: true } });
+  const added = world.addNode();
+  await world.startAgent(added);
+  await world.run(3_000);
+  for (const node of world.nodes) if (node !== added) world.powerOff(node);
+  const before = runningPromises();
+  expect(lineageCount()).toBe(0);
+  expect(await world.until(() => lineageCount() === 1, 20_000)).toBe(true);
+  expect(loggedPromises()).toEqual(before);
+  await expectMergedWith(before);
+});

@@ -1,0 +1,61 @@
+/** Bugs in the recovery after quorum loss, and after the rollback of a disk. */
+import type { Regression } from "./regression.ts";
+
+export const recovery: readonly Regression[] = [
+  {
+    bug: "a node mistakes a promise with a reused ID for the one that it has",
+    patches: [
+      {
+        file: "core/supervisor/promises/promise-table.ts",
+        original: "isReusedId(known?.entry.terms, terms)",
+        replacement: "false",
+      },
+    ],
+    testFile: "./src/core/supervisor/machine.test.ts",
+    testName: "reuses a known id",
+  },
+  {
+    bug: "voters that lack only an uncommitted entry count as lost",
+    patches: [
+      { file: "core/bootstrap/recovery/lost-voters.ts", original: "log?.decided", replacement: "log?.index" },
+    ],
+    testFile: "./src/core/bootstrap/recovery/lost-voters.test.ts",
+    testName: "a lagging voter is not",
+  },
+  {
+    bug: "a member reports its uncommitted entries as committed",
+    patches: [
+      {
+        file: "core/consensus/consensus-machine.ts",
+        original: "decided: log.committed",
+        replacement: "decided: log.lastIndex",
+      },
+    ],
+    testFile: "./src/core/consensus/consensus-machine.test.ts",
+    testName: "a log dump",
+  },
+  {
+    bug: "a voter that returns during the recovery's queries counts as lost",
+    patches: [
+      {
+        file: "node/bootstrap/recover-cohort.ts",
+        original: "!queried.some((node) => node.id === id)",
+        replacement: "false",
+      },
+    ],
+    testFile: "./sim/cohorts/recovery.test.ts",
+    testName: "recovery is abandoned when a voter returns",
+  },
+  {
+    bug: "the history says that a voter lost its state, although it was only down",
+    patches: [
+      {
+        file: "node/bootstrap/recovery-messages.ts",
+        original: "remains.map(({ node }) => node)",
+        replacement: "lost.filter((node) => !ports.fleet().dead.some(({ id }) => id === node))",
+      },
+    ],
+    testFile: "./src/node/bootstrap/recovery-messages.test.ts",
+    testName: "by their responses",
+  },
+];
