@@ -6,6 +6,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { asCause } from "../src/model/causes/cause.ts";
 import { MemoryFabric, MemoryNetwork } from "../src/adapters/fabrics/memory-fabric.ts";
 import { MemoryMachine, waitingProgram } from "../src/adapters/runtimes/memory-machine.ts";
 import { MemoryRuntime } from "../src/adapters/runtimes/memory-runtime.ts";
@@ -203,7 +204,7 @@ export async function runScenario(host: ExampleHost, print: (line: string) => vo
   second.feed({
     kind: "release",
     promises: [exampleTerms.id],
-    reason: "the example is finished",
+    reason: asCause("the example is finished"),
     cohort: exampleCohort,
   });
   await until(({ phase }) => phase === "stopped");

@@ -2,6 +2,7 @@
  * Simulated clients of replicas that may sleep, and the checks of what these clients see (invariants Z1 to
  * Z3 in `sim/README.md`).
  */
+import { asCause } from "../../src/model/causes/cause.ts";
 import type { MemoryContainer } from "../../src/adapters/runtimes/memory-machine.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
@@ -43,7 +44,7 @@ export class SleepChecker {
         const target = node.network.attachments.values().find(({ spec }) => addresses.includes(spec.ipv6));
         if (target !== undefined && this.#isListening(node, target.spec.id))
           return prober.probe(action, addresses, signal);
-        return { isHealthy: false, detail: "connection refused" };
+        return { isHealthy: false, detail: asCause("connection refused") };
       },
     }),
     runtime: (runtime, node) => ({

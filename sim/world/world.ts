@@ -3,6 +3,7 @@
  * seed determines every event, so a run is exactly reproducible.
  */
 import { createHash } from "node:crypto";
+import { asCause } from "../../src/model/causes/cause.ts";
 import { MemoryFabric, MemoryNetwork as MachineNetwork } from "../../src/adapters/fabrics/memory-fabric.ts";
 import { MemoryOverlay, MemoryRoutes } from "../../src/adapters/fabrics/memory-overlay.ts";
 import {
@@ -349,7 +350,10 @@ export class World {
     const watchHolds = fabric.holds.watch.bind(fabric.holds);
     fabric.holds.watch = (listener) => watchHolds((id) => life.deliver(() => listener(id)));
     const overlay = mortalOverlay(new MemoryOverlay({ routes: node.routes }), life);
-    const prober = new MemoryProber(() => ({ isHealthy: this.rng.next() >= this.sickness, detail: "asked" }));
+    const prober = new MemoryProber(() => ({
+      isHealthy: this.rng.next() >= this.sickness,
+      detail: asCause("asked"),
+    }));
     const zone = this.options.zones?.[node.index - 1];
     const mortal = mortalTransport(transport, life, node.traffic);
     const disks = new MemoryDisks({ host: node.disks, clock, filesAt: (path) => node.volumes.filesAt(path) });

@@ -2,6 +2,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, spyOn, te
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { asCause } from "../model/causes/cause.ts";
 import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 import { waitFor } from "../../test/wait-for.ts";
 import { withoutReadiness } from "../../test/without-readiness.ts";
@@ -616,7 +617,15 @@ describe("exec and several containers", () => {
     const containers: readonly ContainerReport[] = [
       { ...main, name: "fetch", isInit: true, phase: "completed", ready: false, exitCode: 0 },
       main,
-      { ...main, name: "cache", phase: "backoff", ready: false, restarts: 3, oomKilled: true, message: "no" },
+      {
+        ...main,
+        name: "cache",
+        phase: "backoff",
+        ready: false,
+        restarts: 3,
+        oomKilled: true,
+        message: asCause("no"),
+      },
     ];
     show(({ replicas }) => ({ replicas: replicas.map((replica) => ({ ...replica, containers })) }));
     const rows = (await muster(["inspect", "nginx"])).out.split("\n").map((line) => line.split(/  +/));

@@ -1,7 +1,7 @@
 /** Tests the diagnosis of a deployment's problems together with its status line. */
 import { expect, test } from "bun:test";
+import { causeText } from "../model/causes/cause.ts";
 import type { NodeNetworkView } from "../model/network/network-views.ts";
-import { requestedRestartCause } from "../model/cohort/promise.ts";
 import type { PortSpec } from "../model/deployment/spec.ts";
 import { singleContainer } from "../model/deployment/template.ts";
 import { problemsOf, type DiagnosisContext } from "../model/problems/diagnosis.ts";
@@ -65,7 +65,7 @@ test("a restarted replica is healthy again after one minute per restart, and aft
   expect(after(3_000, 1, { exitCode: 0 })).toStartWith("restarted");
   // The cases are a power loss, a requested restart, and a clock that is hours ahead.
   expect(after(3_000, 1, {})).toBe("ok [nothing]");
-  expect(after(3_000, 1, { exitCode: 143, lastEnd: requestedRestartCause })).toBe("ok [nothing]");
+  expect(after(3_000, 1, { exitCode: 143, lastEnd: causeText("restart-requested") })).toBe("ok [nothing]");
   expect(after(-7_200_000, 1)).toBe("ok [nothing]");
 });
 

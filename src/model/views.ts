@@ -106,7 +106,10 @@ export interface StatusView {
 }
 
 /** A container's status, as its node reported it. */
-export interface ContainerView extends Omit<ContainerReport, "phase"> {
+export interface ContainerView extends Omit<ContainerReport, "phase" | "lastEnd" | "message"> {
+  /** The redacted causes of the last exit and of the current phase. */
+  readonly lastEnd?: string;
+  readonly message?: string;
   readonly phase: OpenEnum<ContainerPhase>;
 }
 

@@ -2,6 +2,7 @@
  * The agent of one node. Starts and stops the modules, and passes events between them.
  * All I/O goes through ports, so the simulator runs this same class.
  */
+import { causeText } from "../model/causes/cause.ts";
 import { renewOwnImages } from "./promises/spec/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
@@ -268,7 +269,7 @@ export class Agent implements NodeApi {
     membership.close();
     cohortMembers.close();
     await transport.close();
-    await promiseTable.stopAll("this machine is a copy of another one");
+    await promiseTable.stopAll(causeText("cloned-machine"));
     await network?.leave();
     await this.close();
   }

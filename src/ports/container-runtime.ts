@@ -7,6 +7,7 @@
  * one and removing a missing one all succeed. Calls for different containers may be concurrent. The
  * supervisor serialises the calls for one container. Methods reject with RuntimeError.
  */
+import type { Cause } from "../model/causes/cause.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import type { TerminalSize, ExecRequest, ExecSession } from "../model/container/exec.ts";
 import type { LogLine } from "../model/container/log-line.ts";
@@ -163,7 +164,7 @@ export interface ContainerStatus {
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
   /** A user-facing reason why the node killed the container. Undefined if the node did not kill it. */
-  readonly message?: string;
+  readonly message?: Cause;
   /** Set if the node killed the container for disk usage that is mostly in scratch directories. */
   readonly isScratchFull?: true;
   /** Set for a VM, from its creation. */

@@ -4,6 +4,7 @@
  * `probe` never rejects, because every failure is a result. A call resolves no later than when the signal
  * aborts, and leaves no connection open. Calls may be concurrent.
  */
+import type { Cause } from "../model/causes/cause.ts";
 import type { ProbeAction } from "../model/container/probe.ts";
 
 /** The probe actions that use the network. The container runtime handles `exec` probes. */
@@ -12,7 +13,7 @@ export type NetworkAction = Exclude<ProbeAction, { readonly kind: "exec" }>;
 export interface ProbeResult {
   readonly isHealthy: boolean;
   /** A one-line, user-facing description of the result. */
-  readonly detail: string;
+  readonly detail: Cause;
 }
 
 export interface Prober {

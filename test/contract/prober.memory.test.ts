@@ -1,3 +1,4 @@
+import { asCause } from "../../src/model/causes/cause.ts";
 import { MemoryProber } from "../../src/adapters/probers/memory-prober.ts";
 import type { NetworkAction } from "../../src/ports/prober.ts";
 import { runProberSuite } from "./prober-suite.ts";
@@ -11,7 +12,10 @@ function isWell(action: NetworkAction, address: string | undefined): boolean {
 }
 
 runProberSuite("memory", async () => ({
-  prober: new MemoryProber((action, [address]) => ({ isHealthy: isWell(action, address), detail: "played" })),
+  prober: new MemoryProber((action, [address]) => ({
+    isHealthy: isWell(action, address),
+    detail: asCause("played"),
+  })),
   address: "memory",
   ports,
   dispose: async () => {},

@@ -90,7 +90,7 @@ test("the next address is probed when the first refuses the connection", async (
   const signal = new AbortController().signal;
   expect((await prober.probe(http(port, "/fine"), ["::1", address], signal)).isHealthy).toBe(true);
   const answer = await prober.probe(http(port, "/broken"), [address, "::1"], signal);
-  expect(answer.detail).toBe("HTTP 503");
+  expect<unknown>(answer.detail).toBe("HTTP 503");
 });
 
 test("an aborted probe closes its connection", async () => {
@@ -112,7 +112,7 @@ test("probes bypass the agent's HTTP proxy", async () => {
   try {
     const signal = new AbortController().signal;
     const answer = await new NetworkProber().probe(http(port, "/fine"), [address], signal);
-    expect(answer.detail).toBe("HTTP 204");
+    expect<unknown>(answer.detail).toBe("HTTP 204");
   } finally {
     for (const [name, value] of before)
       if (value === undefined) delete process.env[name];
@@ -154,14 +154,14 @@ async function serveSlowly(pieces: number): Promise<{ port: number; sent: Promis
 test("a response of normal size is read completely, so that the server is not interrupted while writing", async () => {
   const { port, sent } = await serveSlowly(10);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
-  expect(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
+  expect<unknown>(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
   expect(await sent).toBe(10 * 1024);
 });
 
 test("the prober stops reading an endless response", async () => {
   const { port, sent } = await serveSlowly(1_000_000);
   const answer = await new NetworkProber().probe(http(port, "/"), [address], new AbortController().signal);
-  expect(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
+  expect<unknown>(answer).toEqual({ isHealthy: true, detail: "HTTP 200" });
   expect(await sent).toBeLessThan(1_000_000 * 1024);
 });
 
@@ -177,5 +177,5 @@ test("a probe fails if the response body times out", async () => {
     [address],
     AbortSignal.timeout(200),
   );
-  expect(answer).toEqual({ isHealthy: false, detail: "no answer in time" });
+  expect<unknown>(answer).toEqual({ isHealthy: false, detail: "no answer in time" });
 });

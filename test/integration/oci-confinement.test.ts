@@ -613,7 +613,9 @@ for (const program of ociProgramsOfRun()) {
         expect(greedy.message).toContain("2.0");
         await runtime.close();
         runtime = rig.open({ runtimePaths: [program] });
-        expect((await runtime.list()).find(({ id }) => id === "greedy")?.message).toBe(greedy.message ?? "");
+        expect<unknown>((await runtime.list()).find(({ id }) => id === "greedy")?.message).toBe(
+          greedy.message ?? "",
+        );
         expect((await runtime.list()).find(({ id }) => id === "modest")?.phase).toBe("running");
         const more = await runtime.exec("modest", {
           args: ["dd", "if=/dev/zero", "of=/more", "bs=1M", "count=8"],

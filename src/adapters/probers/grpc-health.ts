@@ -4,9 +4,10 @@
  * ServingStatus status = 1; }.
  */
 import { connect } from "node:http2";
+import { causeText } from "../../model/causes/cause.ts";
 import type { NetworkAction, ProbeResult } from "../../ports/prober.ts";
 
-const statusNames: readonly string[] = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"];
+const statusNames = ["UNKNOWN", "SERVING", "NOT_SERVING", "SERVICE_UNKNOWN"] as const;
 const serving = 1;
 const messageBytesMax = 64;
 
@@ -81,9 +82,14 @@ function lengthOf({ length }: Buffer): Buffer {
 
 function parseResponse(grpcStatus: string | undefined, body: Buffer): ProbeResult {
   if (grpcStatus !== undefined && grpcStatus !== "0")
-    return { isHealthy: false, detail: `gRPC status ${grpcStatus}` };
+    return { isHealthy: false, detail: causeText("grpc-status", { status: grpcStatus }) };
   // Protobuf omits a field with the default value, so a missing status means 0 (UNKNOWN).
   const status = body.length >= 7 && body[5] === 0x08 ? (body[6] ?? 0) : 0;
-  if (body.length < 5) return { isHealthy: false, detail: "no response to the gRPC health check" };
-  return { isHealthy: status === serving, detail: statusNames[status] ?? `status ${status}` };
+  if (body.length < 5) return { isHealthy: false, detail: causeText("grpc-no-response") };
+  const name = statusNames[status];
+  const detail =
+    name === undefined
+      ? causeText("grpc-other-health", { status })
+      : causeText("grpc-health", { status: name });
+  return { isHealthy: status === serving, detail };
 }

@@ -2,6 +2,7 @@
  * HTTP, TCP and gRPC probes over the machine's network. Certificates are not verified, because a probe checks
  * health and not identity.
  */
+import { asCause, causeText } from "../../model/causes/cause.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NetworkAction, ProbeResult, Prober } from "../../ports/prober.ts";
 import { formatHostAddress } from "../../model/network/host-port.ts";
@@ -22,7 +23,7 @@ export class NetworkProber implements Prober {
     signal: AbortSignal,
   ): Promise<ProbeResult> {
     const probeAddress = probeFor(action);
-    let last: ProbeResult = { isHealthy: false, detail: "the replica has no address" };
+    let last: ProbeResult = { isHealthy: false, detail: causeText("no-address") };
     for (const address of addresses) {
       const attempt = await withinSignal(probeAddress(address, signal), signal);
       last = { isHealthy: attempt.isHealthy, detail: attempt.detail };
@@ -45,7 +46,7 @@ function probeFor(action: NetworkAction): Probe {
 
 /** Resolves with the attempt's result, or with a timeout result as soon as `signal` aborts. */
 function withinSignal(attempt: Promise<Attempt>, signal: AbortSignal): Promise<Attempt> {
-  const timedOut: Attempt = { isHealthy: false, detail: "no answer in time" };
+  const timedOut: Attempt = { isHealthy: false, detail: causeText("probe-aborted") };
   return new Promise((resolve) => {
     const onAbort = (): void => resolve(timedOut);
     if (signal.aborted) onAbort();
@@ -84,14 +85,15 @@ async function probeHttp(
     if (bytes > bodyBytesMax) break;
   }
   const { status } = response;
-  return { isHealthy: status >= 200 && status < 400, detail: `HTTP ${status}` };
+  return { isHealthy: status >= 200 && status < 400, detail: causeText("http-status", { status }) };
 }
 
 const refusals: ReadonlySet<unknown> = new Set(["ECONNREFUSED", "ConnectionRefused"]);
 
 function failureOf(error: unknown): Attempt {
   const code = error instanceof Error && "code" in error ? error.code : undefined;
-  if (refusals.has(code)) return { isHealthy: false, detail: "connection refused", isRefused: true };
+  if (refusals.has(code))
+    return { isHealthy: false, detail: causeText("connection-refused"), isRefused: true };
   const message = errorMessage(error);
-  return { isHealthy: false, detail: message.split("\n")[0] ?? "" };
+  return { isHealthy: false, detail: asCause(message.split("\n")[0] ?? "") };
 }

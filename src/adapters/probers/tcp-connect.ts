@@ -1,5 +1,6 @@
 /** The TCP probe, which checks that a port accepts connections. */
 import { connect } from "node:net";
+import { causeText } from "../../model/causes/cause.ts";
 import type { ProbeResult } from "../../ports/prober.ts";
 
 /** Rejects with the connection's error, or with the signal's reason. */
@@ -16,7 +17,7 @@ export function probeTcp(port: number, address: string, signal: AbortSignal): Pr
     };
     socket.once("connect", () => {
       close();
-      resolve({ isHealthy: true, detail: "connected" });
+      resolve({ isHealthy: true, detail: causeText("connected") });
     });
     socket.once("error", (error) => {
       close();

@@ -1,4 +1,5 @@
 /** Builds the initial state of a cohort, which becomes the bootstrap snapshot of its Raft group. */
+import { causeText } from "../../model/causes/cause.ts";
 import type { Run } from "../../model/jobs/job.ts";
 import { assert } from "../../model/assert.ts";
 import { byField } from "../../model/cohort/event.ts";
@@ -84,7 +85,7 @@ export function initialCohortState(params: BootstrapParams): CohortState {
   }
   if (places.length === 0) return state;
   const awards = places.map((node, replica) => ({ replica, node }));
-  const reason = "offered when the deployment was founded";
+  const reason = causeText("first-offer");
   const command = { kind: "award", templateHash, awards, reason, atMs, actor, proposal: 0 } as const;
   return applyCommand({ ...state, index: bootstrapIndex - 1 }, command, bootstrapIndex).state;
 }
@@ -104,7 +105,7 @@ function declaredState(params: BootstrapParams): CohortState {
   const { spec, templateHash, voters, lead, pins = [] } = params;
   const awaits = params.hasBegun === true ? {} : (spec.after ?? {});
   assert(voters.length > 0, "a new cohort has at least one voter");
-  const order = spec.after === undefined ? "" : `, after ${formatDependencies(spec.after)}`;
+  const dependencies = spec.after && formatDependencies(spec.after);
   const stamp = {
     deployment: deploymentName(spec),
     index: bootstrapIndex,
@@ -163,7 +164,11 @@ function declaredState(params: BootstrapParams): CohortState {
         kind: "declared",
         actor: "user",
         ...byField(params.by),
-        cause: `founded with ${spec.replicas} of ${formatImages(spec.template)}${order}`,
+        cause: causeText("created", {
+          count: spec.replicas,
+          images: formatImages(spec.template),
+          dependencies,
+        }),
       },
       ...(lead === undefined
         ? []

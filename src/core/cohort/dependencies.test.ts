@@ -18,13 +18,16 @@ const reasonsOf = (harness: Harness) => stateOf(harness).unplaced.reasons;
 
 test("H21: no offers are requested until each condition has been met once, even if it stops being met", () => {
   const harness = waiting();
-  expect(reasonsOf(harness)).toEqual(["waits for shop/db to be ready", "waits for shop/migrate to end well"]);
+  expect<unknown>(reasonsOf(harness)).toEqual([
+    "waits for shop/db to be ready",
+    "waits for shop/migrate to end well",
+  ]);
   expect(harness.takeEffects("call")).toEqual([]);
   expect(harness.machine.deadline()).toBeUndefined();
   harness.feed({ kind: "other", deployment: "shop/db", status: "started" });
   expect(harness.effects).toEqual([]);
   harness.feed({ kind: "other", deployment: "shop/db", status: "ready" });
-  expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
+  expect<unknown>(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
   harness.feed({ kind: "other", deployment: "shop/db", status: "missing" });
   expect(harness.takeEffects("call")).toEqual([]);
   harness.feed({ kind: "other", deployment: "shop/migrate", status: "ended" });
@@ -39,7 +42,7 @@ test("H21: no offers are requested until each condition has been met once, even 
 test("H21: met conditions are logged, so the next leader waits only for the rest", () => {
   const harness = waiting();
   harness.feed({ kind: "other", deployment: "shop/db", status: "ready" }).lead();
-  expect(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
+  expect<unknown>(reasonsOf(harness)).toEqual(["waits for shop/migrate to end well"]);
   expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
   harness.feed({ kind: "other", deployment: "shop/migrate", status: "ended" });
   expect(harness.takeEffects("call").length).toBeGreaterThan(0);
@@ -50,9 +53,9 @@ test("a problem with a dependency is reported once, and cleared when it ends", (
   harness.feed({ kind: "other", deployment: "shop/db", status: "missing" });
   harness.feed({ kind: "other", deployment: "shop/migrate", status: "failed" });
   // The dependency may have been created a moment ago.
-  expect(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
+  expect<unknown>(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
   harness.pass(1_000);
-  expect(reasonsOf(harness)).toEqual([
+  expect<unknown>(reasonsOf(harness)).toEqual([
     "waits for shop/db to be ready: there is no such deployment yet",
     "waits for shop/migrate to end well: it has failed, and is not started again",
   ]);
@@ -60,7 +63,7 @@ test("a problem with a dependency is reported once, and cleared when it ends", (
   harness.members();
   expect([harness.effects, harness.machine.deadline()]).toEqual([[], undefined]);
   harness.feed({ kind: "other", deployment: "shop/db", status: "idle" });
-  expect(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
+  expect<unknown>(reasonsOf(harness)[0]).toBe("waits for shop/db to be ready");
 });
 
 test("a waiting deployment that is applied again waits for its new dependencies", () => {

@@ -3,6 +3,7 @@
  * docs/internals/protocols/cohort.md). The state holds the unmet conditions. A condition is removed once it
  * has been met and is never checked again.
  */
+import { joinCauses } from "../../model/causes/cause.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import {
   areSameDependencies,
@@ -100,7 +101,7 @@ export function applyReached(draft: Draft, seen: Dependencies, versions: Awaited
   if (reached.length === 0) return;
   waitFor(draft, Object.fromEntries(awaited.filter((one) => !reached.includes(one))));
   const causes = [...reached.map((one) => formatReached(...one)), ...draft.unplaced.reasons];
-  note(draft, { kind: isWaiting(draft) ? "unplaceable" : "placeable", cause: causes.join("; ") });
+  note(draft, { kind: isWaiting(draft) ? "unplaceable" : "placeable", cause: joinCauses(causes) });
 }
 
 function waitFor(draft: Draft, awaits: Dependencies): void {

@@ -2,6 +2,7 @@
  * The endpoint list that a cohort sends to subscribers of its deployment: the addresses at which its replicas
  * accept connections.
  */
+import { causeText, joinCauses, truncateCause } from "../../model/causes/cause.ts";
 import { callersOf } from "../../model/deployment/programs.ts";
 import type { ContainerReport } from "../../model/cohort/promise.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
@@ -81,7 +82,12 @@ function listedVersion(state: CohortState): ListedVersion {
     ...omitUndefined({ heldHash }),
     ...(failure === undefined
       ? {}
-      : { failure: { templateHash: failure.templateHash, cause: failure.cause.slice(0, listedCauseMax) } }),
+      : {
+          failure: {
+            templateHash: failure.templateHash,
+            cause: truncateCause(failure.cause, listedCauseMax),
+          },
+        }),
   };
 }
 
@@ -107,7 +113,11 @@ function failureOf(state: CohortState, standing: ListedVersion["standing"]): Lis
   if (heldUpdate?.failure !== undefined)
     return { ...heldUpdate.failure, templateHash: heldUpdate.templateHash };
   if (rollout?.failure !== undefined && rollout.failure.isOver !== true) return rollout.failure;
-  if (hasFailedDependency(state)) return { templateHash, cause: `it ${unplaced.reasons.join("; ")}` };
+  if (hasFailedDependency(state))
+    return {
+      templateHash,
+      cause: causeText("dependency-blocked", { reasons: joinCauses(unplaced.reasons) }),
+    };
   if (standing !== "failed") return undefined;
   const run = state.job && runOfTemplate(state.job, templateHash);
   if (run !== undefined) return { templateHash, cause: causeOfRun(run) };
@@ -116,7 +126,10 @@ function failureOf(state: CohortState, standing: ListedVersion["standing"]): Lis
     .flatMap(({ containers }) => containers)
     .find(hasFailed);
   if (ended === undefined) return undefined;
-  const how = ended.exitCode === undefined ? "ended without an exit code" : `exited with ${ended.exitCode}`;
+  const how =
+    ended.exitCode === undefined
+      ? causeText("ended-without-code")
+      : causeText("exited", { code: ended.exitCode });
   return { templateHash, cause: ended.lastEnd ?? how };
 }
 

@@ -1,4 +1,5 @@
 /** A cohort's view of the fleet: the nodes last reported by the membership protocol, by ID. */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { shortId, type NodeId } from "../../model/ids.ts";
 import type { Candidate, Members, NamedNode } from "./messages.ts";
 
@@ -58,9 +59,9 @@ export function nodeName(fleet: KnownFleet, node: NodeId): string {
 export function lossOf(
   fleet: KnownFleet,
   node: NodeId,
-): { readonly reason: string; readonly heardMs?: number } {
+): { readonly reason: Cause; readonly heardMs?: number } {
   const { hasLeft, heardMs } = fleet.dead.get(node) ?? {};
-  const reason = `node ${nodeName(fleet, node)} ${hasLeft === true ? "has left the fleet" : "is dead"}`;
+  const reason = causeText(hasLeft === true ? "node-left" : "node-dead", { node: nodeName(fleet, node) });
   return heardMs === undefined ? { reason } : { reason, heardMs };
 }
 

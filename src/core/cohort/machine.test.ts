@@ -1,8 +1,8 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../model/causes/cause.ts";
 import { defined } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
-import { omitUndefined } from "../../model/omit-undefined.ts";
 import { createSpreadPolicy } from "../placement/policy.ts";
 import { createRng } from "../rng.ts";
 import { CohortMachine } from "./machine.ts";
@@ -143,7 +143,7 @@ describe("offers and awards", () => {
 
   test("a refused award goes to the next best offer of the same round", () => {
     const harness = new Harness(["a", "b", "c"], specOf(1)).lead().offers({ a: 0, b: 1, c: 1 });
-    const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
+    const refusal: Refusal = { node: "b", reason: "memory", detail: asCause("full") };
     harness.effects = [];
     harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
     expect(harness.places()).toEqual(["g/2 0@c awarded"]);
@@ -152,7 +152,7 @@ describe("offers and awards", () => {
 
   test("a node that refused is not queried during its backoff", () => {
     const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 1 });
-    const refusal: Refusal = { node: "b", reason: "memory", detail: "full" };
+    const refusal: Refusal = { node: "b", reason: "memory", detail: asCause("full") };
     harness.effects = [];
     harness.feed({ kind: "award-answer", node: "b", results: [{ promise: "g/1", refusal }] });
     expect(harness.takeEffects("call").map((call) => call.to)).toEqual(["a"]);
@@ -163,7 +163,7 @@ describe("offers and awards", () => {
   test("a scheduling failure is logged once, retried with backoff and cleared on success", () => {
     const harness = new Harness(["a", "b"], specOf(1)).lead().offers({ a: 0, b: 0 });
     const state = () => defined(harness.machine.state, "a state");
-    expect(state().unplaced.reasons).toEqual(["2 nodes: port 80/tcp is taken by nginx"]);
+    expect<unknown>(state().unplaced.reasons).toEqual(["2 nodes: port 80/tcp is taken by nginx"]);
     let calls = 0;
     for (let second = 0; second < 100; second++) {
       harness.pass(1_000);
@@ -184,7 +184,7 @@ describe("offers and awards", () => {
     });
     harness.lead().pass(options.callTimeoutMs);
     expect(harness.takeEffects("call")).toEqual([]);
-    expect(defined(harness.machine.state, "a state").unplaced.reasons).toEqual([
+    expect<unknown>(defined(harness.machine.state, "a state").unplaced.reasons).toEqual([
       "3 nodes: is leaving the fleet; takes nothing new until muster node uncordon",
     ]);
   });
@@ -341,10 +341,14 @@ describe("requests", () => {
     const reported = (seq: number, wellness: readonly [boolean, string?][]): readonly boolean[] => {
       const containers = wellness.map(([ready, message], index) => ({
         ...{ name: `c${index}`, isInit: false, phase: "running" as const, ready, restarts: 0 },
-        ...omitUndefined({ message }),
+        ...(message === undefined ? {} : { message: asCause(message) }),
       }));
       const well = { promise: "g/1", seq, phase: "running" as const, ready: false, restarts: 0, sinceMs: 1 };
-      harness.feed({ kind: "report", node: "b", reports: [{ ...well, message: "c0: cold", containers }] });
+      harness.feed({
+        kind: "report",
+        node: "b",
+        reports: [{ ...well, message: asCause("c0: cold"), containers }],
+      });
       const promise = defined(harness.machine.state?.promises.get("g/1"), "the promise");
       return promise.containers.map(({ ready }) => ready);
     };

@@ -1,4 +1,5 @@
 /** The inputs and effects of a cohort's state machine. */
+import type { Cause } from "../../model/causes/cause.ts";
 import type { Claim, ClaimResponse, Leaving } from "../../model/storage/lock.ts";
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
@@ -95,7 +96,7 @@ export type PreparationResponse =
   | { readonly kind: "ready" }
   | { readonly kind: "pulling" }
   | { readonly kind: "refusal"; readonly refusal: Refusal }
-  | { readonly kind: "fault"; readonly detail: string; readonly image?: string };
+  | { readonly kind: "fault"; readonly detail: Cause; readonly image?: string };
 
 export type CohortInput =
   /** The nodes that a `search` found are in the view. `coverage` is the share of the nodes that responded. */
@@ -284,7 +285,7 @@ export type CohortEffect =
       readonly kind: "release";
       readonly to: NodeId;
       readonly promises: readonly PromiseId[];
-      readonly reason: string;
+      readonly reason: Cause;
       readonly cohort: CohortRef;
     }
   /**

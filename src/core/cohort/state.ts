@@ -2,6 +2,7 @@
  * The replicated state that every Raft member of a cohort holds. The state is immutable: each command
  * produces a new value, so a snapshot can be taken at any time.
  */
+import type { Cause } from "../../model/causes/cause.ts";
 import type { Locks } from "../../model/storage/lock.ts";
 import type { JobState } from "../../model/jobs/job-state.ts";
 import type { Advice } from "../../model/problems/advice.ts";
@@ -50,7 +51,7 @@ export interface PromiseRecord {
   readonly seq: number;
   readonly restarts: number;
   readonly exitCode?: number;
-  readonly message?: string;
+  readonly message?: Cause;
   readonly imageDigest?: string;
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
@@ -163,7 +164,7 @@ export interface CohortState {
   readonly relations: Relations | undefined;
   readonly unplaced: {
     readonly key: string;
-    readonly reasons: readonly string[];
+    readonly reasons: readonly Cause[];
     /** The reasons in structured form, as found since the last user request. */
     readonly obstacles?: readonly Obstacle[];
     /** The commands that the reasons suggest, as data. */

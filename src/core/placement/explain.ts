@@ -1,4 +1,5 @@
 /** Explains a scheduling failure, with the nodes counted by reason. */
+import { causeText, joinCauses, truncateCause, type Cause } from "../../model/causes/cause.ts";
 import { mostPerNode } from "../../model/scheduling/constraints.ts";
 import type { CommonRefusal } from "../../model/scheduling/unschedulable.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
@@ -13,7 +14,7 @@ export interface Explanation {
    * One line per reason, most frequent first, with resource amounts and the names of whatever occupies a
    * port.
    */
-  readonly lines: readonly string[];
+  readonly lines: readonly Cause[];
   /** The same reasons as data, with node IDs. */
   readonly refusals: readonly CommonRefusal[];
 }
@@ -24,7 +25,7 @@ const detailsMax = 3;
 const lineMax = 500;
 
 export function explain(refusals: readonly Refusal[], request: PlacementRequest): Explanation {
-  if (refusals.length === 0) return { key: "none", lines: ["no node is available"], refusals: [] };
+  if (refusals.length === 0) return { key: "none", lines: [causeText("no-nodes")], refusals: [] };
   const groups = new Map<Refusal["reason"], Refusal[]>();
   for (const refusal of refusals) {
     const group = groups.get(refusal.reason);
@@ -37,8 +38,12 @@ export function explain(refusals: readonly Refusal[], request: PlacementRequest)
   return {
     key: ordered.map(([reason, group]) => `${reason}:${group.length}`).join(","),
     lines: ordered.map(([, group]) =>
-      `${group.length === 1 ? "1 node" : `${group.length} nodes`}: ${detailOf(group, request)}`.slice(
-        0,
+      truncateCause(
+        causeText("nodes-refused", {
+          count: group.length,
+          nodes: group.length === 1 ? "node" : "nodes",
+          reasons: detailOf(group, request),
+        }),
         lineMax,
       ),
     ),
@@ -61,26 +66,28 @@ function amountsOf(
   return { needs: mostOf(reason, [resources]), most: mostOf(reason, free) };
 }
 
-function detailOf(group: readonly Refusal[], { resources }: PlacementRequest): string {
+function detailOf(group: readonly Refusal[], { resources }: PlacementRequest): Cause {
   const reason = group[0]?.reason ?? "";
-  if (!isResourceName(reason)) return named(group.map((refusal) => refusal.detail));
+  if (!isResourceName(reason)) return joinCauses(firstFew(group.map((refusal) => refusal.detail)));
   const free = group.map((refusal) => refusal.free);
-  return formatShortage(reason, resources, free) + formatPreemption(group);
+  return joinCauses([formatShortage(reason, resources, free), ...preemptionCauses(group)]);
 }
 
-function formatPreemption(group: readonly Refusal[]): string {
+function preemptionCauses(group: readonly Refusal[]): readonly Cause[] {
   const names = group.flatMap(({ madeRoomFor }) => madeRoomFor ?? []);
   const isFirst = group.some(({ displaces }) => displaces !== undefined);
-  // Do not reword "made room for": the API's redaction finds other namespaces' names by that text.
-  return `${isFirst ? "; lower-priority replicas can be preempted" : ""}${names.length === 0 ? "" : `; made room for ${named(names)}`}`;
+  return [
+    ...(isFirst ? [causeText("can-preempt")] : []),
+    ...(names.length === 0 ? [] : [causeText("was-preempted", { others: firstFew(names).join("; ") })]),
+  ];
 }
 
-/** Joins the first few distinct texts, and counts the rest. */
-function named(texts: readonly string[]): string {
+/** Returns the first few distinct texts, and counts the rest. */
+function firstFew<Text extends string>(texts: readonly Text[]): readonly (Text | Cause)[] {
   const all = [...new Set(texts)].sort();
   const more = all.length - detailsMax;
-  const first = all.slice(0, detailsMax).join("; ");
-  return more > 0 ? `${first}; and ${more} more` : first;
+  const first = all.slice(0, detailsMax);
+  return more > 0 ? [...first, causeText("more", { count: more })] : first;
 }
 
 /** Returns the reason why a node that offered capacity for some replicas did not offer more. */
@@ -92,24 +99,24 @@ export function exhaustion(offer: Offer, request: PlacementRequest): Refusal {
     return {
       node: offer.node,
       reason: "place",
-      detail: "at the limit of replicas per node",
+      detail: causeText("per-node-limit"),
     };
   const port = request.ports.find((spec) => isFixed(spec.published));
   if (port !== undefined)
     return {
       node: offer.node,
       reason: "port-taken",
-      detail: `port ${port.published}/${port.protocol} allows only one replica per node`,
+      detail: causeText("port-limit", { port: `${port.published}/${port.protocol}` }),
     };
   if (request.holdsPorts === true)
     return {
       node: offer.node,
       reason: "port-taken",
-      detail: "host networking allows only one replica per node",
+      detail: causeText("host-network-limit"),
     };
   return {
     node: offer.node,
     reason: "busy",
-    detail: `has reached the limit of ${offer.promises + offer.slots} replicas`,
+    detail: causeText("replica-limit", { count: offer.promises + offer.slots }),
   };
 }

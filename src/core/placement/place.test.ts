@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../model/causes/cause.ts";
 import type { Offer, PlacementRequest } from "../../model/scheduling/offers.ts";
 import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -129,10 +130,14 @@ test("nodes with matching gossiped labels are queried first, as are nodes with u
 
 test("nodes that do not match are counted by reason", () => {
   const refusals = ["1", "2", "3"].map((node) => ({
-    ...{ node, reason: "place" as const, detail: node === "3" ? "tainted gpu" : "without disk=ssd" },
+    ...{ node, reason: "place" as const, detail: asCause(node === "3" ? "tainted gpu" : "without disk=ssd") },
   }));
-  expect(explain(refusals.slice(0, 2), requestOf(undefined)).lines).toEqual(["2 nodes: without disk=ssd"]);
-  expect(explain(refusals, requestOf(undefined)).lines).toEqual(["3 nodes: tainted gpu; without disk=ssd"]);
+  expect<unknown>(explain(refusals.slice(0, 2), requestOf(undefined)).lines).toEqual([
+    "2 nodes: without disk=ssd",
+  ]);
+  expect<unknown>(explain(refusals, requestOf(undefined)).lines).toEqual([
+    "3 nodes: tainted gpu; without disk=ssd",
+  ]);
 });
 
 test.each([
@@ -150,7 +155,7 @@ test.each([
     policy: { refuseImages: [pattern], refuseNamespaces: [], refuseAccess: [] },
   };
   const found = quote(promiseTable, { ...requestOf(undefined), images: [image] }, true);
-  expect(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(response);
+  expect<unknown>(found.kind === "offer" ? found.offer.slots : found.refusal.detail).toBe(response);
 });
 
 test("a node accepts no replica from a namespace that it refuses", () => {

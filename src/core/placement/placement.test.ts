@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
+import { asCause } from "../../model/causes/cause.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { anyPort, type PortSpec, type Resources } from "../../model/deployment/spec.ts";
@@ -184,7 +185,7 @@ describe("quote", () => {
       detail: "port 8080/tcp is taken by shop/web",
     });
     const byProgram = promiseTableOf({ takenPorts: [{ port: 8080, protocol: "tcp", holder: "nginx" }] });
-    expect(refusalIn(byProgram, requestOf({ ports: [http] }))?.detail).toBe(
+    expect<unknown>(refusalIn(byProgram, requestOf({ ports: [http] }))?.detail).toBe(
       "port 8080/tcp is taken by nginx",
     );
     expect(refusalIn(byProgram, requestOf({ ports: [{ ...http, protocol: "udp" }] }))).toBeUndefined();
@@ -212,7 +213,9 @@ describe("quote", () => {
 
   test("a leaving node or a node with a full disk offers nothing", () => {
     expect(refusalIn(promiseTableOf({ isStopping: true }), requestOf({}))?.reason).toBe("stopping");
-    expect(refusalIn(promiseTableOf({ hasDisk: false }), requestOf({}))?.detail).toBe("its disk is full");
+    expect<unknown>(refusalIn(promiseTableOf({ hasDisk: false }), requestOf({}))?.detail).toBe(
+      "its disk is full",
+    );
   });
 });
 
@@ -233,7 +236,7 @@ describe("admit", () => {
     const lines = [lineOf({ deployment: "d", epoch: 2 })];
     expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 1 }))?.reason).toBe("stale-epoch");
     expect(admit(promiseTableOf({ lines }), termsOf({ epoch: 2 }))).toBeUndefined();
-    const unable = new Map([[termsOf({}).deployment, { reason: "no disk", images: ["i"] }]]);
+    const unable = new Map([[termsOf({}).deployment, { reason: asCause("no disk"), images: ["i"] }]]);
     expect(admit(promiseTableOf({ unable }), termsOf({}))?.detail).toContain("no disk");
     expect(admit(promiseTableOf({ released: new Set(["g/1"]) }), termsOf({}))?.reason).toBe("stale-epoch");
   });
@@ -339,17 +342,21 @@ describe("explain", () => {
   const refusal = (node: string, free: number): Refusal => ({
     node,
     reason: "memory",
-    detail: "not enough memory",
+    detail: asCause("not enough memory"),
     free: { cpuMillis: 0, memoryBytes: free * mebibyte },
   });
 
   test("P6: counts nodes by reason, and names the nearest miss and the port's user", () => {
-    const taken: Refusal = { node: "c", reason: "port-taken", detail: "port 8080/tcp is taken by shop/web" };
+    const taken: Refusal = {
+      node: "c",
+      reason: "port-taken",
+      detail: asCause("port 8080/tcp is taken by shop/web"),
+    };
     const { lines, key } = explain(
       [taken, refusal("a", 300), refusal("b", 10)],
       requestOf({ resources: memory }),
     );
-    expect(lines).toEqual([
+    expect<unknown>(lines).toEqual([
       "2 nodes: not enough memory (needs 512Mi, at most 300Mi free)",
       "1 node: port 8080/tcp is taken by shop/web",
     ]);
@@ -359,22 +366,22 @@ describe("explain", () => {
 
   test("names the exhausted resource of a node whose slots are all taken", () => {
     const offer = offerOf({ slots: 1, free: { cpuMillis: 0, memoryBytes: 812 * mebibyte } });
-    expect(exhaustion(offer, requestOf({ resources: memory })).detail).toBe(
+    expect<unknown>(exhaustion(offer, requestOf({ resources: memory })).detail).toBe(
       "not enough memory (needs 512Mi, 300Mi free)",
     );
-    expect(exhaustion(offer, requestOf({ ports: [http] })).detail).toBe(
+    expect<unknown>(exhaustion(offer, requestOf({ ports: [http] })).detail).toBe(
       "port 8080/tcp allows only one replica per node",
     );
-    expect(exhaustion(offerOf({ promises: 480, slots: 20 }), requestOf({})).detail).toBe(
+    expect<unknown>(exhaustion(offerOf({ promises: 480, slots: 20 }), requestOf({})).detail).toBe(
       "has reached the limit of 500 replicas",
     );
     const policy = createSpreadPolicy(createRng(1));
-    expect(policy.explain([], [offer], requestOf({ ports: [http] })).lines).toEqual([
+    expect<unknown>(policy.explain([], [offer], requestOf({ ports: [http] })).lines).toEqual([
       "1 node: port 8080/tcp allows only one replica per node",
     ]);
   });
 
   test("reports when there was no node to query", () => {
-    expect(explain([], requestOf({})).lines).toEqual(["no node is available"]);
+    expect<unknown>(explain([], requestOf({})).lines).toEqual(["no node is available"]);
   });
 });

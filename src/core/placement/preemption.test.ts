@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
+import { asCause } from "../../model/causes/cause.ts";
 import { priorities, rankOf, type Place, type Priority } from "../../model/scheduling/constraints.ts";
 import { freeOf, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
 import { displace } from "./choose.ts";
@@ -130,11 +131,14 @@ describe("preemption", () => {
 
 test("the node with the lowest-priority victims, and then the fewest, is chosen for preemption", () => {
   const refusalOf = (node: string, count: number, rank: number) => ({
-    ...({ node, reason: "cpu", detail: "", displaces: { count, rank } } as const),
+    ...({ node, reason: "cpu", detail: asCause(""), displaces: { count, rank } } as const),
   });
   const refusals = [refusalOf("a", 1, 1), refusalOf("b", 2, 0), refusalOf("c", 1, 0)];
   const request = { deployment: "d", count: 2, ports: [], images: [], resources: capacity };
-  expect(displace([...refusals, { node: "d", reason: "cpu", detail: "" }], request)).toEqual(["c", "b"]);
+  expect(displace([...refusals, { node: "d", reason: "cpu", detail: asCause("") }], request)).toEqual([
+    "c",
+    "b",
+  ]);
   expect(displace(refusals, { ...request, volumes: ["shop/data"] })).toEqual(["c"]);
 });
 
@@ -145,7 +149,7 @@ test("a preempted deployment's reason names the deployment that preempted it", (
   const request = { deployment: "batch", count: 1, ports: [], images: [], ...needOf(200, "low") };
   const response = quote(promiseTable, request, true);
   if (response.kind === "offer") throw new Error("there is no room");
-  expect(explain([response.refusal], request).lines).toEqual([
+  expect<unknown>(explain([response.refusal], request).lines).toEqual([
     "1 node: not enough CPU (needs 200m, 100m free); made room for shop/web",
   ]);
 });

@@ -2,6 +2,7 @@
  * A summary of a node's promise table for placement decisions: which resources are reserved, and by which
  * promises.
  */
+import type { Cause } from "../../model/causes/cause.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
 import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
@@ -122,6 +123,6 @@ export function portsInUse(
 
 /** The reason why a node could not run a replica with these images. */
 export interface RunFailure {
-  readonly reason: string;
+  readonly reason: Cause;
   readonly images: readonly string[];
 }

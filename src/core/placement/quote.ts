@@ -1,10 +1,8 @@
 /**
  * The node's side of scheduling. `quote` makes an offer and reserves nothing, and `admit` accepts an award
  * atomically. Both apply the same rules, so an award is never refused while its offer is still accurate.
- *
- * Do not reword refusals that name a deployment: the API matches their text to redact names from other
- * namespaces. `formatCause` rewords the refusals for display.
  */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { formatMemory, formatBytes } from "../../format/bytes.ts";
 import { formatCpu } from "../../format/cpu.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../../model/ids.ts";
@@ -108,18 +106,18 @@ export function quote(
  */
 export function admit(table: PromiseTableSummary, terms: PromiseTerms, place?: Place): Refusal | undefined {
   if (table.lines.some((line) => line.promise === terms.id)) return undefined;
-  const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
+  const refuse = (reason: Refusal["reason"], detail: Cause): Refusal => ({
     node: table.node,
     reason,
     detail,
   });
   if (table.released.has(terms.id))
-    return refuse("stale-epoch", `promise ${terms.id} was already released on this node`);
+    return refuse("stale-epoch", causeText("already-released", { id: terms.id }));
   for (const line of table.lines)
     if (line.deployment === terms.deployment && line.epoch > terms.epoch)
       return refuse(
         "stale-epoch",
-        `the cohort of ${line.holder} is at epoch ${line.epoch}, not ${terms.epoch}`,
+        causeText("stale-epoch", { name: line.holder, epoch: line.epoch, awarded: terms.epoch }),
       );
   const needs = needsOf(terms.template);
   return (
@@ -153,15 +151,14 @@ function nodeAttributesOf({ node, attributes, lines }: PromiseTableSummary): Nod
  * deployment. The replica that came first stays.
  */
 function placeRefusal(table: PromiseTableSummary, need: Need): Refusal | undefined {
-  const refuse = (detail: string): Refusal => ({ node: table.node, reason: "place", detail });
+  const refuse = (detail: Cause): Refusal => ({ node: table.node, reason: "place", detail });
   const { name = "", place } = need;
   const why = misfit(place, nodeAttributesOf(table), need.runtime);
   if (why !== undefined) return refuse(why);
   const other = table.lines.find((line) => line.deployment !== need.deployment && isApart(line.place, name));
-  // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
-  if (other !== undefined) return refuse(`with ${other.holder}, which is to be apart from ${name}`);
+  if (other !== undefined) return refuse(causeText("anti-affinity", { other: other.holder, name }));
   const most = mostPerNode(place, name);
-  return heldOf(table, need) < most ? undefined : refuse("at the limit of replicas per node");
+  return heldOf(table, need) < most ? undefined : refuse(causeText("per-node-limit"));
 }
 
 function closedRefusal({ node, isClosed }: PromiseTableSummary): Refusal | undefined {
@@ -191,8 +188,8 @@ function slotsFor(table: PromiseTableSummary, free: Resources, need: Need): numb
 
 function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Refusal | undefined {
   const { node } = table;
-  if (table.isStopping) return { node, reason: "stopping", detail: "the node is leaving" };
-  if (!table.hasDisk) return { node, reason: "busy", detail: "its disk is full" };
+  if (table.isStopping) return { node, reason: "stopping", detail: causeText("node-stopping") };
+  if (!table.hasDisk) return { node, reason: "busy", detail: causeText("disk-full") };
   const namespace = need.name?.split("/")[0] ?? "";
   const objection =
     table.policy && policyRefusal(table.policy, { ...need, namespace }, table.attributes.runtimes);
@@ -210,7 +207,7 @@ function refusalOf(table: PromiseTableSummary, free: Resources, need: Need): Ref
     return {
       node,
       reason: "busy",
-      detail: `has reached the limit of ${table.lines.length} replicas`,
+      detail: causeText("replica-limit", { count: table.lines.length }),
     };
   return undefined;
 }
@@ -227,11 +224,15 @@ export function formatShortage(
   name: ResourceName,
   needs: Resources,
   free: readonly (Resources | undefined)[],
-): string {
+): Cause {
   const label = name === "cpu" ? "CPU" : name;
   const format = { cpu: formatCpu, memory: formatMemory, disk: formatBytes }[name];
   const bound = free.length > 1 ? "at most " : "";
-  return `not enough ${label} (needs ${format(mostOf(name, [needs]))}, ${bound}${format(mostOf(name, free))} free)`;
+  return causeText("shortage", {
+    resource: label,
+    needs: format(mostOf(name, [needs])),
+    free: bound + format(mostOf(name, free)),
+  });
 }
 
 /** Returns the largest amount of one resource, and at least 0. */
@@ -247,8 +248,7 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
       return {
         node: table.node,
         reason: "port-taken",
-        // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
-        detail: `port ${formatHostPort(taken)} is taken by ${taken.holder}`,
+        detail: causeText("port-taken", { port: formatHostPort(taken), other: taken.holder }),
       };
   }
   // A second replica would bind the same host ports, including undeclared ones.
@@ -257,8 +257,7 @@ function portRefusal(table: PromiseTableSummary, need: Need): Refusal | undefine
     ? {
         node: table.node,
         reason: "port-taken",
-        // Do not reword: agents of every release redact by this text (server/permissions/redact.ts).
-        detail: `${sibling.holder} has ports of the machine for itself already`,
+        detail: causeText("host-ports-taken", { other: sibling.holder }),
       }
     : undefined;
 }

@@ -1,10 +1,11 @@
 /** The primary's evidence about its own disk, which tells it on which side requests wait. */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type { Instant } from "../machine.ts";
 import { timing, type Observation, type OwnFault } from "./protocol.ts";
 
-export const hungFault: OwnFault = {
+export const hungFault: OwnFault & { readonly detail: Cause } = {
   kind: "hung",
-  detail: `the disk or its storage daemon has not responded for ${timing.hungMs / 1_000} s`,
+  detail: causeText("disk-hung", { seconds: timing.hungMs / 1_000 }),
 };
 
 /** A probe has several requests. */

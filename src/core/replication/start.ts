@@ -1,4 +1,5 @@
 /** Decides whether a replica may start on this node's copy (V3). See docs/internals/protocols/replication.md. */
+import { causeText } from "../../model/causes/cause.ts";
 import type { NodeId } from "../../model/ids.ts";
 import {
   isSameGeneration,
@@ -12,7 +13,6 @@ export function isSolePrimary({ primary, current }: SlotCopies, node: NodeId): b
 }
 
 /** The only cause for which an unusable copy can still be mounted. */
-export const olderCopyCause = "the copy is older than the deployment's record of it";
 
 export interface CopyFault {
   readonly cause: string;
@@ -29,7 +29,7 @@ export function copyFault(record: SlotCopies, copy: CopyMetadata | undefined): C
   if (copy.state === "inconsistent")
     return { cause: "a resync of the copy did not finish", isUnusable: true };
   const isExpected = [record.generation, record.stored].some((one) => isSameGeneration(one, copy.generation));
-  return isForced || isExpected ? undefined : { cause: olderCopyCause, isUnusable: true };
+  return isForced || isExpected ? undefined : { cause: causeText("copy-older"), isUnusable: true };
 }
 
 /** Another node's copy, in its last consistent state if it has one. */

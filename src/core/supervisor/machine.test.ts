@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../model/causes/cause.ts";
 import { defined } from "../../model/assert.ts";
 import type { CohortRef, PromiseTerms } from "../../model/cohort/promise.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
@@ -52,7 +53,7 @@ class Harness {
   }
 
   release(promise = web.id): this {
-    return this.feed({ kind: "release", promises: [promise], reason: "scaled down", cohort });
+    return this.feed({ kind: "release", promises: [promise], reason: asCause("scaled down"), cohort });
   }
 
   done(step: StepName, promise = web.id, container = "main"): this {
@@ -162,7 +163,7 @@ describe("starting", () => {
     harness.done("ensure-image", "g/0");
     // The finished pull frees capacity for another pull, and its promise continues in the start lane.
     expect(harness.steps).toEqual(["attach", "ensure-image 0"]);
-    harness.feed({ kind: "stop-all", reason: "leaving" });
+    harness.feed({ kind: "stop-all", reason: asCause("leaving") });
     expect(harness.kinds.filter((kind) => kind === "abort").length).toBe(supervisorDefaults.stepsMax);
   });
 
@@ -430,7 +431,10 @@ describe("release", () => {
   });
 
   test("a leaving node stops all replicas and admits no new ones", () => {
-    const harness = new Harness().admit(web).up().feed({ kind: "stop-all", reason: "the node leaves" });
+    const harness = new Harness()
+      .admit(web)
+      .up()
+      .feed({ kind: "stop-all", reason: asCause("the node leaves") });
     expect(harness.steps).toEqual(["stop 0"]);
     harness.admit(simulatedTerms(2, 1, "always"));
     expect(harness.effects).toEqual([{ kind: "admission", admitted: [], refused: ["g/2"] }]);

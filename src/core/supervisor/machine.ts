@@ -6,6 +6,7 @@
  * The supervisor is level-triggered: after every input, the next steps follow from the whole state, not from
  * the input. docs/internals/protocols/supervisor.md describes the state and the invariants.
  */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { assert } from "../../model/assert.ts";
 import type { PromiseId } from "../../model/ids.ts";
 import { areSameCounts } from "../../model/problems/limit-hits.ts";
@@ -314,7 +315,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
   #giveUp(instance: Instance, message: string, now: Instant): void {
     if (instance.entry.desired === "released") return;
     const { id, deployment, template } = instance.entry.terms;
-    const reason = `this machine cannot run it: ${message}`;
+    const reason = causeText("cannot-run", { error: message });
     this.#returnPromise(id, reason, now);
     this.#effects.event({ name: "gave-up", promise: id, deployment, template, reason });
   }
@@ -323,7 +324,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
    * Releases a promise on the node's own initiative. The leader receives a `stopped` status report with the
    * reason.
    */
-  #returnPromise(promise: PromiseId, reason: string, now: Instant): void {
+  #returnPromise(promise: PromiseId, reason: Cause, now: Instant): void {
     const instance = this.#table.instances.get(promise);
     if (instance === undefined || instance.entry.desired === "released") return;
     this.#table.release(promise, { reason }, this.#effects, now);
@@ -364,9 +365,7 @@ export class SupervisorMachine implements Machine<SupervisorInput, SupervisorEff
     const wasEnding = part.ending !== undefined;
     probed(instance, part, input, now);
     const { promise, container } = input;
-    // Do not reword: agents of every release match this text to hide the details from restricted users
-    // (model/permissions/redaction.ts).
-    const cause = `${input.purpose} probe: ${input.detail}`;
+    const cause = causeText("probed", { purpose: input.purpose, result: input.detail });
     const { ready } = entryOf(instance, part);
     if (ready !== before) this.#effects.event({ name: "readiness", promise, container, ready, cause });
     if (part.ending !== undefined && !wasEnding)

@@ -3,6 +3,7 @@
  * A "step" is one operation on a container or its network (see `StepName`). A "report" is a replica's status
  * report to its deployment's leader.
  */
+import type { Cause } from "../../model/causes/cause.ts";
 import type { AddressFamily, ReplicaNetwork } from "../../model/network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LimitCounts, LimitHits } from "../../model/problems/limit-hits.ts";
@@ -59,8 +60,8 @@ export interface ContainerEntry extends VmStart {
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
   readonly limitHits?: LimitHits;
-  readonly lastEnd?: string;
-  readonly message?: string;
+  readonly lastEnd?: Cause;
+  readonly message?: Cause;
   /** Set if `message` describes a problem that only a change of the spec can fix. */
   readonly needsChange?: true;
   readonly imageDigest?: string;
@@ -79,7 +80,7 @@ export interface PromiseEntry {
   /** Position in the order of admission; older promises are started first. */
   readonly order: number;
   readonly desired: "running" | "released";
-  readonly releaseReason?: string;
+  readonly releaseReason?: Cause;
   /** Init containers first, as in the template. */
   readonly containers: readonly ContainerEntry[];
   readonly phase: InstancePhase;
@@ -89,7 +90,7 @@ export interface PromiseEntry {
   /** The exit code of the last container that exited. A successful init container does not count. */
   readonly exitCode?: number;
   /** The replica's status message: the reason why the replica is waiting or has failed. */
-  readonly message?: string;
+  readonly message?: Cause;
   /** The host ports chosen for the replica's network endpoint. `network` has the endpoint's addresses. */
   readonly chosenPorts?: readonly PortSpec[];
   readonly network?: ReplicaNetwork;
@@ -135,7 +136,7 @@ export interface ObservedContainer {
   readonly exitCode?: number;
   readonly oomKilled?: boolean;
   /** A human-readable reason why the node stopped the container. */
-  readonly message?: string;
+  readonly message?: Cause;
 }
 
 /**
@@ -227,7 +228,7 @@ export type SupervisorInput =
   | {
       readonly kind: "release";
       readonly promises: readonly PromiseId[];
-      readonly reason: string;
+      readonly reason: Cause;
       /**
        * The cohort that gets a `stopped` report for promises that are not in the promise table. If undefined,
        * no such report is sent.
@@ -268,7 +269,7 @@ export type SupervisorInput =
       readonly kind: "restart";
       readonly promise: PromiseId;
       readonly container?: string;
-      readonly cause: string;
+      readonly cause: Cause;
     }
   | {
       readonly kind: "step-done";
@@ -316,7 +317,7 @@ export type SupervisorInput =
       readonly purpose: ProbePurpose;
       readonly isHealthy: boolean;
       /** A human-readable description of the result. */
-      readonly detail: string;
+      readonly detail: Cause;
       /** The reason why the snapshot after this probe failed, or why an earlier snapshot was unusable. */
       readonly snapshotFailure?: string;
     }
@@ -360,9 +361,9 @@ export type SupervisorInput =
    * The replicas of the listed promises are about to stop. The replicas keep running but must get no new
    * connections. Without `promises`, the input applies to all promises, because the node is about to leave.
    */
-  | { readonly kind: "withdraw"; readonly promises?: readonly PromiseId[]; readonly reason: string }
+  | { readonly kind: "withdraw"; readonly promises?: readonly PromiseId[]; readonly reason: Cause }
   /** The node returns these promises to their cohorts, which schedule the replicas elsewhere. */
-  | { readonly kind: "give-back"; readonly promises: readonly PromiseId[]; readonly reason: string }
+  | { readonly kind: "give-back"; readonly promises: readonly PromiseId[]; readonly reason: Cause }
   /**
    * The machine is shutting down. Containers are stopped, and nothing more is started or admitted. The
    * promises are kept, and run again after the reboot.
@@ -375,7 +376,7 @@ export type SupervisorInput =
    */
   | { readonly kind: "hold"; readonly isHeld: (terms: PromiseTerms) => boolean }
   /** The node is leaving the fleet. All promises are released, and no more are admitted. */
-  | { readonly kind: "stop-all"; readonly reason: string };
+  | { readonly kind: "stop-all"; readonly reason: Cause };
 
 export interface SweepTarget {
   readonly what: "container" | "endpoint";
@@ -492,7 +493,7 @@ export type SupervisorEvent =
   | {
       readonly name: "releasing";
       readonly promise: PromiseId;
-      readonly reason: string;
+      readonly reason: Cause;
     }
   /** The promise was removed from the table. */
   | {
@@ -519,13 +520,13 @@ export type SupervisorEvent =
       readonly promise: PromiseId;
       readonly template: PromiseTerms["template"];
       readonly deployment: DeploymentId;
-      readonly reason: string;
+      readonly reason: Cause;
     }
   | {
       readonly name: "container-ended";
       readonly promise: PromiseId;
       readonly container: string;
-      readonly cause: string;
+      readonly cause: Cause;
     }
   /**
    * A run has failed, or was released before it became ready. Emitted before any step removes the container.
@@ -542,7 +543,7 @@ export type SupervisorEvent =
       readonly promise: PromiseId;
       readonly container: string;
       readonly ready: boolean;
-      readonly cause: string;
+      readonly cause: Cause;
     }
   /**
    * A running container is about to be stopped. After the exit, the restart policy decides whether the
@@ -552,7 +553,7 @@ export type SupervisorEvent =
       readonly name: "ending";
       readonly promise: PromiseId;
       readonly container: string;
-      readonly cause: string;
+      readonly cause: Cause;
     }
   /** Not repeated while the step keeps failing with the same message. */
   | {
@@ -581,7 +582,7 @@ export interface PromiseEntryView {
   readonly desired: "running" | "released";
   /** In template order, init containers first. */
   readonly containers: readonly HeldContainer[];
-  readonly releaseReason?: string;
+  readonly releaseReason?: Cause;
   readonly reported?: ProblemReport;
   readonly reloading?: readonly string[];
   /** The newest state, which may not have been reported yet. */

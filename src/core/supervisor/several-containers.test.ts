@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../model/causes/cause.ts";
 import { defined } from "../../model/assert.ts";
 import { containerIdOf, containerLabels, endpointIdOf } from "./containers/container-ids.ts";
 import { createRng } from "../rng.ts";
@@ -85,7 +86,7 @@ describe("starting a replica with several containers", () => {
     expect(failing()).toEqual(["running", "running", "completed"]);
     expect(harness.report.containers[0]).toMatchObject({ exitCode: 1, restarts: 2 });
     expect(harness.report.containers[0]?.message).toContain("restartLimit is 2");
-    harness.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
+    harness.feed({ kind: "restart", promise: "g/1", cause: asCause("asked") }).settle();
     expect(harness.report.phase).toBe("running");
     expect(failing()).toEqual(["running", "running", "completed"]);
   });
@@ -108,7 +109,7 @@ describe("starting a replica with several containers", () => {
         ]);
         left -= 1;
         if (!isOver) continue;
-        harness.feed({ kind: "restart", promise: "g/1", cause: "asked" }).settle();
+        harness.feed({ kind: "restart", promise: "g/1", cause: asCause("asked") }).settle();
         left = restartLimit;
       }
     }
@@ -299,7 +300,7 @@ describe("probes", () => {
     expect(countProbes(effects)).toBe(supervisorDefaults.probesMax);
     const response = { kind: "probed", promise: "g/0", container: "app", purpose: "liveness" } as const;
     const id = containerIdOf(defined(terms[0], "the first"), 0, 0);
-    const next = machine.step({ ...response, containerId: id, isHealthy: true, detail: "fine" }, 1);
+    const next = machine.step({ ...response, containerId: id, isHealthy: true, detail: asCause("fine") }, 1);
     expect(countProbes(next)).toBe(1);
   });
 });
@@ -409,7 +410,7 @@ describe("a restart requested by a user", () => {
   const asked = (container?: string): SupervisorInput => ({
     kind: "restart",
     promise: "g/1",
-    cause: "asked for",
+    cause: asCause("asked for"),
     ...omitUndefined({ container }),
   });
 
@@ -450,7 +451,7 @@ describe("a restart requested by a user", () => {
   test("is ignored for an unknown or released promise", () => {
     const harness = new Harness(replicaOf([app]));
     harness.settle();
-    harness.feed({ kind: "restart", promise: "g/9", cause: "asked for" });
+    harness.feed({ kind: "restart", promise: "g/9", cause: asCause("asked for") });
     expect(harness.phases).toEqual(["app running ready"]);
     harness.release().settle().ended("app", 0).settle();
     const before = harness.requested.length;

@@ -1,4 +1,5 @@
 /** Writes the stored text of causes. */
+import type { Advised } from "../problems/advice.ts";
 import { rowOf, type CauseCode, type StoredTemplate } from "./table.ts";
 import { fill, type FieldsOf, type Values } from "./template.ts";
 
@@ -14,6 +15,16 @@ export function causeText<Code extends CauseCode>(
 ): Cause;
 export function causeText(code: CauseCode, fields: Values = {}): Cause {
   return asCause(fill(rowOf(code).stored, fields));
+}
+
+export type AdviceCause = Advised & { readonly next: Cause };
+
+/** Returns the hint that a cause gives around one suggested command. */
+export function adviceCause(
+  code: "list-versions" | "set-place" | "set-scale" | "stop-first",
+  command: Advised,
+): AdviceCause {
+  return { ...command, next: causeText(code, { command: command.next }) };
 }
 
 export function joinCauses(causes: readonly Cause[], separator: "; " | ": " = "; "): Cause {

@@ -1,4 +1,5 @@
 /** A promise: a node's durable commitment to run one replica of one template. */
+import type { Cause } from "../causes/cause.ts";
 import { isCause } from "../causes/parse.ts";
 import type { RunTerms } from "../jobs/job.ts";
 import type { Lineage } from "./cohort-record.ts";
@@ -81,18 +82,6 @@ export const containerPhases = [
 ] as const;
 export type ContainerPhase = (typeof containerPhases)[number];
 
-/** The `lastEnd` of a container that a user restarted. Nodes of all releases must use exactly this text. */
-export const requestedRestartCause = "a restart was asked for";
-
-/** The cause recorded when a container is stopped for its node's shutdown. */
-export const haltCause = "its machine was shut down";
-
-/** The cause recorded when a container is stopped for the final copy pass of a volume move. */
-export const moveCause = "stopped while its data moves";
-
-/** The `lastEnd` of a sidecar that the node has stopped. */
-export const sidecarStopCause = "stopped because the other containers have ended";
-
 /** Returns whether the node stopped the container for a reason that is unrelated to its process. */
 export function isPlannedEnd(cause: string | undefined): boolean {
   return isCause(cause, "machine-shutdown", "stopped-for-move", "sidecar-stopped");
@@ -118,9 +107,9 @@ export interface ContainerReport extends VmStart {
    */
   readonly limitHits?: LimitHits;
   /** The human-readable reason for the last exit. The field is kept after a restart. */
-  readonly lastEnd?: string;
+  readonly lastEnd?: Cause;
   /** The human-readable reason for the current phase. */
-  readonly message?: string;
+  readonly message?: Cause;
   /**
    * Set if the spec itself prevents the start. The container would fail on any node, so only a new spec
    * helps.
@@ -168,7 +157,7 @@ export interface InstanceReport {
   /** The exit code of the most recent container exit. */
   readonly exitCode?: number;
   /** A human-readable reason: what failed, or what the node is waiting for. */
-  readonly message?: string;
+  readonly message?: Cause;
   /** When this phase began on the node, in wall-clock milliseconds since the Unix epoch. */
   readonly sinceMs: number;
   /** Digest of the image that the first container runs. */
@@ -224,6 +213,3 @@ export interface CohortRef {
   /** The earlier lineages whose promises the cohort has inherited. Undefined if there are none. */
   readonly groupsBefore?: readonly GroupId[];
 }
-
-/** Starts the message of a replica that waits after a failed mount. */
-export const mountFailurePrefix = "cannot mount the volumes: ";

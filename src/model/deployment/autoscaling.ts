@@ -2,6 +2,7 @@
  * Autoscaling settings. In an autoscaled spec, `replicas` is the current count, or 0 while the deployment is
  * stopped.
  */
+import { causeText } from "../causes/cause.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
 import { reservationOf } from "./template.ts";
 import { sleepConflicts, type SleepConflictFields } from "./sleep-conflicts.ts";
@@ -67,7 +68,7 @@ export function formatScale(scale: Scale | undefined): string {
 
 /** Returns the reason why `muster scale` and similar requests are refused. */
 export function formatAutoscaled(name: string, scale: Scale): string {
-  return `${name} follows its load, by the field scale: ${formatScale(scale)}`;
+  return causeText("is-autoscaled", { name, scale: formatScale(scale) });
 }
 
 /** Returns whether the deployment scales to zero without autoscaling, and so has at most one replica. */

@@ -1,4 +1,5 @@
 /** Start order: the state that other deployments must reach before a new deployment starts. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 
 /**
@@ -56,25 +57,18 @@ export function isReached(condition: DependencyCondition, status: DependencyStat
   return status === condition;
 }
 
-/** This text is stored in histories, so it must not change. `formatCause` rewords it for display. */
-const phrases: Readonly<Record<DependencyCondition, { readonly aim: string; readonly reached: string }>> = {
-  running: { aim: "to be started", reached: "has been started" },
-  ready: { aim: "to be ready", reached: "is ready" },
-  ended: { aim: "to end well", reached: "has ended well" },
-};
-
-const blockedReasons: Readonly<Partial<Record<DependencyStatus, string>>> = {
-  missing: "there is no such deployment yet",
-  failed: "it has failed, and is not started again",
-  ended: "it has ended",
-  "taken-back": "its new version has failed",
+const blockedReasons: Readonly<Partial<Record<DependencyStatus, Cause>>> = {
+  missing: causeText("is-still-missing"),
+  failed: causeText("has-failed"),
+  ended: causeText("has-exited"),
+  "taken-back": causeText("has-failed-version"),
 };
 
 /**
  * Returns why the dependency will not reach its condition without intervention, or undefined if no reason
  * is known.
  */
-export function blockedReasonOf(status: DependencyStatus | undefined): string | undefined {
+export function blockedReasonOf(status: DependencyStatus | undefined): Cause | undefined {
   return status === undefined ? undefined : blockedReasons[status];
 }
 
@@ -82,9 +76,9 @@ export function formatWaiting(
   name: DeploymentName,
   condition: DependencyCondition,
   status?: DependencyStatus,
-): string {
+): Cause {
   const hindrance = blockedReasonOf(status);
-  return `waits for ${name} ${phrases[condition].aim}${hindrance === undefined ? "" : `: ${hindrance}`}`;
+  return causeText("awaiting-dependency", { name, condition, cause: hindrance });
 }
 
 /**
@@ -101,8 +95,8 @@ export function formatConditions(awaited: Dependencies, namespace: string): stri
     .join(" and ");
 }
 
-export function formatReached(name: DeploymentName, condition: DependencyCondition): string {
-  return `${name} ${phrases[condition].reached}`;
+export function formatReached(name: DeploymentName, condition: DependencyCondition): Cause {
+  return causeText("dependency-reached", { name, condition });
 }
 
 /** Returns the shortest dependency cycle through a deployment, or undefined if there is none. */

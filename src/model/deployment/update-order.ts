@@ -2,6 +2,7 @@
  * Ordering within one apply: an update waits for exactly the versions of its dependencies that were applied
  * with it.
  */
+import { causeText, type Cause } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 import { isReached, type DependencyCondition, type DependencyStatus } from "./start-order.ts";
 import { omitUndefined } from "../omit-undefined.ts";
@@ -79,7 +80,7 @@ export interface ListedVersion {
    * The newest version that will never reach its condition. This is either the desired version, or a version
    * that was rolled back.
    */
-  readonly failure?: { readonly templateHash: string; readonly cause: string };
+  readonly failure?: { readonly templateHash: string; readonly cause: Cause };
 }
 
 /** The part of an endpoint list that matters to deployments waiting for a version. */
@@ -92,9 +93,12 @@ export interface ReportedVersion {
 
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
-  | { readonly kind: "waiting"; readonly hindrance?: string }
-  /** `description` is a phrase whose subject is the dependency. The phrase is stored in histories. */
-  | { readonly kind: "failed"; readonly description: string; readonly cause?: string };
+  | { readonly kind: "waiting"; readonly hindrance?: Cause }
+  | {
+      readonly kind: "failed";
+      readonly reason: `dependency-${"failed" | "rolled-back" | "changed" | "ended" | "deleted" | "not-created"}`;
+      readonly cause?: Cause;
+    };
 
 function isNoOlder({ epoch, index }: ReportedVersion, awaited: AwaitedVersion): boolean {
   return epoch === awaited.epoch ? index >= awaited.index : epoch > awaited.epoch;
@@ -111,19 +115,22 @@ export function verdictOn(
 ): Verdict {
   if (reported === "missing" || awaited.templateHash === "") return { kind: "missing" };
   if (reported === undefined || !isNoOlder(reported, awaited)) return { kind: "waiting" };
-  if (reported.version === undefined)
-    return { kind: "waiting", hindrance: "its steward runs an earlier release" };
+  if (reported.version === undefined) return { kind: "waiting", hindrance: causeText("has-older-leader") };
   const { templateHash, standing, heldHash, failure } = reported.version;
   if (heldHash === awaited.templateHash) return { kind: "waiting" };
   const isWanted = templateHash === awaited.templateHash;
   if (failure?.templateHash === awaited.templateHash)
-    return { kind: "failed", description: isWanted ? "has failed" : "was taken back", cause: failure.cause };
-  if (!isWanted) return { kind: "failed", description: "was declared otherwise meanwhile" };
-  if (standing === "paused") return { kind: "waiting", hindrance: "its updates are paused" };
-  if (standing === "stopped") return { kind: "waiting", hindrance: "it is stopped" };
+    return {
+      kind: "failed",
+      reason: isWanted ? "dependency-failed" : "dependency-rolled-back",
+      cause: failure.cause,
+    };
+  if (!isWanted) return { kind: "failed", reason: "dependency-changed" };
+  if (standing === "paused") return { kind: "waiting", hindrance: causeText("is-paused") };
+  if (standing === "stopped") return { kind: "waiting", hindrance: causeText("is-stopped") };
   if (isReached(condition, standing)) return { kind: "reached" };
   if (standing === "failed" || standing === "ended")
-    return { kind: "failed", description: `has ${standing}` };
+    return { kind: "failed", reason: `dependency-${standing}` };
   return { kind: "waiting" };
 }
 

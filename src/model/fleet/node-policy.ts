@@ -1,4 +1,5 @@
 /** A node's local policy: workloads that the node refuses to run, whoever requests them. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import { imageAsWritten, ownImage } from "../images/own-image.ts";
 import { pulledName, splitRegistry, splitVersion } from "../images/image-name.ts";
 import { machineAccesses, type MachineAccess } from "../permissions/machine-access.ts";
@@ -24,22 +25,20 @@ export interface NodePolicy {
  * The policy values that refuse each kind of host access. `privileged`: more privileges than a normal
  * container. `paths`: host files. `api`: a socket to the agent.
  */
-export const accessRules: Readonly<
-  Record<MachineAccess, { readonly by: readonly AccessKind[]; readonly what: string }>
-> = {
-  program: { by: ["privileged", "paths"], what: "program of the machine" },
-  runtime: { by: ["privileged", "paths"], what: "runtime but runc, crun and runsc" },
-  privileged: { by: ["privileged", "paths"], what: "privileged container" },
-  capabilities: { by: ["privileged"], what: "container with added capabilities" },
-  "system-calls": { by: ["privileged"], what: "container with all system calls" },
-  devices: { by: ["privileged", "paths"], what: "container with devices of the machine" },
-  network: { by: ["privileged"], what: "replica in the machine's network" },
-  pid: { by: ["privileged", "paths"], what: "replica that sees the machine's processes" },
-  ipc: { by: ["privileged", "paths"], what: "replica with the machine's IPC" },
-  csi: { by: ["paths"], what: "CSI driver or custom CSI volume" },
-  paths: { by: ["paths"], what: "container with paths of the machine" },
-  "network-volumes": { by: ["paths"], what: "container with an NFS or SMB volume" },
-  api: { by: ["api"], what: "replica with api" },
+const accessRules: Readonly<Record<MachineAccess, readonly AccessKind[]>> = {
+  program: ["privileged", "paths"],
+  runtime: ["privileged", "paths"],
+  privileged: ["privileged", "paths"],
+  capabilities: ["privileged"],
+  "system-calls": ["privileged"],
+  devices: ["privileged", "paths"],
+  network: ["privileged"],
+  pid: ["privileged", "paths"],
+  ipc: ["privileged", "paths"],
+  csi: ["paths"],
+  paths: ["paths"],
+  "network-volumes": ["paths"],
+  api: ["api"],
 };
 
 interface Workload {
@@ -54,18 +53,19 @@ export function policyRefusal(
   { refuseImages, refuseNamespaces, refuseAccess, refuseRuntimes = [] }: NodePolicy,
   { images, namespace, access = [], runtime = "runc" }: Workload,
   own: readonly RuntimeLabel[] = [],
-): string | undefined {
-  if (refuseNamespaces.includes(namespace)) return `takes nothing of the namespace ${namespace}`;
+): Cause | undefined {
+  if (refuseNamespaces.includes(namespace)) return causeText("namespace-refused", { namespace });
   const refused = refusingEntry(refuseRuntimes, runtime, own);
   if (refused !== undefined)
-    return `does not accept ${refused === "emulated" ? "emulated VMs" : `the runtime ${refused}`}`;
-  const rule = machineAccesses
-    .filter((one) => access.includes(one))
-    .map((one) => accessRules[one])
-    .find(({ by }) => by.some((word) => refuseAccess.includes(word)));
-  if (rule !== undefined) return `takes no ${rule.what}`;
+    return refused === "emulated"
+      ? causeText("emulation-refused")
+      : causeText("runtime-refused", { runtime: refused });
+  const denied = machineAccesses.find(
+    (one) => access.includes(one) && accessRules[one].some((word) => refuseAccess.includes(word)),
+  );
+  if (denied !== undefined) return causeText("access-refused", { access: denied });
   const image = images.find((name) => refuseImages.some((pattern) => isNamedBy(pattern, name)));
-  return image === undefined ? undefined : `takes no image ${image}`;
+  return image === undefined ? undefined : causeText("image-refused", { image });
 }
 
 /** Returns the labels without the runtimes that the policy refuses. */

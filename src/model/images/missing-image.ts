@@ -1,9 +1,10 @@
 /** Messages about an image that its registry lacks or denies, and the hint to load it without a registry. */
+import { causeText } from "../causes/cause.ts";
 import { advise } from "../problems/advice-text.ts";
 import type { Advised } from "../problems/advice.ts";
 
 export function formatMissingImage(reference: string): string {
-  return `there is no image ${reference}`;
+  return causeText("image-missing", { image: reference });
 }
 
 /** Returns a phrase whose subject is the registry. */

@@ -1,4 +1,5 @@
 /** Floating IP addresses: which addresses qualify, and which network interface can carry one. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import { parseIpv4 } from "./ipv4-range.ts";
 
 /** An address that a replica adds to its machine. The agent only uses the field for scheduling. */
@@ -42,15 +43,15 @@ export function subnetOf(address: string, own: readonly InterfaceAddress[]): Int
 export function floatingIpRefusal(
   { address, routed }: FloatingIp,
   own: readonly InterfaceAddress[],
-): string | undefined {
-  if (own.some((one) => one.address === address)) return `${address} is the machine's own address`;
+): Cause | undefined {
+  if (own.some((one) => one.address === address)) return causeText("own-address", { address });
   if (routed === true) return undefined;
   const subnet = subnetOf(address, own);
-  if (subnet === undefined) return `no network interface in the subnet of ${address}`;
+  if (subnet === undefined) return causeText("subnet-missing", { address });
   const host = bitsOf(address).slice(subnet.prefixLength);
-  if (/^00+$/.test(host)) return `${address} is the network address of its subnet`;
+  if (/^00+$/.test(host)) return causeText("network-address", { address });
   const isBroadcast = /^11+$/.test(host) && !address.includes(":");
-  return isBroadcast ? `${address} is the broadcast address of its subnet` : undefined;
+  return isBroadcast ? causeText("broadcast-address", { address }) : undefined;
 }
 
 /** Returns an address as 32 or 128 binary digits. */

@@ -2,6 +2,7 @@
  * Claims on published ports. A fixed port is open on every machine, so only one deployment can have it: the
  * first to claim the port.
  */
+import { causeText } from "../causes/cause.ts";
 import { advise } from "../problems/advice-text.ts";
 import type { Problem } from "../problems/problem.ts";
 import { anyPort, deploymentName, type PortSpec } from "../deployment/spec.ts";
@@ -37,9 +38,7 @@ export function takenPortsProblem(
   taken: readonly PortHolder[],
 ): Problem | undefined {
   if (taken.length === 0) return undefined;
-  // Do not reword this message: agents of every release match it to redact deployment names
-  // (server/permissions/redact.ts).
-  const reasons = new Set(taken.map((one) => `port ${one.port} is taken by ${one.holder}`));
+  const reasons = new Set(taken.map((one) => causeText("port-taken", { port: one.port, other: one.holder })));
   return {
     code: "unplaceable",
     message: `${deploymentName(key)} cannot publish its ports: ${[...reasons].toSorted().slice(0, holdersShown).join("; ")}`,

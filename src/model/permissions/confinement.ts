@@ -6,9 +6,9 @@
  * affect other users but allow no escalation. An editor may keep such privileges in a deployment, but may not
  * add any.
  */
+import { causeText } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
-import { accessRules } from "../fleet/node-policy.ts";
 import { priorities, rankOf } from "../scheduling/constraints.ts";
 import { placeOf, formatHostPort, type HostPort } from "../network/host-port.ts";
 import type { Problem } from "../problems/problem.ts";
@@ -41,12 +41,12 @@ export function machineProblem(
 ): Problem | undefined {
   if (accesses.length === 0) return undefined;
   const known = machineAccesses.find((access) => accesses.includes(access));
-  const how = known === undefined ? accesses.join(", ") : accessRules[known].what;
-  const reach = known === "api" ? "has rights at the API (the field api)" : `reaches the machine (${how})`;
-  return {
-    code: "forbidden",
-    message: `${subject} ${reach}, and only an operator may declare, change or enter such a deployment`,
-  };
+  if (known === "api") return { code: "forbidden", message: causeText("has-api-access", { subject }) };
+  const message =
+    known === undefined
+      ? causeText("has-unknown-access", { subject, access: accesses.join(", ") })
+      : causeText("has-host-access", { subject, access: known });
+  return { code: "forbidden", message };
 }
 
 export function specProblem(spec: DeploymentSpec): Problem | undefined {
@@ -98,7 +98,7 @@ export function privilegeProblem(spec: DeploymentSpec, before?: DeploymentSpec):
   if (added === undefined) return undefined;
   return {
     code: "forbidden",
-    message: `${deploymentName(spec)} asks for ${added}, and only an operator may add that to a deployment`,
+    message: causeText("adds-privilege", { subject: deploymentName(spec), privilege: added }),
   };
 }
 
@@ -118,7 +118,7 @@ function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   );
   return [
     ...ranks.map((priority) => `the priority ${priority}`),
-    ...ports.map((port) => `the machines' port ${formatHostPort(placeOf(port))}`),
+    ...ports.map((port) => causeText("host-port", { port: formatHostPort(placeOf(port)) })),
     ...limits.map(([name, value]) => `the ulimit ${name}=${value}`),
   ];
 }

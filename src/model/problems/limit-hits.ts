@@ -1,4 +1,5 @@
 /** Resource limits that the kernel enforced on a container that kept running. */
+import { causeText, joinCauses, type Cause } from "../causes/cause.ts";
 
 /** Counts since the container's start. */
 export interface LimitCounts {
@@ -22,10 +23,10 @@ export function areSameCounts(one: LimitCounts | undefined, other: LimitCounts |
   );
 }
 
-export function formatLimitHits({ oomKills, refusedForks }: LimitCounts): string {
+export function formatLimitHits({ oomKills, refusedForks }: LimitCounts): Cause {
   const processes = (count: number): string => (count === 1 ? "1 process" : `${count} processes`);
-  return [
-    ...(oomKills === 0 ? [] : [`out of memory, ${processes(oomKills)} killed`]),
-    ...(refusedForks === 0 ? [] : [`pids limit reached, ${processes(refusedForks)} refused`]),
-  ].join("; ");
+  return joinCauses([
+    ...(oomKills === 0 ? [] : [causeText("memory-limit", { processes: processes(oomKills) })]),
+    ...(refusedForks === 0 ? [] : [causeText("pids-limit", { processes: processes(refusedForks) })]),
+  ]);
 }

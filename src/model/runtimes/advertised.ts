@@ -1,4 +1,5 @@
 /** The runtimes that a node advertises, and their comparison with the runtime that a replica needs. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import { commandName, prepareVmsCommand } from "../problems/advice-text.ts";
 import {
   nodeRuntimes,
@@ -64,8 +65,8 @@ export function lacksRuntime(
   return node.runtimes?.includes(kind === "shim" ? "containerd" : kind) === false;
 }
 
-export function formatMissingRuntime(kind: RuntimeKind): string {
-  if (isVm(kind)) return `the runtime vm is not set up (run ${prepareVmsCommand} on a node)`;
+export function formatMissingRuntime(kind: RuntimeKind): Cause {
+  if (isVm(kind)) return causeText("vm-not-prepared", { command: prepareVmsCommand });
   const name = kind === "shim" ? "containerd" : kind;
-  return `the runtime ${name} is missing (${commandName("run-doctor")} on a node shows what to install)`;
+  return causeText("runtime-missing", { runtime: name, command: commandName("run-doctor") });
 }

@@ -2,6 +2,7 @@
  * Placement rules for a deployment's replicas. The rules are not part of the template, so changing them moves
  * only the replicas that violate the new rules.
  */
+import { causeText, type Cause } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 import { isSameName } from "../fleet/member.ts";
 import { noOverlayTaint, type LabelsAndTaints } from "../fleet/labels-and-taints.ts";
@@ -122,16 +123,18 @@ export function misfit(
   place: Place | undefined,
   attributes: NodeAttributes,
   runtime?: RuntimeKind,
-): string | undefined {
+): Cause | undefined {
   const taint = attributes.labelsAndTaints?.taints.find((word) => place?.tolerate?.includes(word) !== true);
-  if (taint !== undefined) return `tainted ${taint}`;
+  if (taint !== undefined) return causeText("tainted", { taint });
   const broken = place?.on?.find((constraint) => holds(constraint, attributes, runtime) === false);
   return broken === undefined ? undefined : formatUnmetConstraint(broken);
 }
 
-function formatUnmetConstraint(constraint: Constraint): string {
+function formatUnmetConstraint(constraint: Constraint): Cause {
   const { name = constraint, value, isWanted = true } = constraintParts(constraint) ?? {};
-  return `${isWanted ? "without" : "with"} ${value === undefined ? name : `${name}=${value}`}`;
+  return causeText(isWanted ? "label-missing" : "label-present", {
+    label: value === undefined ? name : `${name}=${value}`,
+  });
 }
 
 /** Returns the node's score, where higher is better. Each preference outweighs all later ones together. */
@@ -154,7 +157,7 @@ interface PlacedSpec {
   readonly template: RuntimeChoice;
 }
 
-export function specMisfit({ place, template }: PlacedSpec, attributes: NodeAttributes): string | undefined {
+export function specMisfit({ place, template }: PlacedSpec, attributes: NodeAttributes): Cause | undefined {
   return misfit(place, attributes, neededRuntime(template));
 }
 

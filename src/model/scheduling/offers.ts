@@ -1,4 +1,5 @@
 /** Scheduling messages: the leader's request for offers, and a node's response. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import { commandName } from "../problems/advice-text.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
 import type { Place } from "./constraints.ts";
@@ -101,7 +102,7 @@ export const refusalReasons = [
 export interface Refusal {
   readonly node: NodeId;
   readonly reason: (typeof refusalReasons)[number];
-  readonly detail: string;
+  readonly detail: Cause;
   /** The node's free amount of the resource, when the reason is cpu, memory or disk. */
   readonly free?: Resources;
   /** The node that has a shared volume of the replica. */
@@ -128,7 +129,7 @@ export function closedRefusalOf(node: NodeId): Refusal {
   return {
     node,
     reason: "policy",
-    detail: `takes nothing new until ${commandName("uncordon")}`,
+    detail: causeText("cordoned", { command: commandName("uncordon") }),
     isClosed: true,
   };
 }

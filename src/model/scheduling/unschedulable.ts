@@ -1,10 +1,7 @@
-/**
- * Reasons why replicas cannot be scheduled, as the leader determined them. The messages in this file are
- * stored in the cohort's state. `formatSchedulingReasons` matches their exact wording to reword them for
- * display.
- */
-import { advise } from "../problems/advice-text.ts";
-import type { Advised } from "../problems/advice.ts";
+/** Reasons why replicas cannot be scheduled, as the leader determined them. */
+import { causeText, joinCauses, type Cause, type AdviceCause } from "../causes/cause.ts";
+import { advise, commandOf } from "../problems/advice-text.ts";
+import type { Advised, Advice } from "../problems/advice.ts";
 import type { DeploymentName } from "../ids.ts";
 import type { Refusal } from "./offers.ts";
 import type { OpenEnum } from "../open-enum.ts";
@@ -78,14 +75,16 @@ export function storedRefusedDataText({
   nodeName,
   detail,
   isLasting,
-}: Extract<Obstacle, { readonly kind: "data-refused" }>): string {
+}: Extract<Obstacle, { readonly kind: "data-refused" }> & { readonly detail: Cause }): Cause {
   const who =
     replicas.length === 1 ? `replica ${replicas[0]} has its` : `${replicas.length} replicas have their`;
-  return `${who} data on ${nodeName}, which ${isLasting ? "is" : "refuses:"} ${detail}`;
+  return isLasting
+    ? causeText("data-node-unfit", { who, node: nodeName, misfit: detail })
+    : causeText("data-refused", { who, node: nodeName, reasons: detail });
 }
 
 export function storedFitNodeText(nodeName: string): string {
-  return `change ${nodeName} or the declaration so that they fit`;
+  return causeText("change-node", { node: nodeName });
 }
 
 export function removeDataAdvice(nodeName: string): Advised {
@@ -93,18 +92,34 @@ export function removeDataAdvice(nodeName: string): Advised {
 }
 
 /** Returns the hint for data on a node that is down. The text is stored in the cohort's state. */
-export function awayDataAdvice(deployment: DeploymentName, nodeName: string): Advised {
-  return advise`start ${nodeName} again, or give the data up: ${{ kind: "forget-data", deployment, nodeName }}`;
+export function awayDataAdvice(deployment: DeploymentName, nodeName: string): AdviceCause {
+  const forget: Advice = { kind: "forget-data", deployment, nodeName };
+  return {
+    next: causeText("start-data-node", { node: nodeName, command: commandOf(forget) }),
+    helps: [forget],
+  };
+}
+
+/** Returns the hint for data on a node that refuses its replica. */
+export function refusedDataAdvice(nodeName: string): AdviceCause {
+  const list: Advice = { kind: "list-volumes" };
+  const remove: Advice = { kind: "remove-data", nodeName };
+  const next = causeText("change-data-node", {
+    node: nodeName,
+    list: commandOf(list),
+    remove: `${commandOf(remove)} on ${nodeName}`,
+  });
+  return { next, helps: [list, remove] };
 }
 
 export function formatWaitingForData({
   replicas,
   nodeName,
-}: Extract<Obstacle, { readonly kind: "data-away" }>): string {
+}: Extract<Obstacle, { readonly kind: "data-away" }>): Cause {
   const who = replicas.length === 1 ? `replica ${replicas[0]} waits` : `${replicas.length} replicas wait`;
-  return `${who} for ${nodeName}, which has the data`;
+  return causeText("data-away", { who, node: nodeName });
 }
 
-export function storedWaitingUpdateText(details: readonly string[]): string {
-  return `the update waits, and what runs goes on; ${details.join("; ")}`;
+export function storedWaitingUpdateText(details: readonly Cause[]): Cause {
+  return joinCauses([causeText("update-blocked"), joinCauses(details)]);
 }

@@ -1,4 +1,5 @@
 /** The volume that a mount with `from` refers to. See guest.ts. */
+import { causeText, type Cause } from "../causes/cause.ts";
 import type { Mount } from "../deployment/spec.ts";
 
 export const volumeOwnerPattern = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\/(0|[1-9]\d{0,3}))?$/;
@@ -20,6 +21,6 @@ export function guestVolumesOf(namespace: string, mounts: readonly Mount[]): rea
 }
 
 /** Returns the reason why a guest cannot run on a node that does not have the volume mounted. */
-export function formatMissingOwner({ name, replica, volume }: GuestVolume): string {
-  return `does not run ${replica === 0 ? name : `${name}/${replica}`} with copies: 2 and a volume ${volume}`;
+export function formatMissingOwner({ name, replica, volume }: GuestVolume): Cause {
+  return causeText("owner-missing", { owner: replica === 0 ? name : `${name}/${replica}`, volume });
 }

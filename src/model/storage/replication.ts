@@ -204,12 +204,6 @@ export interface CopyMetadata {
   readonly writtenMs: number;
 }
 
-/**
- * The start of a `problem` that says why the file system is smaller than `storage`. The Raft state machine
- * reads this text, so it must not change.
- */
-export const growthProblemPrefix = "the volume cannot grow: ";
-
 /** One replica's copies, for clients. */
 export interface CopiesView {
   readonly replica: number;

@@ -1,4 +1,5 @@
 /** User-facing errors and notes about creating a deployment. */
+import { asCause, causeText } from "../../model/causes/cause.ts";
 import { counted } from "../../format/counting.ts";
 import { formatShortage } from "../../format/event-cause.ts";
 import type { PlacementPolicy } from "../../core/cohort/scheduling/placement-policy.ts";
@@ -42,7 +43,10 @@ export function unplaceableProblem(
   const isFloating = isMisplaced && requested.spec.template.floatingIp !== undefined;
   return {
     code: "unplaceable",
-    message: `no node can run ${deploymentName(requested.spec)}: ${lines.map(formatShortage).join("; ")}`,
+    message: causeText("no-node-fits", {
+      name: deploymentName(requested.spec),
+      reasons: asCause(lines.map(formatShortage).join("; ")),
+    }),
     ...advise`${isFloating ? "choose an unused address in the subnet of a node that meets the constraints" : next}; ${outcome}`,
   };
 }

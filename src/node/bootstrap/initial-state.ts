@@ -2,6 +2,7 @@
  * The initial state of a new cohort: the placement of its first replicas, and the snapshot that each voter
  * receives.
  */
+import type { Cause } from "../../model/causes/cause.ts";
 import { recoveredState } from "../../core/cohort/lineages/recovered-state.ts";
 import { initialCohortState } from "../../core/cohort/bootstrap.ts";
 import { dataNodesAmong, type DataNodes } from "../../core/cohort/scheduling/data-nodes.ts";
@@ -60,7 +61,7 @@ export interface InitialSpec {
    */
   readonly afterVersions?: AwaitedVersions;
   /** In a recovery, the surviving state of the previous cohort and the reason for the recovery. */
-  readonly left?: { readonly state: CohortState; readonly cause: string };
+  readonly left?: { readonly state: CohortState; readonly cause: Cause };
 }
 
 export interface InitialPlacement {

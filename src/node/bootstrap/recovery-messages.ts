@@ -1,4 +1,5 @@
 /** Errors and log messages for recovery after quorum loss, and for lineages that merge. */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type { Members } from "../../core/cohort/messages.ts";
 import type {
   SurvivingState,
@@ -70,7 +71,7 @@ export function refusalProblem(
 }
 
 /** Returns the `cause` of the history event: which voters were lost, and where the state came from. */
-export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): string {
+export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voters }: SurvivingState): Cause {
   // Classify the voters by the responses on which the recovery was decided, because membership may have
   // changed since.
   const respondents = new Set(remains.map(({ node }) => node));
@@ -78,17 +79,25 @@ export function recoveryCause(ports: NamingPorts, { newest, remains, lost, voter
   const withoutState = lost
     .filter((node) => respondents.has(node))
     .map((node) => nodeNameOf(ports.view, node));
-  const losses = [
-    ...(dead.length === 0 ? [] : [`${dead.join(", ")} ${dead.length === 1 ? "is" : "are"} lost`]),
-    ...(withoutState.length === 0
-      ? []
-      : [`${withoutState.join(", ")} ${withoutState.length === 1 ? "has" : "have"} forgotten it`]),
-  ];
+  const losses = lossesOf(dead, withoutState, voters.length);
   const source =
     newest === undefined
-      ? "its guardians knew what was declared"
-      : `${nodeNameOf(ports.view, newest.node)} knew it up to entry ${newest.index}`;
-  return `founded anew: ${losses.join(" and ")}, ${lost.length} of its ${voters.length} voters; ${source}`;
+      ? causeText("from-record")
+      : causeText("from-member", { node: nodeNameOf(ports.view, newest.node), index: newest.index });
+  return causeText("recovered", { losses, source });
+}
+
+function lossesOf(dead: readonly string[], empty: readonly string[], voters: number): Cause {
+  const fields = {
+    dead: dead.join(", "),
+    are: dead.length === 1 ? "is" : "are",
+    empty: empty.join(", "),
+    have: empty.length === 1 ? "has" : "have",
+    count: dead.length + empty.length,
+    voters,
+  } as const;
+  if (empty.length === 0) return causeText(dead.length === 0 ? "no-voters-lost" : "voters-lost", fields);
+  return causeText(dead.length === 0 ? "voters-empty" : "voters-lost-and-empty", fields);
 }
 
 export function formatLastContact({ fleet, view }: NamingPorts, node: NodeId): string {

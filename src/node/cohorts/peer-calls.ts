@@ -1,4 +1,5 @@
 /** Execution of a leader's RPCs to other nodes. The responses are fed back to the leader's group. */
+import { asCause } from "../../model/causes/cause.ts";
 import { TransportError } from "../../ports/transport.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
@@ -51,7 +52,7 @@ export async function runPendingCall(
       error: String(error),
     });
     if (pendingCall.kind !== "call") return;
-    const detail = error instanceof TransportError ? error.message : String(error);
+    const detail = asCause(error instanceof TransportError ? error.message : String(error));
     member.feed({
       kind: "call-answer",
       callId: pendingCall.callId,

@@ -2,12 +2,12 @@
  * The API for operations on a single container on any node. Each operation looks up the deployment, then
  * calls the replica's node.
  */
+import { causeText } from "../../model/causes/cause.ts";
 import type { ContainersApi, ContainerChoice, LogQuery, ReplicaLogLine } from "../../api/containers.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import type { ExecRequest, ExecSession, TerminalSize } from "../../model/container/exec.ts";
 import type { Confinement } from "../../model/permissions/confinement.ts";
-import { requestedRestartCause } from "../../model/cohort/promise.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { PastUsageQuery, PastUsageView } from "../../model/usage/past-usage.ts";
@@ -78,7 +78,7 @@ export class Containers implements ContainersApi {
     this.outputSweep = new OutputSweep(ports);
     this.past = new PastUsage(ports, () => ownUsage(ports, node));
     ports.peers.handle(methods.restart, (_from, { promise, container }) => ({
-      isHeld: ports.promiseTable.restart(promise, container, requestedRestartCause),
+      isHeld: ports.promiseTable.restart(promise, container, causeText("restart-requested")),
     }));
     ports.peers.handle(methods.lastWords, (_from, request) =>
       ports.promiseTable.crashOutput.respond(request, ports.promiseTable.entries()),

@@ -1,4 +1,5 @@
 /** The node's CSI module: connects the mounter, the placement checks and the user's requests. */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import type { OfferResponse, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
 import { csiNeedsOf, csiStoreName } from "../../model/storage/csi.ts";
@@ -63,13 +64,13 @@ export class CsiVolumes {
   async refuseAward(terms: PromiseTerms): Promise<Refusal | undefined> {
     const driver = terms.template.csi?.name;
     const serving = driver === undefined ? undefined : driverPromiseOf(this.#ports, driver);
-    if (serving !== undefined && serving.deployment !== terms.deployment)
-      return this.#refusal(`another deployment is the CSI driver ${driver}`);
+    if (driver !== undefined && serving !== undefined && serving.deployment !== terms.deployment)
+      return this.#refusal(causeText("csi-driver-taken", { driver }));
     const found = await mountableSlots(this.#ports, terms.namespace, csiNeedsOf(terms), [terms.replica]);
     return found.ok ? undefined : this.#refusal(found.error);
   }
 
-  #refusal(detail: string): Refusal {
+  #refusal(detail: Cause): Refusal {
     return { node: this.#ports.peers.self, reason: "policy", detail };
   }
 }

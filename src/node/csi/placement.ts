@@ -1,4 +1,5 @@
 /** Decides whether this node can take replicas that mount CSI volumes. */
+import { asCause, causeText, truncateCause, type Cause } from "../../model/causes/cause.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { CsiNeed, CsiRecord } from "../../model/storage/csi.ts";
@@ -18,7 +19,7 @@ export async function mountableSlots(
   namespace: string,
   needs: readonly CsiNeed[],
   replicas: readonly number[] | undefined,
-): Promise<Outcome<readonly number[], string>> {
+): Promise<Outcome<readonly number[], Cause>> {
   let left = replicas ?? [0];
   try {
     for (const need of needs) {
@@ -29,12 +30,18 @@ export async function mountableSlots(
       const problems = await Promise.all(
         checked.map((replica) => volumeProblem(ports, { namespace, need, replica }, info)),
       );
-      if (!problems.includes(undefined)) return refused(`volume ${need.volume}: ${problems[0]}`);
+      if (!problems.includes(undefined))
+        return refused(
+          causeText("csi-volume-refused", {
+            volume: need.volume,
+            cause: problems[0] ?? causeText("target-unavailable"),
+          }),
+        );
       left = left.filter((_, index) => problems[index] === undefined);
     }
     return ok(left);
   } catch (error) {
-    return refused(errorMessage(error));
+    return refused(asCause(errorMessage(error)));
   }
 }
 
@@ -46,19 +53,19 @@ async function volumeProblem(
     replica,
   }: { readonly namespace: string; readonly need: CsiNeed; readonly replica: number },
   info: CsiDriverInfo,
-): Promise<string | undefined> {
+): Promise<Cause | undefined> {
   const at = recordKeyOf(namespace, need, replica);
   if (local.of(at).length > 0) return undefined;
   const attached = new Set(local.all.flatMap(({ driver, id }) => (driver === need.driver ? id : [])));
   if (info.volumesMax > 0 && attached.size >= info.volumesMax)
-    return `the CSI driver ${need.driver} is at its limit of ${info.volumesMax} volumes`;
+    return causeText("csi-limit", { driver: need.driver, count: info.volumesMax });
   if (info.topology === undefined) return undefined;
   // A stale record is enough, because the mount checks again.
   const { record } = await records.read(at, true);
   return record && topologyProblem(record, info);
 }
 
-export function topologyProblem({ volume }: CsiRecord, { topology = {} }: CsiDriverInfo): string | undefined {
+export function topologyProblem({ volume }: CsiRecord, { topology = {} }: CsiDriverInfo): Cause | undefined {
   // Topology keys are case-insensitive.
   const own = new Map(Object.entries(topology).map(([key, value]) => [key.toLowerCase(), value]));
   const wanted = (volume?.topologies ?? []).map((one) => Object.entries(one));
@@ -67,8 +74,10 @@ export function topologyProblem({ volume }: CsiRecord, { topology = {} }: CsiDri
     wanted.some((one) => one.every(([key, value]) => own.get(key.toLowerCase()) === value))
   )
     return undefined;
-  return `accessible only from ${wanted.map((one) => one.map((pair) => pair.join("=")).join(",")).join(" or ")}`.slice(
-    0,
+  return truncateCause(
+    causeText("csi-topology", {
+      topologies: wanted.map((one) => one.map((pair) => pair.join("=")).join(",")).join(" or "),
+    }),
     300,
   );
 }

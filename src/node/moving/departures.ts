@@ -2,6 +2,7 @@
  * The source node's side of a volume move: copies the volumes to the target node, stops the replicas, hands
  * the data over, or rolls the move back.
  */
+import { causeText } from "../../model/causes/cause.ts";
 import type { DepartureStep } from "../../core/moving/move-records.ts";
 import type { StepResult } from "../../core/moving/protocol.ts";
 import { defined } from "../../model/assert.ts";
@@ -17,7 +18,7 @@ import { methods } from "../../wire/rpc/methods.ts";
 import { nodeNameOf } from "../cohorts/views/deployment-views.ts";
 import type { Transfer, VolumeTransfers } from "../containers/volume-transfers.ts";
 import type { DataLocations } from "../fleet/directory/data-locations.ts";
-import { mounts, movedReason, unfinished } from "./fence.ts";
+import { mounts, unfinished } from "./fence.ts";
 import { planMove, reasonToWait, type Plan, type PlanningPorts } from "./planning.ts";
 import { offerTimeoutMs, pullImages, offersOf, type TargetPorts } from "./targets.ts";
 import { notifyCohorts, type NotifyCohortsPorts } from "./notify-cohorts.ts";
@@ -193,7 +194,7 @@ export class Departures {
       await pause(clock, pollIntervalMs, signal);
     // Give the promises back while `Fence` still blocks their replicas. The supervisor persists the return of
     // the promises before the end of the block, so a replica cannot restart here without its data.
-    promiseTable.giveBack(left(), movedReason);
+    promiseTable.giveBack(left(), causeText("data-moved"));
     logger.info("volumes released after a move", { move: id });
     return done;
   }

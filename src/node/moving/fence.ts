@@ -5,6 +5,7 @@
  * and starts none. After the move, a "forwarding" records which node has the data, and awards that need the
  * data are refused. See invariants M3 and M7 in docs/internals/protocols/moving.md.
  */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type { DeploymentsApi } from "../../api/deployments.ts";
 import { slotKey, volumeKey, type Forwarding } from "../../core/moving/move-records.ts";
 import type { NodeId } from "../../model/ids.ts";
@@ -33,8 +34,6 @@ export interface FencePorts {
   readonly volumeLocations: Pick<VolumeLocations, "of">;
   readonly deployments: Pick<DeploymentsApi, "inspect">;
 }
-
-export const movedReason = "its data has moved";
 
 export class Fence {
   readonly #ports: FencePorts;
@@ -82,7 +81,7 @@ export class Fence {
     if (left.length > 0)
       promiseTable.giveBack(
         left.map(({ id }) => id),
-        movedReason,
+        causeText("data-moved"),
       );
   }
 
@@ -99,7 +98,7 @@ export class Fence {
     const isFenced =
       placesOf(terms).some(({ key }) => held.has(key)) ||
       claimsOf(terms).some((key) => machine.forwardings.has(key));
-    return isFenced ? { node: this.#self, reason: "busy", detail: "its data is moving" } : undefined;
+    return isFenced ? { node: this.#self, reason: "busy", detail: causeText("data-moving") } : undefined;
   }
 
   /**
@@ -129,14 +128,14 @@ export class Fence {
         return {
           node,
           reason: "policy",
-          detail: `${movedReason} to ${nodeNameOf(view, dataNode)}`,
+          detail: causeText("data-moved", { node: nodeNameOf(view, dataNode) }),
           home: dataNode,
           hasMoved: true,
         };
       }
     } catch (error) {
       if (!(error instanceof ProblemError)) throw error;
-      return { node, reason: "busy", detail: `where its data is could not be found out: ${error.message}` };
+      return { node, reason: "busy", detail: causeText("data-lookup-failed", { error: error.message }) };
     }
     await ledger.take({
       kind: "begun-anew",
@@ -184,10 +183,10 @@ export class Fence {
   }
 }
 
-function splitData(terms: PromiseTerms, left: string, to: string): string {
+function splitData(terms: PromiseTerms, left: string, to: string): Cause {
   const deployment = deploymentName({ namespace: terms.namespace, name: dataHolderOf(terms).name });
   const move = commandOf({ kind: "move-data", deployment, to });
-  return `its volume ${left} is here, but its shared volume has moved to ${to}; run ${move} to put both on one node`;
+  return causeText("data-split", { volume: left, node: to, command: move });
 }
 
 export function placesOf(terms: PromiseTerms): readonly VolumePlace[] {

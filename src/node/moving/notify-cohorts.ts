@@ -2,6 +2,7 @@
  * Reports the progress of a volume move to the cohorts of the affected deployments, as an entry in their Raft
  * logs.
  */
+import { causeText, truncateCause } from "../../model/causes/cause.ts";
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { WriteOptions } from "../../api/writes.ts";
 import type { UserChange } from "../../core/cohort/log/commands.ts";
@@ -32,16 +33,13 @@ export async function notifyCohorts(
   stage: DataMove["stage"],
   reason?: string,
 ): Promise<void> {
-  const [source, target] = [nodeNameOf(view, from), nodeNameOf(view, to)];
-  const what = {
-    moving: `is being copied from ${source} to ${target}`,
-    moved: `moved from ${source} to ${target}`,
-    stayed: `stays on ${source} and was not moved to ${target}: ${reason}`,
-  }[stage];
+  const fields = { from: nodeNameOf(view, from), to: nodeNameOf(view, to), error: `${reason}` };
+  const code = ({ moving: "move-started", moved: "move-finished", stayed: "move-failed" } as const)[stage];
   const outcomes = moveSet.parties.map(({ slots, ...key }) => {
-    const cause = `the data of ${slots.length === 1 ? "replica" : "replicas"} ${joined(slots.map(String))} ${what}`;
+    const replicas = `${slots.length === 1 ? "replica" : "replicas"} ${joined(slots.map(String))}`;
+    const cause = truncateCause(causeText(code, { ...fields, replicas }), 1_000);
     const options = { requestId: `move/${id}/${stage}`, ...byField(by) };
-    return change(key, options, { kind: "move", stage, from, to, slots, cause: cause.slice(0, 1_000) });
+    return change(key, options, { kind: "move", stage, from, to, slots, cause });
   });
   for (const outcome of await Promise.all(outcomes))
     if (!outcome.ok && outcome.error.code !== "not-found" && outcome.error.code !== "conflict")

@@ -3,6 +3,7 @@
  * container runtime, the image store and the fabric. The driver knows nothing about cohorts except where to
  * send the replicas' status reports.
  */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import type {
   HeldPromise,
   SupervisorEffect,
@@ -220,7 +221,7 @@ export class PromiseTableDriver {
    */
   release(
     promises: readonly PromiseId[],
-    reason: string,
+    reason: Cause,
     cohort?: CohortRef,
   ): { accepted: PromiseId[]; unknown: PromiseId[] } {
     const known = new Set(promises.filter((id) => this.get(id) !== undefined));
@@ -242,7 +243,7 @@ export class PromiseTableDriver {
   }
 
   /** Releases all promises of a Raft group that no longer exists. */
-  releaseGroup(group: GroupId, reason: string): void {
+  releaseGroup(group: GroupId, reason: Cause): void {
     const entries = this.#machine.entries().filter(({ terms }) => terms.group === group);
     const promises = entries.filter(({ report }) => report.phase !== "stopped").map(({ terms }) => terms.id);
     if (promises.length > 0) this.#lane.feed({ kind: "release", promises, reason });
@@ -256,7 +257,7 @@ export class PromiseTableDriver {
   /**
    * Restarts one or all containers of a promise in place. Returns false if the promise is not on this node.
    */
-  restart(promise: PromiseId, container: string | undefined, cause: string): boolean {
+  restart(promise: PromiseId, container: string | undefined, cause: Cause): boolean {
     if (this.#machine.get(promise) === undefined) return false;
     this.#lane.feed({ kind: "restart", promise, cause, ...(container === undefined ? {} : { container }) });
     return true;
@@ -331,12 +332,12 @@ export class PromiseTableDriver {
   }
 
   /** Reports all replicas as not ready so that traffic moves away from them. The replicas keep running. */
-  withdraw(reason: string): void {
+  withdraw(reason: Cause): void {
     this.#lane.feed({ kind: "withdraw", reason });
   }
 
   /** Releases all promises and stops admitting new ones. Resolves when nothing is running. */
-  async stopAll(reason: string): Promise<void> {
+  async stopAll(reason: Cause): Promise<void> {
     this.#isStopping = true;
     this.#lane.feed({ kind: "stop-all", reason });
     await new Promise<void>((resolve) => {
@@ -379,7 +380,7 @@ export class PromiseTableDriver {
   }
 
   /** Returns promises to their cohorts, which reschedule the replicas. */
-  giveBack(promises: readonly PromiseId[], reason: string): void {
+  giveBack(promises: readonly PromiseId[], reason: Cause): void {
     this.#lane.feed({ kind: "give-back", promises, reason });
   }
 
@@ -479,7 +480,7 @@ export class PromiseTableDriver {
     try {
       const perform = () => {
         if ((step === "create" || step === "start") && !this.#leases.mayRun(effect.terms))
-          throw new Error("its lease is over");
+          throw new Error(causeText("lease-over"));
         return this.#steps.perform(effect);
       };
       const isStart = step === "start" && container !== undefined;

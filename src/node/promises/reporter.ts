@@ -3,6 +3,7 @@
  * because the supervisor resends unacknowledged reports. Each cohort has at most one call in flight. Reports
  * that arrive during a call are batched, and only the latest report for each promise is kept.
  */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { isDeposedBy, isOtherThan, type CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
@@ -23,7 +24,7 @@ export interface ReporterPorts {
    */
   readonly deposed: (group: GroupId, holding: CohortRecord) => void;
   /** Called when the deployment has been deleted. Releases all promises of the Raft group. */
-  readonly releaseGroup: (group: GroupId, reason: string) => void;
+  readonly releaseGroup: (group: GroupId, reason: Cause) => void;
 }
 
 const callTimeoutMs = 1_000;
@@ -124,7 +125,7 @@ export class Reporter {
       const { asOf: _asOf, ...known } = cohort;
       this.#ports.cohortChanged({ ...known, voters: record.voters });
     } else if (!isDeposedBy(record, cohort)) return;
-    else if (record.deleted) this.#ports.releaseGroup(cohort.group, "the deployment is deleted");
+    else if (record.deleted) this.#ports.releaseGroup(cohort.group, causeText("deleted"));
     else this.#ports.deposed(cohort.group, record);
   }
 }

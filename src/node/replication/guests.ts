@@ -1,4 +1,5 @@
 /** The mounter for guests (model/storage/guest.ts). Ends the guests of a primary before its unmount. */
+import { causeText } from "../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, type VolumeMount } from "../../model/deployment/template.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -84,7 +85,7 @@ export class Guests implements VolumeMounter {
       if (deploymentIdOf(namespace, name) !== slot.deployment || replica !== slot.replica) return;
       // A `mount` after the `unmount` makes a new entry, and gets no directory from a primary that is closing.
       while (this.#guests.get(promise) === guest && cohortOf(promise) !== undefined) {
-        mountFailed(promise, `${name} is unmounting the volume ${guest.volume}`);
+        mountFailed(promise, causeText("volume-unmounting", { owner: name, volume: guest.volume }));
         await new Promise<void>((resolve) => void clock.at(clock.now() + pollMs, resolve));
       }
     });

@@ -1,4 +1,5 @@
 /** The driver of `PrimaryMachine` for one mount. Nothing here uses the node's database, so it needs no turns. */
+import { causeText, type Cause } from "../../model/causes/cause.ts";
 import { PrimaryMachine, type PrimaryOptions } from "../../core/replication/primary.ts";
 import {
   timing,
@@ -12,12 +13,7 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
 import type { NodeId } from "../../model/ids.ts";
-import {
-  growthProblemPrefix,
-  isSameGeneration,
-  type CopiesRequest,
-  type Generation,
-} from "../../model/storage/replication.ts";
+import { isSameGeneration, type CopiesRequest, type Generation } from "../../model/storage/replication.ts";
 import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import type { CopyId, VolumeUsage } from "../../ports/replicated-disks.ts";
@@ -64,7 +60,7 @@ export class Primary {
   #cancelTimer: (() => void) | undefined;
   /** Undefined until the mount has confirmed its size. */
   #grownBytes: number | undefined;
-  #failure: string | undefined;
+  #failure: Cause | undefined;
   #isReady = false;
   #isClosing = false;
   #isStopped = false;
@@ -340,14 +336,14 @@ export class Primary {
       if (this.#grownBytes !== undefined) this.#logger.info("grew a replicated volume", { sizeBytes });
       this.#grownBytes = sizeBytes;
     } catch (error) {
-      throw new Error(`${growthProblemPrefix}${errorMessage(error)}`, { cause: error });
+      throw new Error(causeText("cannot-grow", { error: errorMessage(error) }), { cause: error });
     }
   }
 
   #fail(cause: string, fault?: OwnFault): undefined {
     if (this.#isStopped) return;
     const { disks, mountFailed, failed } = this.#ports;
-    this.#failure = `its replicated volume failed: ${cause}`;
+    this.#failure = causeText("volume-failed", { error: cause });
     this.#logger.warn("a replicated volume failed; stopping the replica", { cause });
     this.stop();
     this.#keepInView([]);

@@ -1,7 +1,8 @@
 /** One attempt to make this node's copy the primary (V3), and to mount or export it. */
+import { causeText } from "../../model/causes/cause.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import { checkpointOf } from "../../core/replication/secondary.ts";
-import { copyFault, isSolePrimary, olderCopyCause, provesRestore } from "../../core/replication/start.ts";
+import { copyFault, isSolePrimary, provesRestore } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -185,7 +186,7 @@ export class Promotion {
     if (isRestored)
       return this.#unusable({
         kind: "replaced",
-        detail: `${olderCopyCause}, as after a restore from a snapshot`,
+        detail: causeText("copy-restored"),
       });
     const imageFault = await this.#copies.checks.check(this.#id);
     if (imageFault !== undefined) return this.#unusable(imageFault);

@@ -2,6 +2,7 @@
  * Replicated volumes on this node: the mounter of its primaries, and the owner of its copies. See
  * docs/internals/protocols/replication.md.
  */
+import { causeText } from "../../model/causes/cause.ts";
 import { hungFault } from "../../core/replication/disk-health.ts";
 import { timing, type OwnFault } from "../../core/replication/protocol.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
@@ -331,7 +332,7 @@ export class Replication implements VolumeMounter {
     this.#inherited.delete(terms.id);
     if (status === undefined) return undefined;
     if (copy === undefined) {
-      this.#ports.mountFailed(terms.id, "its copy is missing");
+      this.#ports.mountFailed(terms.id, causeText("copy-missing"));
       throw new Error("this node's copy is missing");
     }
     const { generation, peer } = copy.metadata;

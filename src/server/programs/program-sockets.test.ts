@@ -256,6 +256,8 @@ test("a restarted API server reuses the socket directories and removes stale one
 test("a machine may refuse api", () => {
   const requests = { ...needsOf({ ...singleContainer({ image: "web" }), api: "self" }), namespace: "shop" };
   const policy = { refuseImages: [], refuseNamespaces: [] };
-  expect(policyRefusal({ ...policy, refuseAccess: ["api"] }, requests)).toBe("takes no replica with api");
+  expect<unknown>(policyRefusal({ ...policy, refuseAccess: ["api"] }, requests)).toBe(
+    "takes no replica with api",
+  );
   expect(policyRefusal({ ...policy, refuseAccess: ["privileged", "paths"] }, requests)).toBeUndefined();
 });

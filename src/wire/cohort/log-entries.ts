@@ -28,6 +28,7 @@ import {
   promiseIdSchema,
   textSchema,
   openEnumSchema,
+  causeSchema,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema } from "../schemas/template.ts";
 import { peerViewRules } from "../views/deployments.ts";
@@ -58,7 +59,7 @@ const request = {
 
 const unplaced = {
   key: textSchema,
-  reasons: v.array(textSchema),
+  reasons: v.array(causeSchema),
   obstacles: v.exactOptional(v.array(obstacleOf(peerViewRules))),
   helps: v.exactOptional(helpsSchema),
 };
@@ -98,7 +99,7 @@ const moveChange = {
   from: idSchema,
   to: idSchema,
   slots: slotsSchema,
-  cause: textSchema,
+  cause: causeSchema,
 };
 const undoChange = {
   kind: v.literal("undo"),
@@ -217,7 +218,7 @@ export const cohortCommandSchema = v.variant("kind", [
     kind: v.literal("award"),
     templateHash: hashSchema,
     awards: v.array(v.object({ replica: countSchema, node: idSchema })),
-    reason: textSchema,
+    reason: causeSchema,
   }),
   v.object({
     ...stamp,
@@ -234,15 +235,15 @@ export const cohortCommandSchema = v.variant("kind", [
     ...stamp,
     kind: v.literal("break"),
     promises: promiseIdsSchema,
-    reason: textSchema,
+    reason: causeSchema,
     heardMs: v.exactOptional(millisSchema),
   }),
   v.object({ ...stamp, kind: v.literal("gone-on"), node: idSchema, reports: v.array(reportSchema) }),
-  v.object({ ...stamp, kind: v.literal("release"), promises: promiseIdsSchema, reason: textSchema }),
-  v.object({ ...stamp, kind: v.literal("replace"), replicas: slotsSchema, reason: textSchema }),
-  v.object({ ...stamp, kind: v.literal("replaced"), replicas: slotsSchema, reason: textSchema }),
-  v.object({ ...stamp, kind: v.literal("kept"), replicas: slotsSchema, reason: textSchema }),
-  v.object({ ...stamp, kind: v.literal("failed"), templateHash: hashSchema, cause: textSchema }),
+  v.object({ ...stamp, kind: v.literal("release"), promises: promiseIdsSchema, reason: causeSchema }),
+  v.object({ ...stamp, kind: v.literal("replace"), replicas: slotsSchema, reason: causeSchema }),
+  v.object({ ...stamp, kind: v.literal("replaced"), replicas: slotsSchema, reason: causeSchema }),
+  v.object({ ...stamp, kind: v.literal("kept"), replicas: slotsSchema, reason: causeSchema }),
+  v.object({ ...stamp, kind: v.literal("failed"), templateHash: hashSchema, cause: causeSchema }),
   v.object({ ...stamp, kind: v.literal("settled"), templateHash: hashSchema }),
   v.object({
     ...stamp,
@@ -254,7 +255,7 @@ export const cohortCommandSchema = v.variant("kind", [
     isOverloaded: v.boolean(),
   }),
   v.object({ ...stamp, kind: v.literal("fitted"), slots: slotsSchema }),
-  v.object({ ...stamp, kind: v.literal("released"), promises: promiseIdsSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("released"), promises: promiseIdsSchema, reason: causeSchema }),
   v.object({ ...stamp, kind: v.literal("unplaceable"), ...unplaced }),
   v.object({ ...stamp, kind: v.literal("placeable") }),
   v.object({
@@ -265,7 +266,7 @@ export const cohortCommandSchema = v.variant("kind", [
     step: secondaryStepSchema,
   }),
   v.object({ ...stamp, ...locksChange }),
-  v.object({ ...stamp, kind: v.literal("hand-over"), to: idSchema, reason: textSchema }),
+  v.object({ ...stamp, kind: v.literal("hand-over"), to: idSchema, reason: causeSchema }),
   v.object({
     ...stamp,
     kind: v.literal("reached"),
@@ -277,8 +278,8 @@ export const cohortCommandSchema = v.variant("kind", [
     kind: v.literal("awaited"),
     versions: awaitedVersionsSchema,
     reached: v.array(textSchema),
-    reasons: v.array(textSchema),
-    failure: v.exactOptional(textSchema),
+    reasons: v.array(causeSchema),
+    failure: v.exactOptional(causeSchema),
   }),
   v.object({ ...stamp, kind: v.literal("voters-changed"), voters: v.array(idSchema) }),
 ]);
@@ -294,7 +295,7 @@ export const historyEventSchema = v.object({
   node: v.exactOptional(idSchema),
   replica: v.exactOptional(countSchema),
   promise: v.exactOptional(promiseIdSchema),
-  cause: textSchema,
+  cause: causeSchema,
   heardMs: v.exactOptional(millisSchema),
   helps: v.exactOptional(helpsSchema),
   ...chainFields,
@@ -311,7 +312,7 @@ const promiseRecordSchema = v.object({
   seq: countSchema,
   restarts: countSchema,
   exitCode: v.exactOptional(v.number()),
-  message: v.exactOptional(textSchema),
+  message: v.exactOptional(causeSchema),
   imageDigest: v.exactOptional(v.string()),
   chosenPorts: v.exactOptional(portsSchema),
   network: v.exactOptional(networkSchema),
@@ -359,7 +360,7 @@ const rolloutSchema = v.object({
     v.object({
       version: countSchema,
       templateHash: hashSchema,
-      cause: textSchema,
+      cause: causeSchema,
       isOver: v.exactOptional(v.literal(true)),
     }),
   ),
@@ -370,7 +371,7 @@ const rolloutSchema = v.object({
       templateHash: hashSchema,
       template: templateSchema,
       outcome: v.picklist(versionOutcomes),
-      cause: v.exactOptional(textSchema),
+      cause: v.exactOptional(causeSchema),
     }),
   ),
 });
@@ -422,8 +423,8 @@ export const cohortStateSchema = v.object({
       pins: pinsSchema,
       declaredMs: millisSchema,
       ...confinement,
-      reasons: v.array(textSchema),
-      failure: v.exactOptional(v.object({ version: countSchema, cause: textSchema })),
+      reasons: v.array(causeSchema),
+      failure: v.exactOptional(v.object({ version: countSchema, cause: causeSchema })),
     }),
   ),
   job: v.exactOptional(jobStateSchema),

@@ -11,7 +11,7 @@ import {
   sleepStatusSchema,
   termsSchema,
 } from "../schemas/domain.ts";
-import { countSchema, millisSchema, promiseIdSchema, textSchema } from "../schemas/scalars.ts";
+import { countSchema, millisSchema, promiseIdSchema, causeSchema } from "../schemas/scalars.ts";
 import { portsSchema, probeSchema } from "../schemas/template.ts";
 import { protocols } from "../../model/deployment/spec.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
@@ -32,9 +32,9 @@ const containerEntrySchema = v.object({
   limitHits: v.exactOptional(limitHitsSchema),
   acceleration: v.exactOptional(v.picklist(accelerations)),
   fromSnapshot: v.exactOptional(v.boolean()),
-  lastEnd: v.exactOptional(textSchema),
+  lastEnd: v.exactOptional(causeSchema),
   needsChange: v.exactOptional(v.literal(true)),
-  message: v.exactOptional(textSchema),
+  message: v.exactOptional(causeSchema),
   imageDigest: v.exactOptional(v.string()),
   pin: v.exactOptional(pinSchema),
   imageProbe: v.exactOptional(probeSchema),
@@ -47,13 +47,13 @@ export const promiseTableRecordSchema = v.variant("kind", [
     cohort: cohortRefSchema,
     order: countSchema,
     desired: v.picklist(["running", "released"]),
-    releaseReason: v.exactOptional(textSchema),
+    releaseReason: v.exactOptional(causeSchema),
     containers: v.pipe(v.array(containerEntrySchema), v.maxLength(128)),
     phase: phaseSchema,
     ready: v.boolean(),
     seq: countSchema,
     exitCode: v.exactOptional(v.number()),
-    message: v.exactOptional(textSchema),
+    message: v.exactOptional(causeSchema),
     chosenPorts: v.exactOptional(portsSchema),
     network: v.exactOptional(networkSchema),
     reloading: v.exactOptional(v.array(v.string())),

@@ -9,6 +9,7 @@ import {
   millisSchema,
   promiseIdSchema,
   textSchema,
+  causeSchema,
 } from "../schemas/scalars.ts";
 
 export const generationSchema = v.object({
@@ -80,8 +81,8 @@ export const secondaryStepSchema = v.variant("kind", [
     placementProblem: v.exactOptional(textSchema),
     refusal: v.exactOptional(textSchema),
   }),
-  v.object({ kind: v.literal("swap"), reason: textSchema }),
-  v.object({ kind: v.literal("stay"), reason: textSchema }),
+  v.object({ kind: v.literal("swap"), reason: causeSchema }),
+  v.object({ kind: v.literal("stay"), reason: causeSchema }),
 ]);
 
 export const storageRequestSchema = v.variant("kind", [

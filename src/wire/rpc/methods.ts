@@ -48,6 +48,7 @@ import {
   placeSchema,
   promiseIdSchema,
   textSchema,
+  causeSchema,
 } from "../schemas/scalars.ts";
 import { embeddedConfigsSchema, portsSchema, templateSchema, ownConfigsSchema } from "../schemas/template.ts";
 import { excerptRequestSchema, excerptResponseSchema } from "../views/watch.ts";
@@ -82,7 +83,7 @@ const prepareResponseSchema = v.variant("kind", [
   v.object({ kind: v.literal("ready") }),
   v.object({ kind: v.literal("pulling") }),
   v.object({ kind: v.literal("refusal"), refusal: refusalSchema }),
-  v.object({ kind: v.literal("fault"), detail: textSchema, image: v.exactOptional(textSchema) }),
+  v.object({ kind: v.literal("fault"), detail: causeSchema, image: v.exactOptional(textSchema) }),
 ]);
 
 /** Promises awarded to one node. */
@@ -99,7 +100,7 @@ const awardResponseSchema = v.array(
 const releaseRequestSchema = v.object({
   cohort: cohortRefSchema,
   promises: v.array(promiseIdSchema),
-  reason: v.pipe(v.string(), v.maxLength(4_096)),
+  reason: causeSchema,
 });
 const releaseResponseSchema = v.object({
   accepted: v.array(promiseIdSchema),

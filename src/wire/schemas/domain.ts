@@ -26,6 +26,7 @@ import {
   promiseIdSchema,
   textSchema,
   reachEntries,
+  causeSchema,
 } from "./scalars.ts";
 import { portsSchema, resourcesSchema, templateSchema, type FieldsOf } from "./template.ts";
 import { sleepModes, sleepStatuses } from "../../model/deployment/sleep.ts";
@@ -122,9 +123,9 @@ const containerReportSchema = v.object({
   limitHits: v.exactOptional(limitHitsSchema),
   acceleration: v.exactOptional(v.picklist(accelerations)),
   fromSnapshot: v.exactOptional(v.boolean()),
-  lastEnd: v.exactOptional(textSchema),
+  lastEnd: v.exactOptional(causeSchema),
   needsChange: v.exactOptional(v.literal(true)),
-  message: v.exactOptional(textSchema),
+  message: v.exactOptional(causeSchema),
   imageDigest: v.exactOptional(v.pipe(v.string(), v.maxLength(256))),
   pin: v.exactOptional(pinSchema),
 });
@@ -155,7 +156,7 @@ export const reportSchema = v.object({
   ready: v.boolean(),
   restarts: countSchema,
   exitCode: v.exactOptional(v.pipe(v.number(), v.integer())),
-  message: v.exactOptional(textSchema),
+  message: v.exactOptional(causeSchema),
   sinceMs: millisSchema,
   imageDigest: v.exactOptional(v.pipe(v.string(), v.maxLength(256))),
   chosenPorts: v.exactOptional(portsSchema),
@@ -237,7 +238,7 @@ export const offerSchema = v.object({
 export const refusalSchema = v.object({
   node: idSchema,
   reason: enumWithFallbackSchema(refusalReasons, "policy"),
-  detail: textSchema,
+  detail: causeSchema,
   free: v.exactOptional(resourcesSchema),
   home: v.exactOptional(idSchema),
   hasMoved: v.exactOptional(v.literal(true)),

@@ -6,6 +6,7 @@
  * binary forbids.
  */
 import * as v from "valibot";
+import { asCause } from "../../model/causes/cause.ts";
 import { dependencyConditions, dependenciesMax } from "../../model/deployment/start-order.ts";
 import { priorities } from "../../model/scheduling/constraints.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
@@ -25,6 +26,8 @@ export const countSchema = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
 /** Wall-clock readings may be fractional or skewed; they only have to be finite. */
 export const millisSchema = v.pipe(v.number(), v.finite());
 export const textSchema = v.pipe(v.string(), v.maxLength(4_096));
+/** Any text is accepted as a cause, because a newer release may have written it. */
+export const causeSchema = v.pipe(v.string(), v.maxLength(4_096), v.transform(asCause));
 /** A namespace or deployment name: a DNS label, plus room for the prefix that marks a store's cohort. */
 export const nameSchema = v.pipe(v.string(), v.minLength(1), v.maxLength(63 + storePrefix.length));
 /**

@@ -3,6 +3,7 @@
  * dependencies, and the status that each deployment publishes about its own version.
  */
 import * as v from "valibot";
+import { asCause } from "../../model/causes/cause.ts";
 import { dependenciesMax } from "../../model/deployment/start-order.ts";
 import { listedCauseMax, versionStandings } from "../../model/deployment/update-order.ts";
 import { countSchema, deploymentNameSchema, enumWithFallbackSchema } from "./scalars.ts";
@@ -28,6 +29,9 @@ export const listedVersionSchema = v.object({
   writeIndex: countSchema,
   heldHash: v.exactOptional(hashSchema),
   failure: v.exactOptional(
-    v.object({ templateHash: hashSchema, cause: v.pipe(v.string(), v.maxLength(listedCauseMax)) }),
+    v.object({
+      templateHash: hashSchema,
+      cause: v.pipe(v.string(), v.maxLength(listedCauseMax), v.transform(asCause)),
+    }),
   ),
 });

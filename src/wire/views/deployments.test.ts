@@ -99,7 +99,7 @@ test("an event keeps an unknown kind from a newer release", () => {
     actor: "user",
     cause: "the machine is needed",
   };
-  expect(checkedAs(historyEventSchema, { ...event, machine: "one" })).toEqual(event);
+  expect<unknown>(checkedAs(historyEventSchema, { ...event, machine: "one" })).toEqual(event);
 });
 
 test("an unknown problem code or refusal reason falls back to a neutral one", () => {
@@ -107,6 +107,6 @@ test("an unknown problem code or refusal reason falls back to a neutral one", ()
   expect(checkedAs(problemSchema, problem)).toEqual({ ...problem, code: "unsupported" });
   expect(checkedAs(problemSchema, { ...problem, code: "conflict" }).code).toBe("conflict");
   const refusal = { node: id, reason: "label", detail: "disk=ssd is asked for" };
-  expect(checkedAs(refusalSchema, refusal)).toEqual({ ...refusal, reason: "policy" });
+  expect<unknown>(checkedAs(refusalSchema, refusal)).toEqual({ ...refusal, reason: "policy" });
   expect(() => checkedAs(problemSchema, { ...problem, code: 5 })).toThrow("code");
 });

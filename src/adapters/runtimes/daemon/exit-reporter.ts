@@ -1,5 +1,6 @@
 /** The waits for the exit codes of a daemon's containers, which continue across restarts of the daemon. */
 import { writeFileSync } from "node:fs";
+import { causeText } from "../../../model/causes/cause.ts";
 import { pause } from "../../../ports/clock.ts";
 import { readPid } from "../monitored/bundle/layout.ts";
 import { killCgroup, type CgroupTree } from "../monitored/cgroups/cgroups.ts";
@@ -66,7 +67,7 @@ export class ExitReporter {
       // A daemon that has lost a container may have left its processes running.
       killCgroup(tree, container.cgroup);
       thawCgroup(tree, container.cgroup);
-      const message = `its exit code is unknown: ${daemon.name} no longer has the container, or does not respond`;
+      const message = causeText("daemon-lost-container", { daemon: daemon.name });
       if (code === undefined) writeFileSync(container.paths.ended, message);
     } finally {
       endRelay(container.paths, code ?? unknownExitCode);

@@ -1,6 +1,7 @@
 /** Derives a container's status from its bundle and /proc. */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { asCause } from "../../../model/causes/cause.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ContainerStatus } from "../../../ports/container-runtime.ts";
 import { readMeta, readPid, type BundlePaths } from "./bundle/layout.ts";
@@ -29,7 +30,7 @@ export function containerStatus(
     if (exitCode === undefined) return undefined;
     const oomKilled =
       exitCode === killedBySignal9 && (oomKills(tree, group) > 0 || existsSync(join(paths.directory, "oom")));
-    const message = readIfExists(paths.ended) || undefined;
+    const message = asCause(readIfExists(paths.ended) ?? "") || undefined;
     return {
       ...named,
       phase: "exited" as const,

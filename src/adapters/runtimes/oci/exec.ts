@@ -1,6 +1,7 @@
 /** Runs an additional process in a running container, with the OCI runtime's `exec` command. */
 import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { causeText } from "../../../model/causes/cause.ts";
 import { runProgram } from "../../../linux/run-program.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -128,10 +129,12 @@ async function startFailure(id: string, local: LocalProcess, program: string): P
   let output = "";
   for await (const chunk of local.output) output += decoder.decode(chunk.data);
   // When gVisor cannot load a program, it closes the output streams before it can print its error message.
-  // Do not reword "exec: ": agents of every release match this prefix to redact errors
-  // (model/permissions/redaction.ts).
   if (output === "" && (await local.exited) === endedBySigpipe)
-    return describeFailure(id, "exec", `exec: "${program}": not found, or not executable`);
+    return describeFailure(
+      id,
+      "exec",
+      causeText("exec-failed", { error: `"${program}": not found, or not executable` }),
+    );
   const failure = describeFailure(id, "exec", output.trim());
   if (!failure.message.includes("setns process")) return failure;
   const hint = "exec in a container with a user namespace requires crun, or runc 1.2.2 or later";

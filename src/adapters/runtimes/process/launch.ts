@@ -6,6 +6,7 @@
 import { closeSync, openSync, readFileSync, readSync, writeFileSync, writeSync } from "node:fs";
 import { constants } from "node:os";
 import * as v from "valibot";
+import { causeText } from "../../../model/causes/cause.ts";
 import { cString, cStringArray, openLibc, SystemCallError } from "../../../linux/libc.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import { openFiles } from "../monitored/process-config/open-files.ts";
@@ -80,9 +81,7 @@ function launch(request: LaunchRequest): never {
   libc.pthread_sigmask(setMask, new Uint8Array(128), null);
   libc.syscall(closeRangeNumber, 3, 0xffff_ffff, closeRangeOnExec);
   check(
-    // Do not reword "exec: ": agents of every release match this prefix to redact errors
-    // (model/permissions/redaction.ts).
-    `exec: "${request.args[0] ?? request.path}"`,
+    causeText("exec-failed", { error: `"${request.args[0] ?? request.path}"` }),
     libc.execve(path, argv, env),
   );
   throw new Error("execve returned without an error");

@@ -1,6 +1,7 @@
 /** Resolves a command to an executable, as execvp(3) does. */
 import { accessSync, constants, statSync } from "node:fs";
 import { isAbsolute, join } from "node:path";
+import { causeText } from "../../../model/causes/cause.ts";
 
 export type ProgramPath =
   { readonly ok: true; readonly path: string } | { readonly ok: false; readonly detail: string };
@@ -12,19 +13,22 @@ const pathDefault = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bi
  * resolved against the working directory.
  */
 export function findProgram(program: string, env: readonly string[], workingDirectory: string): ProgramPath {
-  // Do not reword "exec: ": agents of every release match this prefix to redact errors
-  // (model/permissions/redaction.ts).
   if (program.includes("/")) {
     const path = isAbsolute(program) ? program : join(workingDirectory, program);
     const detail = executableProblem(path);
-    return detail === undefined ? { ok: true, path } : { ok: false, detail: `exec: "${program}": ${detail}` };
+    return detail === undefined
+      ? { ok: true, path }
+      : { ok: false, detail: causeText("exec-failed", { error: `"${program}": ${detail}` }) };
   }
   const search = env.find((line) => line.startsWith("PATH="))?.slice("PATH=".length) ?? pathDefault;
   for (const directory of search.split(":")) {
     const path = join(directory === "" ? workingDirectory : directory, program);
     if (executableProblem(path) === undefined) return { ok: true, path };
   }
-  return { ok: false, detail: `exec: "${program}": not found in PATH ${search}` };
+  return {
+    ok: false,
+    detail: causeText("exec-failed", { error: `"${program}": not found in PATH ${search}` }),
+  };
 }
 
 function executableProblem(path: string): string | undefined {

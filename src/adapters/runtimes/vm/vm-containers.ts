@@ -1,6 +1,7 @@
 /** The `ContainerKind` that runs each container in a QEMU virtual machine. */
 import { existsSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
+import { causeText } from "../../../model/causes/cause.ts";
 import { readIfExists } from "../../../linux/files.ts";
 import type { ExecRequest, ExecSession } from "../../../model/container/exec.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -155,7 +156,7 @@ export class VmContainers implements ContainerKind {
     const reported = readIfExists(code);
     if (/^137 [1-9]/.test(reported ?? "")) return { ...status, oomKilled: true };
     if (status.exitCode !== crashExitCode || reported !== "") return status;
-    return { message: "the VM's kernel panicked or shut down before the program exited", ...status };
+    return { message: causeText("vm-stopped"), ...status };
   }
 
   /** Returns the handle on the container's Linux guest, if it has one. */

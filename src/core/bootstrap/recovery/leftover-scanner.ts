@@ -5,6 +5,7 @@
  *
  * The numbered rules are in docs/internals/protocols/bootstrap.md.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { defined, unreachable } from "../../../model/assert.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -241,13 +242,13 @@ export class LeftoverScanner {
 
   #releasePromises(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): void {
     for (const [group, { living, isDeposed }] of this.#promisees.judge(all, results)) {
-      if (living.deleted) this.#context.emit({ kind: "release", group, reason: "the deployment is deleted" });
+      if (living.deleted) this.#context.emit({ kind: "release", group, reason: causeText("deleted") });
       else if (isDeposed) this.#merger.merge(group, living);
       else
         this.#context.emit({
           kind: "release",
           group,
-          reason: "superseded by another cohort of this deployment",
+          reason: causeText("superseded"),
         });
     }
     this.scheduleNextScan();

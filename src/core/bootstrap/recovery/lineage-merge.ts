@@ -10,6 +10,7 @@
  *   leader's own cohort, unless the deployment has replicated volumes.
  * - R7: A cohort does not yield to a rival cohort if most of the rival's voters have lost their state.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { branchOf, commonVersion, groupsBefore, isRelated } from "../../../model/cohort/ancestry.ts";
 import {
   compareCohortRecords,
@@ -135,7 +136,7 @@ export class LineageMerger {
       });
     // The winner is deleted, or is unrelated and was created later. Either way a user deleted this
     // deployment, so the deployment's replicas stop (rules R2 and R5).
-    this.#context.emit({ kind: "release", group, reason: "the deployment was deleted" });
+    this.#context.emit({ kind: "release", group, reason: causeText("lineage-deleted") });
     const state = here.member?.applied;
     if (state !== undefined && hasDiscardedSpec(state, holding))
       this.#context.emitEvent({ kind: "declared-in-vain", spec: state.spec });

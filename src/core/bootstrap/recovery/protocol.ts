@@ -5,6 +5,7 @@
  * The state machine keeps no copy of the node's Raft members and promises. Each response includes the node's
  * current state of the cohort, so no decision uses state from before a wait.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { BranchState, HeldInstance } from "../../../model/cohort/ancestry.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../../model/ids.ts";
@@ -260,7 +261,7 @@ export type RecoveryEffect =
    */
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }
   /** Release all promises to the group. */
-  | { readonly kind: "release"; readonly group: GroupId; readonly reason: string }
+  | { readonly kind: "release"; readonly group: GroupId; readonly reason: Cause }
   /** Send the change once, to the node `steward` only, without waiting for a response. */
   | {
       readonly kind: "tell-steward";

@@ -3,6 +3,7 @@
  * neither the calendar nor a clock, so that all voters compute the same state (invariant J2 in
  * docs/internals/protocols/jobs.md).
  */
+import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
 import type { RunChange } from "../../../model/jobs/job.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -48,11 +49,11 @@ export function settleJob(draft: Draft, reports: readonly InstanceReport[] = [])
 }
 
 /** Returns the reason why no run may be active, or undefined if one may. */
-function whyIdle(draft: Draft): string | undefined {
-  if (draft.status !== "active") return "the job is deleted";
-  if (workloadOf(draft.spec).kind !== "job") return "it is no job any more";
-  if (isStopped(draft.spec)) return "the job is stopped";
-  return isWaiting(draft) ? "the job waits for other deployments" : undefined;
+function whyIdle(draft: Draft): Cause | undefined {
+  if (draft.status !== "active") return causeText("job-deleted");
+  if (workloadOf(draft.spec).kind !== "job") return causeText("job-removed");
+  if (isStopped(draft.spec)) return causeText("job-stopped");
+  return isWaiting(draft) ? causeText("job-waiting") : undefined;
 }
 
 /**
@@ -60,7 +61,7 @@ function whyIdle(draft: Draft): string | undefined {
  * those runs was triggered by applying the spec, the job runs again after resuming. Scheduled times that pass
  * while the job is suspended are skipped.
  */
-function suspendJob(draft: Draft, why: string): void {
+function suspendJob(draft: Draft, why: Cause): void {
   const open = jobOf(draft).runs.filter(isOpen);
   for (const { number } of open) closeRun(draft, number, "ended", why);
   const { plan, servedHash, ...job } = jobOf(draft);
@@ -83,7 +84,7 @@ function followDeclaration(draft: Draft): void {
   // of its attempts has already started and `overlap` is not `replace`.
   const isBusy = job.work.tasks.some(({ isBegun }) => isBegun === true);
   if (!isBusy || settings.overlap === "replace")
-    closeRun(draft, job.work.number, "ended", `run ${next.number} took its place`);
+    closeRun(draft, job.work.number, "ended", causeText("run-replaced", { run: next.number }));
 }
 
 function releaseUnbound(draft: Draft): void {
@@ -91,7 +92,7 @@ function releaseUnbound(draft: Draft): void {
   for (const promise of draft.promises.values()) {
     if (!isServing(promise) || bound.has(promise.id)) continue;
     draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
-    note(draft, { kind: "releasing", cause: "its try is over" }, promise);
+    note(draft, { kind: "releasing", cause: causeText("attempt-ended") }, promise);
   }
 }
 
@@ -111,18 +112,16 @@ export function applyDue(draft: Draft, change: DueChange): void {
   revise(draft, { ...rest, plan, lastDueMs: runMs ?? nowMs });
   if (wasMs === undefined || runMs === undefined) return;
   const { startWithinMs = Infinity } = settingsOf(draft);
-  const reason = isInDoubt
-    ? "the cohort was founded anew, and the one before may have run it"
-    : "no steward could begin it in time";
+  const reason = isInDoubt ? causeText("may-have-run") : causeText("no-leader-in-time");
   const isMissed = isInDoubt || nowMs - runMs > startWithinMs;
   if (wasMs < runMs) addPlaceholder(draft, { result: "missed", reason, dueMs: wasMs, untilMs: runMs - 1 });
   if (isMissed) addPlaceholder(draft, { result: "missed", reason, dueMs: runMs });
   else runOrSkip(draft, runMs);
 }
 
-function whyNotStarted({ unplaced }: Draft, result: string): string {
-  if (result === "waiting") return "the run before it was at work for too long";
-  return ["it found no place in time", ...unplaced.reasons].join(": ");
+function whyNotStarted({ unplaced }: Draft, result: string): Cause {
+  if (result === "waiting") return causeText("previous-run-too-long");
+  return joinCauses([causeText("not-scheduled-in-time"), ...unplaced.reasons], ": ");
 }
 
 function runOrSkip(draft: Draft, dueMs: number): void {
@@ -132,10 +131,14 @@ function runOrSkip(draft: Draft, dueMs: number): void {
   if (working?.cause === "schedule" && isUnstarted(job, working))
     closeRun(draft, working.number, "missed", whyNotStarted(draft, working.result));
   else if (working !== undefined && overlap === "replace")
-    closeRun(draft, working.number, "ended", `run ${job.nextNumber} took its place`);
+    closeRun(draft, working.number, "ended", causeText("run-replaced", { run: job.nextNumber }));
   else if (working !== undefined && (overlap === "skip" || runWithResult(job, "waiting") !== undefined)) {
     amendRun(draft, working.number, (run) => ({ ...run, skipped: (run.skipped ?? 0) + 1 }));
-    return addPlaceholder(draft, { result: "skipped", reason: `run ${working.number} was at work`, dueMs });
+    return addPlaceholder(draft, {
+      result: "skipped",
+      reason: causeText("run-overlaps", { run: working.number }),
+      dueMs,
+    });
   }
   queueRun(draft, "schedule", dueMs);
 }
@@ -151,18 +154,21 @@ export function applyRunChange(draft: Draft, change: RunChange): Outcome<number,
       return refused({
         code: "conflict",
         message:
-          number === undefined ? `no run of ${name} is at work` : `run ${number} of ${name} is not at work`,
+          number === undefined
+            ? causeText("no-active-run", { name })
+            : causeText("run-not-active", { run: number, name }),
       });
-    closeRun(draft, number, "ended", `by ${draft.by ?? "a user"}`);
+    closeRun(draft, number, "ended", causeText("run-stopped", { user: draft.by ?? "a user" }));
     return ok(number);
   }
   const idle = whyIdle(draft);
-  if (idle !== undefined) return refused({ code: "conflict", message: `${name} begins no run: ${idle}` });
+  if (idle !== undefined)
+    return refused({ code: "conflict", message: causeText("job-idle", { name, cause: idle }) });
   if (job.work !== undefined)
     return refused({
       code: "conflict",
-      message: `run ${job.work.number} of ${name} is at work`,
-      next: "wait for its end, or end it first",
+      message: causeText("run-active", { run: job.work.number, name }),
+      next: causeText("wait-for-run"),
     });
   return ok(queueRun(draft, "asked", draft.atMs));
 }
@@ -170,7 +176,7 @@ export function applyRunChange(draft: Draft, change: RunChange): Outcome<number,
 export function noJobProblem(name: string): Problem {
   return {
     code: "invalid-request",
-    message: `${name} is no job, and has no runs`,
-    next: "declare it with the field job",
+    message: causeText("not-a-job", { name }),
+    next: causeText("set-job"),
   };
 }

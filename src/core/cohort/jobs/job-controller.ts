@@ -2,6 +2,7 @@
  * The leader's job controller. It proposes runs when they are due, and schedules a replica for each attempt
  * ("try") of the active run.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { Calendar, JobSpec } from "../../../model/jobs/job.ts";
 import type { JobState, Task, ActiveRun } from "../../../model/jobs/job-state.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -151,5 +152,5 @@ function breakLost(step: LeaderStep, leases: Leases): void {
   for (const [node, promises] of Map.groupBy(lost, (one) => one.node))
     step.propose({ kind: "break", promises: promises.map(({ id }) => id), ...lossOf(step.fleet, node) });
   if (forgotten.length > 0)
-    step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
+    step.propose({ kind: "break", promises: forgotten, reason: causeText("replica-gone") });
 }

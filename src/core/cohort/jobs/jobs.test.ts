@@ -1,5 +1,6 @@
 /** Test harness that applies a job's log entries one at a time. */
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults, type JobSpec } from "../../../model/jobs/job.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
@@ -40,15 +41,15 @@ class Log {
 
   award(replica = 0): void {
     const gone = [...this.state.promises.values()].filter((one) => !isServing(one)).map(({ id }) => id);
-    this.write({ kind: "released", promises: gone, reason: "" });
+    this.write({ kind: "released", promises: gone, reason: asCause("") });
     const templateHash = this.state.job?.work?.templateHash ?? "";
-    this.write({ kind: "award", templateHash, awards: [{ replica, node: "b" }], reason: "" });
+    this.write({ kind: "award", templateHash, awards: [{ replica, node: "b" }], reason: asCause("") });
   }
 
   /** Reports that the try has exited or, without an exit code, that it is running. */
   report(exitCode?: number, lastEnd = `exited with ${exitCode}`): void {
     const { id: promise, seq } = defined(this.serving[0], "a try");
-    const end = exitCode === undefined ? {} : { exitCode, lastEnd };
+    const end = exitCode === undefined ? {} : { exitCode, lastEnd: asCause(lastEnd) };
     const how = {
       phase: exitCode === undefined ? "running" : "completed",
       ready: false,
@@ -85,7 +86,15 @@ function scheduled(settings: Partial<JobSpec> = {}): Log {
   return log;
 }
 
-const recovered = { group: "g2", epoch: 2, founder: "a", voters: ["a"], lead: "a", atMs: 150, cause: "" };
+const recovered = {
+  group: "g2",
+  epoch: 2,
+  founder: "a",
+  voters: ["a"],
+  lead: "a",
+  atMs: 150,
+  cause: asCause(""),
+};
 
 test("a job runs once per template, and only the current template's run determines its progress", () => {
   const log = new Log({});
@@ -110,7 +119,7 @@ test("the backoff between tries grows, and a lost machine counts as a try", () =
   const pauses = [7, 7].map((code) => (log.attempt(code), log.state.job?.work?.tasks[0]?.pauseMs));
   expect(pauses).toEqual([10_000, 60_000]);
   log.award();
-  log.write({ kind: "break", promises: log.serving.map(({ id }) => id), reason: "b is dead" });
+  log.write({ kind: "break", promises: log.serving.map(({ id }) => id), reason: asCause("b is dead") });
   log.attempt(7);
   expect(log.state.job?.runs).toMatchObject([{ result: "failed", tries: 4, exitCode: 7 }]);
   expect(endpointsOf(log.state).progress).toBe("failed");

@@ -1,4 +1,5 @@
 /** A job's progress, for the deployments and clients that wait for it. */
+import { causeText, type Cause, asCause } from "../../../model/causes/cause.ts";
 import type { JobState, KeptRun } from "../../../model/jobs/job-state.ts";
 import type { Progress } from "../../../model/deployment/start-order.ts";
 import { isPlaceholder, runWithResult } from "./runs.ts";
@@ -19,7 +20,8 @@ export function progressOfJob(job: JobState, templateHash: string): { readonly p
  * Describes how a run ended. A failed run's reason is returned alone. Other results get the prefix `run N
  * <result>`, because their reason can be a fragment such as `by a user`.
  */
-export function causeOfRun({ number, result, reason }: KeptRun): string {
+export function causeOfRun({ number, result, reason: stored }: KeptRun): Cause {
+  const reason = stored === undefined ? undefined : asCause(stored);
   if (result === "failed" && reason !== undefined) return reason;
-  return `run ${number} ${result}${reason === undefined ? "" : `: ${reason}`}`;
+  return causeText("run-result", { run: number, result, cause: reason });
 }

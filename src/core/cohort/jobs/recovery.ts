@@ -2,6 +2,7 @@
  * Carries a job across cohorts: after quorum loss, after a restore from backup, and when the two sides of a
  * partition merge.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Branch } from "../../../model/cohort/ancestry.ts";
 import type { Run } from "../../../model/jobs/job.ts";
 import { noRuns, type JobState, type KeptRun, type Task } from "../../../model/jobs/job-state.ts";
@@ -16,9 +17,9 @@ import { bounded, isPlaceholder, isOpen, revise } from "./runs.ts";
  */
 const aheadMaxMs = 60_000;
 
-function lost(run: KeptRun, reason: string, atMs: number): KeptRun {
+function lost(run: KeptRun, reason: Cause, atMs: number): KeptRun {
   return isOpen(run)
-    ? { ...run, result: "lost", reason: `may have run halfway: ${reason}`, endedMs: atMs }
+    ? { ...run, result: "lost", reason: causeText("partly-run", { cause: reason }), endedMs: atMs }
     : run;
 }
 
@@ -37,7 +38,7 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
     work.nextCompletion === work.settings.completions &&
     work.tasks.every(({ promise }) => promise !== undefined && promises.has(promise));
   const goesOn = (run: Run): boolean => isFollowed && run.result === "working";
-  const runs = job.runs.map((run) => (goesOn(run) ? run : lost(run, "its cohort was founded anew", atMs)));
+  const runs = job.runs.map((run) => (goesOn(run) ? run : lost(run, causeText("lost-in-recovery"), atMs)));
   return { ...rest, ...(isFollowed ? { work } : {}), runs, sharedBelow, isInDoubt: true };
 }
 
@@ -47,7 +48,7 @@ export function jobRecovered({ job, spec, promises }: CohortState, atMs: number)
  */
 export function jobRestored(last: Run, templateHash: string, atMs: number): JobState {
   const isServed = last.templateHash !== undefined && baseHash(last.templateHash) === templateHash;
-  const run = lost(isServed ? { ...last, templateHash } : last, "the fleet was restored from a backup", atMs);
+  const run = lost(isServed ? { ...last, templateHash } : last, causeText("lost-in-restore"), atMs);
   return {
     ...noRuns,
     nextNumber: last.number + 1,
@@ -93,7 +94,7 @@ export function mergeJob(draft: Draft, from: Branch, other: JobState | undefined
   const news = other.runs
     .filter((run) => run.number >= sharedBelow && !isKnown(run))
     .map((run): KeptRun => ({
-      ...lost(run, "its side of a cut has yielded", draft.atMs),
+      ...lost(run, causeText("lost-in-partition"), draft.atMs),
       isOfOtherSide: true,
     }));
   const stale = (one: Run): boolean =>

@@ -1,4 +1,5 @@
 /** A job's list of runs: how runs are queued, started and ended, and which ones are kept. */
+import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { byField } from "../../../model/cohort/event.ts";
 import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
@@ -82,7 +83,7 @@ export function addPlaceholder(
   draft: Draft,
   line: {
     readonly result: "skipped" | "missed";
-    readonly reason: string;
+    readonly reason: Cause;
     readonly dueMs: number;
     readonly untilMs?: number;
   },
@@ -94,7 +95,7 @@ export function addPlaceholder(
     revise(draft, jobOf(draft));
   } else {
     const number = addRun(draft, { ...line, cause: "schedule" });
-    note(draft, { kind: "run", cause: `run ${number} ${result}: ${reason}` });
+    note(draft, { kind: "run", cause: causeText("run-result", { run: number, result, cause: reason }) });
   }
 }
 
@@ -104,7 +105,7 @@ export function addPlaceholder(
 export function queueRun(draft: Draft, cause: RunCause, dueMs: number): number {
   const waiting = runWithResult(jobOf(draft), "waiting");
   if (waiting !== undefined)
-    closeRun(draft, waiting.number, "skipped", `run ${jobOf(draft).nextNumber} took its place`);
+    closeRun(draft, waiting.number, "skipped", causeText("run-replaced", { run: jobOf(draft).nextNumber }));
   return addRun(draft, {
     cause,
     dueMs,
@@ -124,12 +125,12 @@ export function promote(draft: Draft): void {
   const tasks = Array.from({ length }, (_, slot) => ({ slot, completion: slot, failed: 0 }));
   amendRun(draft, number, (run) => ({ ...run, result: "working", templateHash, completions }));
   revise(draft, { ...jobOf(draft), work: { number, settings, templateHash, nextCompletion: length, tasks } });
-  note(draft, { kind: "run", cause: `run ${number} begins` });
+  note(draft, { kind: "run", cause: causeText("run-started", { run: number }) });
 }
 
 /** Ends a run. The promises of its unfinished attempts are then released. */
-export function closeRun(draft: Draft, number: number, result: RunResult, why?: string): void {
-  const reason = why === undefined ? {} : { reason: why.slice(0, reasonMax).toWellFormed() };
+export function closeRun(draft: Draft, number: number, result: RunResult, why?: Cause): void {
+  const reason = why === undefined ? {} : { reason: asCause(why.slice(0, reasonMax).toWellFormed()) };
   amendRun(draft, number, ({ reason: _reason, ...run }) => ({
     ...run,
     result,
@@ -142,7 +143,7 @@ export function closeRun(draft: Draft, number: number, result: RunResult, why?: 
     ...(work === undefined || work.number === number ? {} : { work }),
     runs: bounded(rest.runs),
   });
-  note(draft, { kind: "run", cause: `run ${number} ${result}${why === undefined ? "" : `: ${why}`}` });
+  note(draft, { kind: "run", cause: causeText("run-result", { run: number, result, cause: why }) });
 }
 
 /** Returns whether no attempt of the run has been awarded to a node. */

@@ -3,6 +3,7 @@
  * promise is one attempt at one completion. Log entries about promises do not mention runs, so after each
  * entry the active run is updated from the state of its promises.
  */
+import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
 import { parseCause } from "../../../model/causes/parse.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { pauseAfterMs, runVariables } from "../../../model/jobs/job.ts";
@@ -19,7 +20,7 @@ const nodesMax = 32;
 
 type TryEnd =
   | { readonly result: "ok" | "refused" }
-  | { readonly result: "failed" | "lost"; readonly reason: string; readonly isFinal?: true };
+  | { readonly result: "failed" | "lost"; readonly reason: Cause; readonly isFinal?: true };
 
 /**
  * Updates the active run from its promises. `reports` are the replica status reports in the entry that was
@@ -85,18 +86,22 @@ function endOf({ promises, history }: Draft, id: string): TryEnd | undefined {
   if (promise === undefined || !isServing(promise)) {
     const line = history.findLast((one) => one.promise === id);
     if (line?.kind === "refused") return { result: "refused" };
-    return { result: "lost", reason: `may have run halfway${line === undefined ? "" : `: ${line.cause}`}` };
+    return { result: "lost", reason: causeText("partly-run", { cause: line && asCause(line.cause) }) };
   }
   const { phase, containers, message } = promise;
   const wrong = containers.find(({ needsChange }) => needsChange === true);
   if (wrong !== undefined)
-    return { result: "failed", reason: wrong.message ?? "it cannot be started", isFinal: true };
+    return { result: "failed", reason: wrong.message ?? causeText("attempt-cannot-start"), isFinal: true };
   if (phase !== "completed") return undefined;
   const bad = containers.find((one) => !hasSucceeded(one));
   if (bad === undefined) return { result: "ok" };
-  const reason = bad.lastEnd ?? message ?? "it has ended";
-  if (bad.exitCode === undefined) return { result: "lost", reason: `may have run halfway: ${reason}` };
-  return { result: "failed", reason: containers.length === 1 ? reason : `${bad.name}: ${reason}` };
+  const reason = bad.lastEnd ?? message ?? causeText("has-exited");
+  if (bad.exitCode === undefined)
+    return { result: "lost", reason: causeText("partly-run", { cause: reason }) };
+  return {
+    result: "failed",
+    reason: containers.length === 1 ? reason : causeText("named", { name: bad.name, cause: reason }),
+  };
 }
 
 /**

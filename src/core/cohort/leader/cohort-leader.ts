@@ -3,6 +3,7 @@
  * own `steward` log entry is committed, because the applied state then includes everything that earlier
  * leaders wrote. Nothing in this class is persisted: losing its fields only causes messages to be resent.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { LockManager } from "../locks/lock-manager.ts";
 import type { Calendar } from "../../../model/jobs/job.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -216,7 +217,7 @@ export class CohortLeader {
       step.propose({
         kind: "break",
         promises: lost,
-        reason: `${nodeName(step.fleet, input.node)} no longer has it`,
+        reason: causeText("gone-from-node", { node: nodeName(step.fleet, input.node) }),
       });
   }
 
@@ -386,7 +387,7 @@ export class CohortLeader {
       step.propose({
         kind: "released",
         promises,
-        reason: `${nodeName(step.fleet, node)} has nothing of it`,
+        reason: causeText("unknown-to-node", { node: nodeName(step.fleet, node) }),
       });
   }
 

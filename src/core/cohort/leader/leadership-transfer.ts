@@ -5,6 +5,7 @@
  * Two rules prevent flapping. Every transfer is delayed, and the successor must have 30% of its CPU and
  * memory free, whereas a node counts as full below 10%.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { Resources } from "../../../model/deployment/spec.ts";
 import type { Instant } from "../../machine.ts";
@@ -20,7 +21,7 @@ const weakFactor = 4;
 
 export interface Succession {
   readonly voter: NodeId;
-  readonly reason: string;
+  readonly reason: Cause;
 }
 
 export class Leadership {
@@ -77,7 +78,10 @@ function betterLeader(
   const next = able[Math.floor((staggerOf(deployment) * able.length) / 4) % able.length];
   if (next === undefined) return undefined;
   const why = isFull ? "is nearly full" : "is much smaller";
-  return { voter: next.id, reason: `${own.name} ${why}, and ${next.name} has room` };
+  return {
+    voter: next.id,
+    reason: causeText("leader-transfer", { from: own.name, problem: why, to: next.name }),
+  };
 }
 
 export function isNearlyFull(node: Candidate): boolean {

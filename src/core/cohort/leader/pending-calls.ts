@@ -3,6 +3,7 @@
  * status of all replicas on a node). Pending awards and releases are derived from the replicated state on
  * each step. Only the send times are kept here, so a new leader simply resends everything.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pinsField } from "../../../model/images/pin.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -140,7 +141,7 @@ export class PendingCalls {
         step.propose({
           kind: "break",
           promises: overdue.map((promise) => promise.id),
-          reason: `${nodeName(step.fleet, to)} does not answer to the award`,
+          reason: causeText("award-timeout", { node: nodeName(step.fleet, to) }),
         });
       const due = this.#due(step, this.#awards, waiting);
       for (const [isPressing, together] of Map.groupBy(due, makesRoom)) {
@@ -158,7 +159,7 @@ export class PendingCalls {
       for (const stage of ["releasing", "broken"] as const) {
         const promises = due.filter((promise) => promise.stage === stage).map((promise) => promise.id);
         if (promises.length === 0) continue;
-        const reason = stage === "broken" ? "another replica has its place" : "no longer wanted";
+        const reason = stage === "broken" ? causeText("replaced") : causeText("not-needed");
         step.emit({ kind: "release", to, promises, reason, cohort: step.cohort });
       }
     }

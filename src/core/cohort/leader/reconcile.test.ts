@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { InstancePhase } from "../../../model/cohort/promise.ts";
 import { initialCohortState } from "../bootstrap.ts";
@@ -153,7 +154,7 @@ describe("H8: a rolling update", () => {
   });
 
   test("does not wait for slots that are unschedulable for another reason", () => {
-    const unplaced = { key: "memory:2", reasons: ["2 nodes: not enough memory"] };
+    const unplaced = { key: "memory:2", reasons: [asCause("2 nodes: not enough memory")] };
     const lacking = {
       ...stateOf(3, [
         [0, "old", "running"],

@@ -3,6 +3,7 @@
  * lost nodes (dead, or unknown to the membership protocol for too long). The same changes are returned until
  * they are applied, so the leader skips changes that are already in flight.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isSpent } from "../run-once.ts";
 import { isWantedSlot, wantedSlots } from "../slots.ts";
@@ -10,7 +11,7 @@ import { isAvailable, isOccupying, isServing, type CohortState, type PromiseReco
 
 export interface Release {
   readonly promises: readonly PromiseId[];
-  readonly reason: string;
+  readonly reason: Cause;
 }
 
 export interface Wanted {
@@ -69,9 +70,9 @@ export function reconcile(state: CohortState, isLost: (node: NodeId) => boolean,
       reason:
         state.status === "active"
           ? wanted.size === 1
-            ? "1 replica is wanted"
-            : `${wanted.size} replicas are wanted`
-          : "the deployment is deleted",
+            ? causeText("scaled-to-one")
+            : causeText("scaled-down", { count: wanted.size })
+          : causeText("deleted"),
     });
   const outdated = nextOutdated(state, bySlot, { ...pace, missing });
   return { breaks, releases, outdated, missing };

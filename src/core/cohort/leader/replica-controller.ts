@@ -1,4 +1,5 @@
 /** The leader's controller for replicas: it schedules, replaces and releases them to match the spec. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { keepsData } from "../../../model/deployment/template.ts";
 import { parallelOf } from "../../../model/deployment/update-policy.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
@@ -94,7 +95,7 @@ export class ReplicaController implements Controller {
     const forgotten = leases.advance(step);
     this.#waitFor(leases);
     if (forgotten.length > 0 && !step.isInFlight("break"))
-      step.propose({ kind: "break", promises: forgotten, reason: "its node no longer has it" });
+      step.propose({ kind: "break", promises: forgotten, reason: causeText("replica-gone") });
     const isInVain = scheduler.hasFailed;
     const move = balance.check(step);
     this.#waitFor(balance);
@@ -130,7 +131,7 @@ export class ReplicaController implements Controller {
     const node = isWorthKeeping ? preparation.check(step, outdated) : outdated.node;
     if (node === undefined) return;
     preparation.cancel();
-    const reason = `replaced by version ${step.state.specVersion} of the spec`;
+    const reason = causeText("outdated", { version: step.state.specVersion });
     const { update, place } = step.state.spec;
     const hasPlace =
       node !== outdated.node ||

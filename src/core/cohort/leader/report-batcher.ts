@@ -3,6 +3,7 @@
  * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
  * or immediately if it has nothing to log.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { areSameCounts } from "../../../model/problems/limit-hits.ts";
@@ -66,7 +67,7 @@ export class ReportBatcher {
         phase: "completed",
         ready: false,
         restarts,
-        message: "ended when its machine left the fleet, and nobody saw how",
+        message: causeText("exit-on-leave"),
         sinceMs,
         containers: containers.map(({ name, isInit, restarts: runs }) => ({
           name,
@@ -178,7 +179,7 @@ function mustBeLogged(promise: PromiseRecord, report: InstanceReport): boolean {
 }
 
 /** The reason for a failed mount names its remedy, so it must be current. Amounts in it may change all the time. */
-function mountFailureKey({ message = "" }: Pick<InstanceReport, "message">): string {
+function mountFailureKey({ message = "" }: { readonly message?: string }): string {
   return isCause(message, "mount-failed") ? message.replaceAll(/\b\d+/g, "") : "";
 }
 

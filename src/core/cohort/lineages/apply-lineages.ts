@@ -1,6 +1,7 @@
 /**
  * Applies the log entries that merge a losing lineage's spec changes and running replicas into this lineage.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
@@ -53,7 +54,7 @@ export function applyLineageMerge(
     // The spec comes from this cohort's own directory record, because the voters have lost the spec. Continue
     // from the spec version in that record.
     if (isForgotten) draft.specVersion = from.specVersion;
-    const where = isForgotten ? "last, as its guardians know" : "where this cohort was not heard";
+    const where = isForgotten ? "record" : "partition";
     const settings = comparesSettings === true ? otherFieldChanges(draft.spec, declared.spec) : [];
     adoptDeclaration(draft, declared, { isUnchangedHere, where, node, settings });
   }
@@ -93,14 +94,14 @@ export function applyEpochRaise(draft: Draft, { epoch }: Change<"hold">): boolea
   draft.charterVersion += 1;
   note(draft, {
     kind: "met",
-    cause: "this cohort holds: other machines knew another one, or more than most of its voters remember",
+    cause: causeText("merged"),
   });
   return true;
 }
 
 interface MergeContext {
   readonly isUnchangedHere: boolean;
-  readonly where: string;
+  readonly where: "record" | "partition";
   readonly node: NodeId;
   /**
    * The losing lineage's settings that differ from this lineage's, as text. Empty for an entry without
@@ -125,30 +126,34 @@ function adoptDeclaration(
   );
   if (draft.status !== "active" || (isSame && settings.length === 0 && !isDeleted)) return;
   const text = isDeleted
-    ? "deleted"
-    : `declared as ${spec.replicas} ${spec.replicas === 1 ? "replica" : "replicas"} of ${[formatImages(spec.template), ...settings].join(", ")}`;
+    ? causeText("other-deletion")
+    : causeText("other-spec", {
+        count: spec.replicas,
+        replicas: spec.replicas === 1 ? "replica" : "replicas",
+        spec: [formatImages(spec.template), ...settings].join(", "),
+      });
   // If only the guarantee differs, adopting the spec would replace no replica, and a running replica cannot
   // change its guarantee. Treat that as a conflict.
   const isOtherGuarantee = isSame && !isDeleted && spec.guarantee !== draft.spec.guarantee;
   if (!isUnchangedHere || isOtherGuarantee) {
     const helps = restoreCommands(draft, declared, settings.length > 0);
-    const why = isUnchangedHere ? "its replicas here have another guarantee" : "changed here as well";
+    const why = isUnchangedHere ? "guarantee" : "spec";
     const commands = helps
       .map((one) => `${commandOf(one)}${one.kind === "apply" ? " with its manifest" : ""}`)
       .join(" && ");
     note(draft, {
       kind: "conflict",
       node,
-      cause: `it was ${text} ${where}, and ${why}: what was declared here holds. To have the other: ${commands}`,
+      cause: causeText("change-conflicts", { change: text, where, conflict: why, commands }),
       helps,
     });
     return;
   }
-  dropUpdate(draft, `it was declared otherwise ${where}`);
+  dropUpdate(draft, causeText("changed-elsewhere", { where }));
   if (isDeleted) beginDeletion(draft);
   else changeSpec(draft, spec, templateHash, { keepsVersion: true });
   const kind = isDeleted ? "deleted" : "declared";
-  note(draft, { kind, node, cause: `it was ${text} ${where}` });
+  note(draft, { kind, node, cause: causeText("change-adopted", { change: text, where }) });
 }
 
 /**
@@ -173,7 +178,7 @@ function restoreCommands(
       templateHash,
       template: spec.template,
       outcome: "replaced",
-      cause: "declared where this cohort was not heard",
+      cause: causeText("applied-elsewhere"),
     };
     const former = rollout.former.filter((one) => one.templateHash !== templateHash);
     draft.rollout = { ...rollout, former: boundedVersions([...former, other]) };
@@ -206,7 +211,7 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
     // Reinsert the promise at the end of the map, because the oldest broken promises are dropped first.
     draft.promises.delete(rival.id);
     draft.promises.set(rival.id, { ...rival, stage: "broken", sinceMs: draft.atMs });
-    note(draft, { kind: "broken", cause: "another replica has run in its place for longer" }, rival);
+    note(draft, { kind: "broken", cause: causeText("slot-taken") }, rival);
   }
   // The node's next report fills in the remaining fields.
   const taken: PromiseRecord = {
@@ -225,7 +230,7 @@ function adoptReplica(draft: Draft, node: NodeId, { replica, templateHash, repor
   draft.promises.delete(id);
   draft.promises.set(id, taken);
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
-  note(draft, { kind: "promised", cause: "it ran already, and goes on" }, taken);
+  note(draft, { kind: "promised", cause: causeText("adopted") }, taken);
   settlePins(draft, id);
 }
 

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { pinsField, type Pin } from "../../../model/images/pin.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -43,7 +44,7 @@ function recovered(left: CohortState, group = "new"): CohortState {
     epoch: left.epoch + 1,
     ...voters,
     atMs: 9,
-    cause: "a and b were lost",
+    cause: asCause("a and b were lost"),
   });
 }
 
@@ -254,7 +255,7 @@ test("a running replica is adopted in place if its slot is free", () => {
   const stamp = { atMs: 3, actor: "a", proposal: 1 } as const;
   const lost = applyCommand(
     left,
-    { kind: "break", promises: ["old/2"], reason: "c is dead", ...stamp },
+    { kind: "break", promises: ["old/2"], reason: asCause("c is dead"), ...stamp },
     2,
   ).state;
   const other = recovered(left);
@@ -265,7 +266,7 @@ test("a running replica is adopted in place if its slot is free", () => {
     kind: "award",
     templateHash: "web:1",
     awards: [{ replica: 1, node: "b" }],
-    reason: "",
+    reason: asCause(""),
   } as const;
   const replaced = applyCommand(lost, { ...award, ...stamp }, 3).state;
   const stages = (after: CohortState) => [...after.promises.values()].map(({ id, stage }) => [id, stage]);

@@ -3,6 +3,7 @@
  * of the previous cohort. Promises stay on their nodes, and the new leader breaks the promises of dead nodes
  * as usual.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { Ancestry } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -20,7 +21,7 @@ export interface RecoveryParams {
   /** Wall clock, milliseconds since 1970. */
   readonly atMs: number;
   /** Text for the history: which voters were lost, and where the state came from. */
-  readonly cause: string;
+  readonly cause: Cause;
 }
 
 /** Returns the ancestry of the cohort that succeeds `left`. */

@@ -1,4 +1,5 @@
 /** Applies an autoscaling step to the replicated state. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { counted } from "../../../format/counting.ts";
 import { isAutoscaled, withinRange } from "../../../model/deployment/autoscaling.ts";
 import type { LeaderChange } from "../log/commands.ts";
@@ -26,6 +27,6 @@ export function applySized(
   const bound = isOverloaded ? ", the most that scale.max allows" : "";
   note(draft, {
     kind: "scaled",
-    cause: `CPU at ${loadPercent}% of the reserved, wanted ${spec.scale.cpuPercent}%: ${step}${bound}`,
+    cause: causeText("autoscaled", { load: loadPercent, target: spec.scale.cpuPercent, step: step + bound }),
   });
 }

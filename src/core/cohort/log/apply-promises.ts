@@ -2,6 +2,7 @@
  * Applies the log entries about promises (awards, responses, reports, breaks and releases) to the replicated
  * state.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model/problems/limit-hits.ts";
@@ -76,7 +77,7 @@ export function applyResponse(draft: Draft, change: Change<"answer">): void {
     if (promise.stage === "awarded") {
       if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
       note(draft, { kind: "refused", cause: refusal.detail }, promise);
-    } else note(draft, { kind: "released", cause: "the node never promised it" }, promise);
+    } else note(draft, { kind: "released", cause: causeText("never-admitted") }, promise);
   }
 }
 
@@ -91,7 +92,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
   const promise = found.stage === "awarded" ? markPromised(draft, found) : found;
   if (report.phase === "stopped") {
     draft.promises.delete(promise.id);
-    const cause = report.message ?? "nothing of it is left on the node";
+    const cause = report.message ?? causeText("removed");
     const kind = promise.stage === "promised" ? "broken" : "released";
     if (kind === "broken" && isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
     note(draft, { kind, cause }, promise);
@@ -144,7 +145,8 @@ function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: Instan
   for (const [at, { name, limitHits }] of containers.entries()) {
     if (limitHits === undefined || !shouldRecordLimitHit(limitHits, promise.containers[at]?.limitHits))
       continue;
-    const cause = `${containers.length === 1 ? "" : `${name}: `}${formatLimitHits(limitHits)}`;
+    const hits = formatLimitHits(limitHits);
+    const cause = containers.length === 1 ? hits : causeText("named", { name, cause: hits });
     note(draft, { kind: "limited", cause }, promise);
   }
 }
@@ -184,18 +186,20 @@ function noteReadiness(draft: Draft, promise: PromiseRecord, report: InstanceRep
     wasRunning && !report.ready && promise.message === undefined && report.message !== undefined;
   const isSame = report.ready === (wasRunning ? promise.ready : true);
   if (report.phase !== "running" || (isSame && !isExplained)) return;
-  if (report.ready) note(draft, { kind: "ready", cause: "its containers are well" }, promise);
-  else note(draft, { kind: "unready", cause: report.message ?? "its probes have not answered yet" }, promise);
+  if (report.ready) note(draft, { kind: "ready", cause: causeText("ready") }, promise);
+  else note(draft, { kind: "unready", cause: report.message ?? causeText("awaiting-probes") }, promise);
 }
 
-function causeOf(report: InstanceReport, before: PromiseRecord): string {
-  if (report.exitCode !== undefined && report.phase !== "running") return `ended with ${report.exitCode}`;
-  if (report.restarts === 0) return "reported";
+function causeOf(report: InstanceReport, before: PromiseRecord): Cause {
+  if (report.exitCode !== undefined && report.phase !== "running")
+    return causeText("reported-exit", { code: report.exitCode });
+  if (report.restarts === 0) return causeText("reported");
   const startsBefore = new Map(before.containers.map(({ name, restarts }) => [name, restarts]));
   const renewed = report.containers.find(({ name, restarts }) => restarts > (startsBefore.get(name) ?? 0));
-  if (renewed?.lastEnd === undefined) return `restart ${report.restarts}`;
-  const which = report.containers.length === 1 ? "" : `${renewed.name} `;
-  return `restart ${report.restarts}: ${which}${renewed.lastEnd}`;
+  if (renewed?.lastEnd === undefined) return causeText("restarted", { count: report.restarts });
+  const { name: container, lastEnd: cause } = renewed;
+  const exit = report.containers.length === 1 ? cause : causeText("container-exit", { container, cause });
+  return causeText("restarted", { count: report.restarts, exit });
 }
 
 function historyKindOf(phase: InstancePhase): HistoryKind | undefined {
@@ -239,7 +243,7 @@ export function applyReinstated(draft: Draft, { node, reports }: Change<"gone-on
     // this report is applied in full.
     const kept: PromiseRecord = { ...promise, stage: "promised", seq: 0 };
     draft.promises.set(kept.id, kept);
-    note(draft, { kind: "promised", cause: "its node is back, and it goes on in place" }, kept);
+    note(draft, { kind: "promised", cause: causeText("node-returned") }, kept);
     applyReport(draft, node, report);
   }
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
@@ -265,6 +269,6 @@ function markPromised(draft: Draft, promise: PromiseRecord): PromiseRecord {
     sinceMs: draft.atMs,
   };
   draft.promises.set(promise.id, kept);
-  note(draft, { kind: "promised", cause: "admitted by the node" }, kept);
+  note(draft, { kind: "promised", cause: causeText("admitted") }, kept);
   return kept;
 }

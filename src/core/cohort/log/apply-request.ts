@@ -2,6 +2,7 @@
  * Applies user requests to the replicated state. The refusals built here are stored in that state, which all
  * Raft members must compute identically. The text of a refusal must therefore stay the same in every release.
  */
+import { causeText, type Cause, type CauseFields, adviceCause } from "../../../model/causes/cause.ts";
 import { advise, briefly } from "../../../model/problems/advice-text.ts";
 import { ok, refused } from "../../../model/outcome.ts";
 import type { Pin } from "../../../model/images/pin.ts";
@@ -100,7 +101,7 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     return refused({
       code: "conflict",
       message: `${name} is being deleted`,
-      next: "try again when it is gone",
+      next: causeText("retry-after-deletion"),
     });
   if (change.kind === "store") return applyStore(draft, change.change);
   if (change.kind === "begin-run" || change.kind === "end-run") {
@@ -134,13 +135,13 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
   if (change.createOnly)
     return refused({
       code: "already-exists",
-      message: `${name} exists already`,
+      message: causeText("already-exists", { name }),
       next: "use apply to change it, or delete it first",
     });
   if (deploymentName(change.spec) !== name)
     return refused({
       code: "invalid-request",
-      message: `a declaration of ${deploymentName(change.spec)} came to the cohort of ${name}`,
+      message: causeText("wrong-cohort", { other: deploymentName(change.spec), name }),
     });
   const guaranteeRefusal = guaranteeProblem(draft, change.spec);
   if (guaranteeRefusal !== undefined) return guaranteeRefusal;
@@ -151,8 +152,8 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
   if (basis !== undefined && !isSameVersion(basis, { ...spec, templateHash: held }))
     return refused({
       code: "changed",
-      message: `${name} was declared otherwise in the meantime`,
-      next: "look at it again, and repeat what is still wanted",
+      message: causeText("changed-meanwhile", { name }),
+      next: causeText("check-spec"),
     });
   return replicasProblem(change.spec.replicas) ?? declare(draft, change);
 }
@@ -162,8 +163,8 @@ function applyScale(draft: Draft, change: Extract<UserChange, { readonly kind: "
   if (workloadOf(draft.spec).kind === "job" && change.replicas > 1)
     return refused({
       code: "invalid-request",
-      message: `${name} is a job: it is on with 1 replica, and stopped with 0`,
-      next: "say by job.parallel how many work at a time",
+      message: causeText("is-job", { name }),
+      next: causeText("set-parallel"),
     });
   const { missing } = draft.spec.template;
   if (missing !== undefined && isStopped(draft.spec) && change.replicas > 0)
@@ -176,7 +177,7 @@ function applyScale(draft: Draft, change: Extract<UserChange, { readonly kind: "
     return refused({
       code: "invalid-request",
       message: formatAutoscaled(name, draft.spec.scale),
-      ...advise`apply it with another scale.min or scale.max, or without scale; or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+      ...adviceCause("set-scale", briefly({ kind: "stop", deployment: name })),
     });
   if (scalesFromZeroToOne(draft.spec) && change.replicas > 1)
     return refused({
@@ -187,8 +188,8 @@ function applyScale(draft: Draft, change: Extract<UserChange, { readonly kind: "
   if (isEverywhere(draft.spec.place) && change.replicas > 0 && !isStopped(draft.spec))
     return refused({
       code: "invalid-request",
-      message: `${name} has one replica on each machine for it, however many there are`,
-      ...advise`say by place which machines these are, or end all replicas by ${briefly({ kind: "stop", deployment: name })}`,
+      message: causeText("is-everywhere", { name }),
+      ...adviceCause("set-place", briefly({ kind: "stop", deployment: name })),
     });
   const conflict = conflictProblem({ ...draft.spec, replicas: change.replicas });
   if (conflict !== undefined) return refused(conflict);
@@ -224,7 +225,7 @@ function applyConfigs(draft: Draft, configs: readonly EmbeddedConfig[]): Request
   const templateHash = restartedHash(draft.templateHash, draft.specVersion + 1);
   return applyPinned(draft, update.spec, templateHash, {
     keepsVersion: true,
-    description: update.description,
+    describe: (fields) => causeText("new-config", { ...fields, configs: update.configs }),
   });
 }
 
@@ -266,7 +267,7 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   const templateHash = isSame ? (again ?? draft.templateHash) : fresh;
   const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
   const isUpdate = version.templateHash !== draft.templateHash;
-  dropUpdate(draft, isUpdate ? undefined : "the version that runs is declared again");
+  dropUpdate(draft, isUpdate ? undefined : causeText("applied-again"));
   const versions = versionsOfDependencies(change.afterVersions, spec.after);
   if (isUpdate && !isWaiting(draft) && Object.keys(versions).length > 0) {
     draft.awaitedVersions = versions;
@@ -298,7 +299,7 @@ function applyPinned(
   draft: Draft,
   spec: DeploymentSpec,
   templateHash: string,
-  change: SpecChange & { readonly pins?: readonly Pin[]; readonly description?: string },
+  change: SpecChange & { readonly pins?: readonly Pin[]; readonly describe?: DescribeVersion },
 ): RequestOutcome {
   const version = pinnedVersion(draft, { template: spec.template, templateHash }, change.pins);
   const isMoved = templateHash === draft.templateHash && version.templateHash !== templateHash;
@@ -306,7 +307,7 @@ function applyPinned(
     draft,
     spec,
     version.templateHash,
-    isMoved ? { ...change, description: "another image for " } : change,
+    isMoved ? { ...change, describe: (fields) => causeText("new-image", fields) } : change,
   );
   addPins(draft, version.templateHash, version.pins);
   return response;
@@ -316,8 +317,8 @@ function replicasProblem(replicas: number): { readonly ok: false; readonly error
   if (Number.isInteger(replicas) && replicas >= 0 && replicas <= replicasMax) return undefined;
   return refused({
     code: "invalid-request",
-    message: `${replicas} is not a number of replicas`,
-    next: `ask for a whole number from 0 to ${replicasMax}`,
+    message: causeText("invalid-count", { count: replicas }),
+    next: causeText("use-valid-count", { max: replicasMax }),
   });
 }
 
@@ -329,7 +330,7 @@ function replicasProblem(replicas: number): { readonly ok: false; readonly error
 function guaranteeProblem(
   draft: Draft,
   declared: DeploymentSpec,
-): { readonly ok: false; readonly error: Problem } | undefined {
+): { readonly ok: false; readonly error: Problem & { readonly message: Cause } } | undefined {
   const guarantee = declared.guarantee ?? "available";
   const { spec, promises } = draft;
   const changesCopies = spec.template.copies !== declared.template.copies;
@@ -343,11 +344,11 @@ function guaranteeProblem(
   return refused({
     code: "conflict",
     message: isStopped
-      ? `a machine that is lost may still run ${deploymentName(spec)}, which was begun as ${before}`
-      : `what runs of ${deploymentName(spec)} was begun as ${before}, and cannot become ${guarantee}`,
+      ? causeText("guarantee-on-lost-node", { name: deploymentName(spec), from: before })
+      : causeText("guarantee-in-use", { name: deploymentName(spec), from: before, to: guarantee }),
     ...(isStopped
-      ? { next: "start that machine again, or declare it under another name" }
-      : advise`end it first (${{ kind: "stop", deployment: deploymentName(spec) }}), then declare it anew`),
+      ? { next: causeText("start-lost-node") }
+      : adviceCause("stop-first", advise`${{ kind: "stop", deployment: deploymentName(spec) }}`)),
   });
 }
 
@@ -361,30 +362,36 @@ function keepEverywhereCount(before: DeploymentSpec, spec: DeploymentSpec): Depl
   return isKept ? { ...spec, replicas: before.replicas } : spec;
 }
 
+/** Writes the cause of the event that records a new version. */
+type DescribeVersion = (fields: CauseFields<"new-version">) => Cause;
+
 function applySpec(
   draft: Draft,
   declared: DeploymentSpec,
   templateHash: string,
-  { description, ...change }: SpecChange & { readonly description?: string } = {},
+  { describe, ...change }: SpecChange & { readonly describe?: DescribeVersion } = {},
 ): RequestOutcome {
   const spec = withCurrentReplicaCount(draft.spec, keepEverywhereCount(draft.spec, declared));
   const before = draft.spec.replicas;
   const isSameTemplate = templateHash === draft.templateHash;
   const isRestart = !isSameTemplate && baseHash(templateHash) === baseHash(draft.templateHash);
   const isSameRun = isSameTemplate && spec.replicas === before;
-  const otherChanges = otherFieldChanges(draft.spec, spec)
-    .map((description) => `, ${description}`)
-    .join("");
-  if (isSameRun && otherChanges === "") return receipt(draft, false);
+  const otherChanges = otherFieldChanges(draft.spec, spec);
+  if (isSameRun && otherChanges.length === 0) return receipt(draft, false);
   changeSpec(draft, spec, templateHash, change);
-  const replicas = spec.replicas === before ? `${before} replicas` : `${before} -> ${spec.replicas} replicas`;
-  const how = description ?? (isRestart ? "restart of " : "");
-  note(
-    draft,
-    isSameTemplate
-      ? { kind: isSameRun ? "declared" : "scaled", cause: `${replicas}${otherChanges}` }
-      : { kind: "declared", cause: `${how}${replicas} of ${formatImages(spec.template)}${otherChanges}` },
-  );
+  const changes = otherChanges.length === 0 ? undefined : otherChanges.join(", ");
+  if (isSameRun)
+    note(draft, { kind: "declared", cause: causeText("settings-changed", { count: before, changes }) });
+  else if (isSameTemplate)
+    note(draft, { kind: "scaled", cause: causeText("scaled", { from: before, to: spec.replicas, changes }) });
+  else {
+    const fields = {
+      count: spec.replicas === before ? `${before}` : `${before} -> ${spec.replicas}`,
+      spec: [formatImages(spec.template), ...otherChanges].join(", "),
+    };
+    const cause = describe?.(fields) ?? causeText(isRestart ? "restart" : "new-version", fields);
+    note(draft, { kind: "declared", cause });
+  }
   return receipt(draft, true);
 }
 
@@ -392,7 +399,7 @@ function undo(
   draft: Draft,
   { to, keepsCopies }: Extract<UserChange, { readonly kind: "undo" }>,
 ): RequestOutcome {
-  const why = "it is undone";
+  const why = causeText("undone");
   // Undoing a held update returns to the running version.
   const isCurrent =
     to === undefined ? waitingUpdate(draft) !== undefined : to === (draft.rollout?.version ?? 1);
@@ -407,7 +414,7 @@ function undo(
   const { template, templateHash } = undoTarget(draft, former.value, keepsCopies === true);
   const response = applySpec(draft, rolledBack(draft, template), templateHash, {
     resumes: true,
-    description: `back to version ${former.value.version}: `,
+    describe: (fields) => causeText("rollback", { ...fields, version: former.value.version }),
   });
   if (templateHash !== former.value.templateHash)
     addPins(draft, templateHash, draft.pins.get(former.value.templateHash));
@@ -434,7 +441,7 @@ function forgetData(
   note(draft, {
     kind: "declared",
     node,
-    cause: `the data of ${replicas} ${[...slots].join(", ")} is given up`,
+    cause: causeText("data-abandoned", { replicas: `${replicas} ${[...slots].join(", ")}` }),
   });
   return receipt(draft, true);
 }
@@ -443,7 +450,7 @@ function applyDelete(draft: Draft, documentDigest: string | undefined): RequestO
   if (draft.status === "deleted")
     return refused({
       code: "not-found",
-      message: `${deploymentName(draft.spec)} is deleted`,
+      message: causeText("already-deleted", { name: deploymentName(draft.spec) }),
     });
   if (draft.status === "deleting") return receipt(draft, false);
   if (documentDigest !== undefined && documentDigest !== documentDigestOf(draft.spec.template))
@@ -453,7 +460,7 @@ function applyDelete(draft: Draft, documentDigest: string | undefined): RequestO
   for (const promise of draft.promises.values()) if (isServing(promise)) serving += 1;
   note(draft, {
     kind: "deleted",
-    cause: `deletion asked for, ${serving} replicas to release`,
+    cause: causeText("deletion-requested", { count: serving }),
   });
   return receipt(draft, true);
 }

@@ -1,5 +1,6 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { applyCommand } from "./apply.ts";
@@ -71,7 +72,7 @@ class Log {
 
 function award(...places: [replica: number, node: string][]): LeaderChange {
   const awards = places.map(([replica, node]) => ({ replica, node }));
-  return { kind: "award", templateHash: "web:1", awards, reason: "best offer" };
+  return { kind: "award", templateHash: "web:1", awards, reason: asCause("best offer") };
 }
 
 function report(
@@ -203,10 +204,10 @@ describe("requests", () => {
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
     log.user("again", { kind: "declare", spec: specOf(3), templateHash: "web:1", createOnly: false });
     expect(log.response("again")).toMatchObject({ ok: false, error: { code: "conflict" } });
-    log.leader(award([0, "c"]), { kind: "release", promises: ["g/1", "g/2"], reason: "deleted" });
-    log.leader({ kind: "released", promises: ["g/1"], reason: "gone" });
+    log.leader(award([0, "c"]), { kind: "release", promises: ["g/1", "g/2"], reason: asCause("deleted") });
+    log.leader({ kind: "released", promises: ["g/1"], reason: asCause("gone") });
     expect(log.state.status).toBe("deleting");
-    log.leader({ kind: "break", promises: ["g/2"], reason: "node b is dead" });
+    log.leader({ kind: "break", promises: ["g/2"], reason: asCause("node b is dead") });
     expect(log.state.status).toBe("deleted");
     expect(log.user("late", { kind: "delete" }).response("late")).toMatchObject({
       ok: false,
@@ -229,7 +230,7 @@ describe("promises", () => {
       award([0, "a"], [0, "b"], [2, "c"]),
       award([0, "c"], [1, "c"]),
     );
-    log.leader({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: "" });
+    log.leader({ ...award([1, "d"]), kind: "award", templateHash: "web:0", awards: [], reason: asCause("") });
     expect(log.stages()).toEqual(["g/1 0@a awarded", "g/2 1@c awarded"]);
   });
 
@@ -237,10 +238,10 @@ describe("promises", () => {
     const log = new Log(initialState(1)).leader(award([0, "a"]), {
       kind: "release",
       promises: ["g/1"],
-      reason: "update",
+      reason: asCause("update"),
     });
     expect(log.leader(award([0, "b"])).stages()).toEqual(["g/1 0@a releasing"]);
-    log.leader({ kind: "break", promises: ["g/1"], reason: "node a is dead" }, award([0, "b"]));
+    log.leader({ kind: "break", promises: ["g/1"], reason: asCause("node a is dead") }, award([0, "b"]));
     expect(log.stages()).toEqual(["g/1 0@a broken", "g/2 0@b awarded"]);
   });
 
@@ -248,7 +249,7 @@ describe("promises", () => {
     const log = new Log(initialState(1)).leader(award([0, "a"]), {
       kind: "answer",
       promised: [],
-      refused: [{ promise: "g/1", refusal: { node: "a", reason: "memory", detail: "full" } }],
+      refused: [{ promise: "g/1", refusal: { node: "a", reason: "memory", detail: asCause("full") } }],
     });
     expect(log.leader(award([0, "a"])).stages()).toEqual(["g/2 0@a awarded"]);
     expect(log.lines).toEqual(["awarded", "refused", "awarded"]);
@@ -258,7 +259,7 @@ describe("promises", () => {
     const log = new Log(initialState(1)).leader(award([0, "a"]), report("a", "g/1", 1, "running"), {
       kind: "answer",
       promised: [],
-      refused: [{ promise: "g/1", refusal: { node: "a", reason: "busy", detail: "" } }],
+      refused: [{ promise: "g/1", refusal: { node: "a", reason: "busy", detail: asCause("") } }],
     });
     expect(log.stages()).toEqual(["g/1 0@a promised"]);
     expect(log.lines).toEqual(["awarded", "promised", "running"]);
@@ -276,12 +277,19 @@ describe("promises", () => {
 
   test("the history line of a restart says how the previous run ended", () => {
     const phase = "running" as const;
-    const main = { name: "main", isInit: false, phase, ready: true, restarts: 1, lastEnd: "exited with 9" };
+    const main = {
+      name: "main",
+      isInit: false,
+      phase,
+      ready: true,
+      restarts: 1,
+      lastEnd: asCause("exited with 9"),
+    };
     const log = new Log(initialState(1)).leader(award([0, "a"]), report("a", "g/1", 1, phase));
     const again = { promise: "g/1", seq: 2, phase, ready: true, restarts: 1, exitCode: 9, sinceMs: 9 };
     log.leader({ kind: "report", batches: [{ node: "a", reports: [{ ...again, containers: [main] }] }] });
     expect(log.causes.at(-1)).toBe("restart 1: exited with 9");
-    const side = { ...main, name: "side", restarts: 2, lastEnd: "killed: out of memory" };
+    const side = { ...main, name: "side", restarts: 2, lastEnd: asCause("killed: out of memory") };
     const third = { ...again, seq: 3, restarts: 3, containers: [main, side] };
     log.leader({ kind: "report", batches: [{ node: "a", reports: [third] }] });
     expect(log.causes.at(-1)).toBe("restart 3: side killed: out of memory");
@@ -290,7 +298,7 @@ describe("promises", () => {
   test("an unexpected stop breaks the promise, and a requested stop releases it", () => {
     const asked = new Log(initialState(1)).leader(
       award([0, "a"]),
-      { kind: "release", promises: ["g/1"], reason: "scaled" },
+      { kind: "release", promises: ["g/1"], reason: asCause("scaled") },
       report("a", "g/1", 1, "stopped"),
     );
     expect(asked.lines).toEqual(["awarded", "releasing", "released"]);
@@ -322,14 +330,17 @@ describe("promises", () => {
     const log = new Log(initialState(1)).leader(award([0, "a"]));
     log.user("r", { kind: "declare", spec: specOf(1, "web:2"), templateHash: "web:2", createOnly: false });
     expect([...log.state.templates.keys()]).toEqual(["web:2", "web:1"]);
-    log.leader({ kind: "release", promises: ["g/1"], reason: "update" }, report("a", "g/1", 1, "stopped"));
+    log.leader(
+      { kind: "release", promises: ["g/1"], reason: asCause("update") },
+      report("a", "g/1", 1, "stopped"),
+    );
     expect([...log.state.templates.keys()]).toEqual(["web:2"]);
   });
 
   test("broken promises and history are bounded", () => {
     const log = new Log(initialState(1));
     for (let i = 1; i <= brokenMax + 5; i++)
-      log.leader(award([0, "a"]), { kind: "break", promises: [`g/${i}`], reason: "node a is dead" });
+      log.leader(award([0, "a"]), { kind: "break", promises: [`g/${i}`], reason: asCause("node a is dead") });
     expect(log.state.promises.size).toBe(brokenMax);
     expect(log.state.promises.has("g/5")).toBe(false);
     for (let i = 0; i < historyMax; i++) log.user(`s${i}`, { kind: "scale", replicas: i % 2 });
@@ -358,7 +369,7 @@ describe("leaders, voters and scheduling failures", () => {
     const full: LeaderChange = {
       kind: "unplaceable",
       key: "memory:2",
-      reasons: ["2 nodes: not enough memory"],
+      reasons: [asCause("2 nodes: not enough memory")],
     };
     const log = new Log(initialState(1)).leader(full, full, { kind: "placeable" }, { kind: "placeable" });
     expect(log.lines).toEqual(["unplaceable", "placeable"]);
@@ -383,7 +394,7 @@ const phases = fc.constantFrom(
 );
 const stamps = fc.record({ atMs: fc.nat(99), actor: nodes, proposal: fc.nat(9) });
 const requestId = fc.nat(20).map((n) => `r${n}`);
-const reason = fc.constant("because");
+const reason = fc.constant("because").map(asCause);
 const changes = fc.oneof(
   fc.record({
     kind: fc.constant("award" as const),

@@ -2,6 +2,7 @@
  * The cohort's Raft state machine. `applyCommand` is the only function that changes the replicated state. The
  * function is deterministic and accepts every entry.
  */
+import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
 import { applyLocks } from "../locks/apply-locks.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { unreachable } from "../../../model/assert.ts";
@@ -86,8 +87,8 @@ export function applyCommand(
 export function leaderEvent(
   node: NodeId,
   term: number,
-): { readonly kind: "steward"; readonly node: NodeId; readonly cause: string } {
-  return { kind: "steward", node, cause: `leads since term ${term}` };
+): { readonly kind: "steward"; readonly node: NodeId; readonly cause: Cause } {
+  return { kind: "steward", node, cause: causeText("elected", { term }) };
 }
 
 function applyLeader(draft: Draft, change: LeaderChange): void {
@@ -160,8 +161,8 @@ function applyUnplaced(draft: Draft, { key, reasons, obstacles, helps }: CohortS
     ...helpsField(helps),
   };
   if (!hasChanged) return;
-  if (reasons.length === 0) note(draft, { kind: "placeable", cause: "all replicas have a place" });
-  else note(draft, { kind: "unplaceable", cause: reasons.join("; "), helps });
+  if (reasons.length === 0) note(draft, { kind: "placeable", cause: causeText("all-scheduled") });
+  else note(draft, { kind: "unplaceable", cause: joinCauses(reasons), helps });
 }
 
 function applyVoters(draft: Draft, voters: readonly NodeId[]): void {
@@ -174,12 +175,12 @@ function applyVoters(draft: Draft, voters: readonly NodeId[]): void {
     note(draft, {
       kind: "voter-added",
       node,
-      cause: `${shortId(node)} votes, ${voters.length} voters`,
+      cause: causeText("voter-added", { node: shortId(node), count: voters.length }),
     });
   for (const node of removed)
     note(draft, {
       kind: "voter-removed",
       node,
-      cause: `${shortId(node)} votes no more, ${voters.length} voters`,
+      cause: causeText("voter-removed", { node: shortId(node), count: voters.length }),
     });
 }

@@ -4,6 +4,7 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { RunChange } from "../../../model/jobs/job.ts";
 import type { LocksChange } from "../locks/apply-locks.ts";
 import type { DueChange } from "../jobs/commands.ts";
@@ -148,7 +149,7 @@ export type LeaderChange =
         readonly replica: number;
         readonly node: NodeId;
       }[];
-      readonly reason: string;
+      readonly reason: Cause;
     }
   /** The nodes' responses to awards. */
   | {
@@ -171,7 +172,7 @@ export type LeaderChange =
   | {
       readonly kind: "break";
       readonly promises: readonly PromiseId[];
-      readonly reason: string;
+      readonly reason: Cause;
       /** Time of the last contact with the dead node. */
       readonly heardMs?: number;
     }
@@ -184,19 +185,19 @@ export type LeaderChange =
   | {
       readonly kind: "release";
       readonly promises: readonly PromiseId[];
-      readonly reason: string;
+      readonly reason: Cause;
     }
   /** Starts to replace these replicas. Each keeps serving until its replacement serves. */
-  | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: string }
+  | { readonly kind: "replace"; readonly replicas: readonly number[]; readonly reason: Cause }
   /** The replacements are serving, so the old replicas are released. */
-  | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: string }
+  | { readonly kind: "replaced"; readonly replicas: readonly number[]; readonly reason: Cause }
   /** Cancels the replacement of these replicas. */
-  | { readonly kind: "kept"; readonly replicas: readonly number[]; readonly reason: string }
+  | { readonly kind: "kept"; readonly replicas: readonly number[]; readonly reason: Cause }
   /**
    * The desired version has failed to run. Like `settled`, this is logged only if the deployment keeps a
    * version history.
    */
-  | { readonly kind: "failed"; readonly templateHash: string; readonly cause: string }
+  | { readonly kind: "failed"; readonly templateHash: string; readonly cause: Cause }
   /** The desired version has run in all replicas for the monitoring period, so the update is complete. */
   | { readonly kind: "settled"; readonly templateHash: string }
   /** The slots of a deployment that runs on every node: one for each eligible node. */
@@ -217,13 +218,13 @@ export type LeaderChange =
   | {
       readonly kind: "released";
       readonly promises: readonly PromiseId[];
-      readonly reason: string;
+      readonly reason: Cause;
     }
   /** Reasons why slots cannot be scheduled. `key` identifies the set of reasons, ignoring their counts. */
   | {
       readonly kind: "unplaceable";
       readonly key: string;
-      readonly reasons: readonly string[];
+      readonly reasons: readonly Cause[];
       /** The reasons in structured form. */
       readonly obstacles?: readonly Obstacle[];
       /** The commands that the reasons suggest. Logged only together with `obstacles`. */
@@ -232,7 +233,7 @@ export type LeaderChange =
   | { readonly kind: "placeable" }
   | LocksChange
   /** Records an upcoming leadership transfer and its reason. */
-  | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: string }
+  | { readonly kind: "hand-over"; readonly to: NodeId; readonly reason: Cause }
   /**
    * Dependencies that have met their `after` condition and are not checked again. A dependency that is no
    * longer in `after` is ignored.
@@ -247,9 +248,9 @@ export type LeaderChange =
       readonly versions: AwaitedVersions;
       readonly reached: readonly string[];
       /** Reasons why the remaining dependencies are still awaited. */
-      readonly reasons: readonly string[];
+      readonly reasons: readonly Cause[];
       /** Reason why the update is cancelled. */
-      readonly failure?: string;
+      readonly failure?: Cause;
     }
   /** The Raft group's new set of voters. */
   | { readonly kind: "voters-changed"; readonly voters: readonly NodeId[] };

@@ -1,4 +1,5 @@
 /** A mutable copy of the cohort state, used while one command is applied. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import { numberInHash } from "../../../model/deployment/spec-version.ts";
 import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import { byField, type HistoryEvent, type HistoryKind } from "../../../model/cohort/event.ts";
@@ -117,18 +118,12 @@ export function openDraft(
   };
 }
 
-/**
- * Adds a history event. `about` is the promise that the event concerns.
- *
- * History events are replicated state: agents of different releases must compute the same bytes, so never
- * reword an existing `cause`. Causes are reworded at display, by `formatCause` in src/format/event-cause.ts.
- * Write new causes in plain English.
- */
+/** Adds a history event. `about` is the promise that the event concerns. */
 export function note(
   draft: Draft,
   line: {
     readonly kind: HistoryKind;
-    readonly cause: string;
+    readonly cause: Cause;
     readonly node?: NodeId;
     readonly heardMs?: number | undefined;
     readonly helps?: readonly Advice[] | undefined;

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import type { HistoryEvent } from "../../../model/cohort/event.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
 import { contentOf, type Checkpoint } from "../../../model/history/chain.ts";
@@ -27,7 +28,14 @@ const plain = initialCohortState({
 const started = withChain(plain, chainStart(plain), sha256Hex);
 
 function grown(from: CohortState, events: number, reason = "test"): CohortState {
-  const command = { kind: "hand-over", to: "b", reason, atMs: 6, actor: "a", proposal: 0 } as const;
+  const command = {
+    kind: "hand-over",
+    to: "b",
+    reason: asCause(reason),
+    atMs: 6,
+    actor: "a",
+    proposal: 0,
+  } as const;
   let state = from;
   for (let at = 0; at < events; at++) ({ state } = applyCommand(state, command, state.index + 1, sha256Hex));
   return state;

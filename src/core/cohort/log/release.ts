@@ -1,11 +1,12 @@
 /** Starts to release promises, for a `release` entry or as part of another entry. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { isServing } from "../state.ts";
 import { note, type Draft } from "./draft.ts";
 
 export function applyRelease(
   draft: Draft,
-  change: { readonly promises: readonly PromiseId[]; readonly reason: string },
+  change: { readonly promises: readonly PromiseId[]; readonly reason: Cause },
 ): void {
   for (const id of change.promises) {
     const promise = draft.promises.get(id);

@@ -1,4 +1,5 @@
 import { beforeEach, expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { isSleepEvent } from "../../../model/cohort/event.ts";
 import type { SleepStatus } from "../../../model/deployment/sleep.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
@@ -32,7 +33,12 @@ beforeEach(() => {
   const spec = { namespace: "shop", name: "web", replicas: 1, template: singleContainer({ image: "web" }) };
   const cohort = { group: "g", deployment: "d".repeat(32), epoch: 1, founder: "a", voters: ["a"] };
   state = initialCohortState({ ...cohort, spec, templateHash: "web", requestId: "create", atMs });
-  apply({ kind: "award", templateHash: "web", awards: [{ replica: 0, node: "a" }], reason: "best offer" });
+  apply({
+    kind: "award",
+    templateHash: "web",
+    awards: [{ replica: 0, node: "a" }],
+    reason: asCause("best offer"),
+  });
   report(undefined);
 });
 

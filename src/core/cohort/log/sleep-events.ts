@@ -5,6 +5,7 @@
  *
  * The history is replicated state, so changing these limits requires a new protocol version.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { isSleepEvent, type HistoryEvent } from "../../../model/cohort/event.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import type { PromiseRecord } from "../state.ts";
@@ -25,12 +26,11 @@ export function noteSleep(draft: Draft, before: PromiseRecord, report: InstanceR
     const remaining = remainingSleeps(history);
     const lastMs = history.findLast(isAsleepEvent)?.atMs ?? 0;
     if (remaining <= 0 && Math.abs(draft.atMs - lastMs) < dayMs) return;
-    const limit = remaining > 1 ? "" : "; further sleeps are recorded once a day";
-    note(draft, { kind: "asleep", cause: `the replica was idle${limit}` }, before);
+
+    note(draft, { kind: "asleep", cause: causeText(remaining > 1 ? "idle" : "idle-often") }, before);
   } else if (report.sleep === undefined && report.ready) {
     const last = history.findLast((event) => event.promise === before.id && isSleepEvent(event));
-    if (last?.kind === "asleep")
-      note(draft, { kind: "awake", cause: "the replica is ready for clients" }, before);
+    if (last?.kind === "asleep") note(draft, { kind: "awake", cause: causeText("awake") }, before);
   }
 }
 

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { running, type Harness } from "../testing/harness.ts";
 
@@ -51,7 +52,7 @@ test("a node that refuses the move is avoided, and the replica stays", () => {
     .members({ promises: { a: 0, b: 9, c: 9 } })
     .pass(longest);
   holderAnswers(harness, false);
-  const refusal = { node: "a", reason: "policy", detail: "refuses the image" } as const;
+  const refusal = { node: "a", reason: "policy", detail: asCause("refuses the image") } as const;
   harness.feed({ kind: "award-answer", node: "a", results: [{ promise: "g/3", refusal }] });
   harness.offers({ a: 0, b: 0, c: 1 }).pass(longest);
   expect(harness.places().filter((place) => place.endsWith("promised"))).toEqual(whole);

@@ -6,6 +6,7 @@
  * A replica with "unnamed data" (files outside named volumes) stays, because a move would destroy those
  * files. The leader asks the replica's node about such files just before each move.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import {
   isEverywhere,
@@ -30,7 +31,7 @@ export interface Move {
   readonly promise: PromiseId;
   readonly from: NodeId;
   readonly to: NodeId;
-  readonly reason: string;
+  readonly reason: Cause;
 }
 
 /**
@@ -182,7 +183,12 @@ function bestMove(
       if (best !== undefined && best.gain >= gain) continue;
       best = {
         gain,
-        move: { promise: promise.id, from: from.id, to: to.id, reason: `${to.name} has less to do` },
+        move: {
+          promise: promise.id,
+          from: from.id,
+          to: to.id,
+          reason: causeText("rebalanced", { node: to.name }),
+        },
       };
     }
   }

@@ -2,6 +2,7 @@
  * A move of volume data between two nodes, as reported to the cohort. The source and target nodes carry out
  * the move (docs/internals/protocols/moving.md), and the cohort records the result.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { HistoryKind } from "../../../model/cohort/event.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { note, type Draft } from "../log/draft.ts";
@@ -15,7 +16,7 @@ export interface DataMove {
   readonly to: NodeId;
   readonly slots: readonly number[];
   /** Text for the history. */
-  readonly cause: string;
+  readonly cause: Cause;
 }
 
 /**
@@ -39,7 +40,7 @@ export function applyMove(draft: Draft, { stage, from, to, slots, cause }: DataM
     if (promise.phase === "completed") draft.promises.set(promise.id, { ...promise, isLeftBehind: true });
     else {
       draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
-      note(draft, { kind: "releasing", cause: "its data has moved" }, promise);
+      note(draft, { kind: "releasing", cause: causeText("data-moved") }, promise);
     }
   }
   return true;

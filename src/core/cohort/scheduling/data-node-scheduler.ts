@@ -3,6 +3,7 @@
  * with requests for offers, which add nothing to the log. The node gets another award once its response
  * changes. A slot with two current copies goes to the other copy in the meantime.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Refusal } from "../../../model/scheduling/offers.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -102,7 +103,7 @@ export class DataNodeScheduler {
     const awards = [...awarded.values()].flatMap((nodes) => nodes.slice(0, 1));
     const { templateHash, spec } = step.state;
     if (awards.length > 0 && !step.isInFlight("award"))
-      step.propose({ kind: "award", templateHash, awards, reason: "its data is there" });
+      step.propose({ kind: "award", templateHash, awards, reason: causeText("has-data") });
     const away = choices.filter(({ node, replica }) => step.isLost(node) && !awarded.has(replica));
     reasons.push(...away.map((slot) => outdatedReasons(step, slot)));
     return { reasons: joined(waitingReasons(away, step.fleet, deploymentName(spec)), ...reasons), againAt };

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { closedRefusalOf, type Refusal } from "../../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -87,7 +88,11 @@ describe("a slot with data", () => {
     expect(harness.takeEffects("call")).toEqual([]);
   });
 
-  const taken: Refusal = { node: "b", reason: "port-taken", detail: "port 80/tcp is taken by nginx" };
+  const taken: Refusal = {
+    node: "b",
+    reason: "port-taken",
+    detail: asCause("port 80/tcp is taken by nginx"),
+  };
   const refusedBy = (refusal: Refusal): Harness => {
     const harness = written()
       .members({ dead: ["b"] })
@@ -118,8 +123,8 @@ describe("a slot with data", () => {
   });
 
   test("is awarded again if its node is unresponsive, cordoned or able to preempt", () => {
-    const full: Refusal = { node: "b", reason: "memory", detail: "not enough memory" };
-    const policy: Refusal = { node: "b", reason: "policy", detail: "refuses the image" };
+    const full: Refusal = { node: "b", reason: "memory", detail: asCause("not enough memory") };
+    const policy: Refusal = { node: "b", reason: "policy", detail: asCause("refuses the image") };
     for (const [first, then] of [
       [full, { ...full, displaces: { count: 1, rank: 0 } }],
       [policy, closedRefusalOf(policy.node)],
@@ -173,7 +178,12 @@ describe("a slot with data", () => {
       ...specOf(replicas),
       template: singleContainer({ image: "web:1", mounts: [{ ...data, shared: true }] }),
     });
-    const elsewhere: Refusal = { node: "b", reason: "policy", detail: "shop/data is on node-c", home: "c" };
+    const elsewhere: Refusal = {
+      node: "b",
+      reason: "policy",
+      detail: asCause("shop/data is on node-c"),
+      home: "c",
+    };
 
     test("goes to the node named in the refusal, without a request for offers", () => {
       const harness = new Harness(["a", "b", "c"], sharing(1), ["a", "b", "c"]).lead();

@@ -3,6 +3,7 @@
  * starts only on that node, because an empty directory of the same name would be mistaken for the data. While
  * that node is down, the slot waits.
  */
+import { causeText, joinCauses } from "../../../model/causes/cause.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -116,7 +117,7 @@ export function waitingReasons(waiting: readonly BoundSlot[], fleet: KnownFleet,
         replicas: slots.map(({ replica }) => replica),
       } as const;
       const { next, helps } = awayDataAdvice(name, where);
-      const line = `${formatWaitingForData(obstacle)}; ${next}`;
+      const line = joinCauses([formatWaitingForData(obstacle), next]);
       return {
         key: `data:${node}:${slots.length}`,
         lines: [line],
@@ -139,6 +140,6 @@ export function awaited({ state, fleet, isLost }: LeaderStep): Reasons {
   return {
     ...noReasons,
     key: `away:${names.join()}`,
-    lines: [`waits for ${names.join(" or ")}, where it ran`],
+    lines: [causeText("awaiting-nodes", { nodes: names.join(" or ") })],
   };
 }

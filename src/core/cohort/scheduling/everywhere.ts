@@ -3,6 +3,7 @@
  * slot when a node arrives. When the node goes, the leader removes the slot, so that the replica is not
  * rescheduled elsewhere.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -101,6 +102,6 @@ export function applyEverywhereSlots(
   draft.emptyOtherwise = Math.min(slotsWithout(draft, isOccupying), draft.emptyOtherwise + opened);
   note(draft, {
     kind: "scaled",
-    cause: `${spec.replicas} -> ${slots.length} replicas, one on each machine for it`,
+    cause: causeText("scaled-to-nodes", { from: spec.replicas, to: slots.length }),
   });
 }

@@ -2,6 +2,7 @@
  * Finds replicas that violate their placement rules, because the node's labels or the deployment's rules have
  * changed.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Instant } from "../../machine.ts";
 import { isEverywhere, specMisfit, mostPerNode, withOverlay } from "../../../model/scheduling/constraints.ts";
@@ -17,8 +18,8 @@ import { isServing, type CohortState, type PromiseRecord } from "../state.ts";
 function misplaced(
   { spec, promises, templateHash }: CohortState,
   fleet: KnownFleet,
-): ReadonlyMap<PromiseId, string> {
-  const found = new Map<PromiseId, string>();
+): ReadonlyMap<PromiseId, Cause> {
+  const found = new Map<PromiseId, Cause>();
   const most = mostPerNode(spec.place, deploymentName(spec));
   const serving = [...promises.values()].filter(isServing);
   // If a node has too many replicas, the lowest slots stay.
@@ -42,8 +43,8 @@ function misplaced(
     counts.set(node, count);
     let why = specMisfit(spec, attributes);
     if (why !== undefined && !leavesWithoutOverlay(promise)) why = specMisfit(spec, withOverlay(attributes));
-    if (why !== undefined) found.set(id, `${attributes.name} is ${why}`);
-    else if (count > most) found.set(id, `${attributes.name} has as many others as may be on a machine`);
+    if (why !== undefined) found.set(id, causeText("misplaced", { node: attributes.name, misfit: why }));
+    else if (count > most) found.set(id, causeText("over-node-limit", { node: attributes.name }));
   }
   return found;
 }
@@ -90,12 +91,12 @@ export class Evictions {
     return this.#deadline;
   }
 
-  check(step: LeaderStep): ReadonlyMap<PromiseId, string> {
+  check(step: LeaderStep): ReadonlyMap<PromiseId, Cause> {
     const { state, fleet, now, options } = step;
     const unfit = misplaced(state, fleet);
     this.#unfitSince = new Map([...unfit.keys()].map((id) => [id, this.#unfitSince.get(id) ?? now]));
     this.#deadline = undefined;
-    const reasons = new Map<PromiseId, string>();
+    const reasons = new Map<PromiseId, Cause>();
     for (const [id, reason] of unfit) {
       // The gossiped labels may be older than the labels by which the node admitted the replica.
       const dueAt = (this.#unfitSince.get(id) ?? now) + options.unfitGraceMs;
@@ -107,7 +108,7 @@ export class Evictions {
     if (state.spec.template.csi !== undefined) return reasons;
     for (const { id, node } of state.promises.values()) {
       const { isLeaving, name = "" } = fleet.alive.get(node) ?? {};
-      if (isLeaving === true) reasons.set(id, `${name} gives its replicas away`);
+      if (isLeaving === true) reasons.set(id, causeText("drained", { node: name }));
     }
     return reasons;
   }

@@ -1,4 +1,5 @@
 /** One round of requests for offers. */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { OfferResponse, Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { Instant } from "../../machine.ts";
@@ -104,7 +105,7 @@ export class OfferRound {
         unresponsive.push({
           node,
           reason: "unreachable",
-          detail: "did not respond to the request for offers",
+          detail: causeText("no-response"),
         });
     return [...this.#refusals.values(), ...unresponsive];
   }

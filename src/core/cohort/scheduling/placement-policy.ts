@@ -3,6 +3,7 @@
  * is explained. The policy is injected because cores do not import each other. The only implementation is in
  * core/placement.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { CommonRefusal } from "../../../model/scheduling/unschedulable.ts";
 import type { Offer, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
@@ -39,7 +40,7 @@ export interface PlacementPolicy {
     request: PlacementRequest,
   ): {
     readonly key: string;
-    readonly lines: readonly string[];
+    readonly lines: readonly Cause[];
     readonly refusals?: readonly CommonRefusal[];
   };
 }

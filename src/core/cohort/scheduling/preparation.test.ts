@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { PreparationResponse } from "../messages.ts";
@@ -30,7 +31,7 @@ function writing(spec: DeploymentSpec): DeploymentSpec {
   return { ...spec, template: { ...spec.template, containers } };
 }
 
-const full: Refusal = { node: "c", reason: "memory", detail: "not enough memory" };
+const full: Refusal = { node: "c", reason: "memory", detail: asCause("not enough memory") };
 const reasons = (harness: Harness): readonly string[] => harness.machine.state?.unplaced.reasons ?? [];
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 
@@ -48,7 +49,7 @@ test("no replica stops until a node is prepared, and the replacement starts ther
 
 test("an image that cannot be pulled is reported and stops no replica", () => {
   const harness = updated();
-  responses(harness, { kind: "fault", detail: "web:2 does not exist" });
+  responses(harness, { kind: "fault", detail: asCause("web:2 does not exist") });
   expect(harness.places()).toEqual(whole);
   expect(reasons(harness)).toEqual(["the update waits, and what runs goes on; node-c: web:2 does not exist"]);
   expect(responses(harness.pass(options.resendMs), { kind: "ready" })).toEqual([]);
@@ -59,7 +60,7 @@ test("an image that cannot be pulled is reported and stops no replica", () => {
 
 test("a replica that is lost while the new image cannot be pulled restarts in the old version and stays", () => {
   const harness = updated();
-  const fault = { kind: "fault", detail: "web:2 does not exist" } as const;
+  const fault = { kind: "fault", detail: asCause("web:2 does not exist") } as const;
   responses(harness, fault);
   harness
     .members({ dead: ["b"] })

@@ -8,6 +8,7 @@
  * capacity, the next node is asked. If the images cannot be pulled, no other node is asked, because the user
  * must fix the spec.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { storedWaitingUpdateText } from "../../../model/scheduling/unschedulable.ts";
 import { pinsField } from "../../../model/images/pin.ts";
@@ -164,7 +165,9 @@ function reasonsOf(step: LeaderStep, request: PrepareRequest): Reasons {
   if (fault !== undefined) {
     const { kind: _kind, ...what } = fault;
     const obstacle = { kind: "no-image", nodeName: nodeName(fleet, node), ...what } as const;
-    const line = storedWaitingUpdateText([`${obstacle.nodeName}: ${fault.detail}`]);
+    const line = storedWaitingUpdateText([
+      causeText("named", { name: obstacle.nodeName, cause: fault.detail }),
+    ]);
     return { key: "update:image", lines: [line], obstacles: [obstacle] };
   }
   if (refusedBy.size === 0) return noReasons;
@@ -173,7 +176,9 @@ function reasonsOf(step: LeaderStep, request: PrepareRequest): Reasons {
   // with the slot's data.
   if (refusal !== undefined && refusal.reason !== "policy")
     return refusedData(step, { node: refusal.node, replicas: [replica], refusal });
-  const details = [...refusedBy].map(([id, { detail }]) => `${nodeName(fleet, id)}: ${detail}`);
+  const details = [...refusedBy].map(([id, { detail }]) =>
+    causeText("named", { name: nodeName(fleet, id), cause: detail }),
+  );
   if (fleet.partial !== undefined && request.lastRound === undefined) return noReasons;
   return noPlace(step, { key: `update:${details.length}`, lines: [storedWaitingUpdateText(details)] });
 }

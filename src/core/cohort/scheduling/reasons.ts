@@ -1,12 +1,11 @@
 /** Reasons why slots stay empty or an update is blocked, as text for the history and as structured data. */
-import { advise } from "../../../model/problems/advice-text.ts";
+import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
 import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
-  storedFitNodeText,
   storedRefusedDataText,
   refusersMax,
-  removeDataAdvice,
+  refusedDataAdvice,
   type CommonRefusal,
   type Obstacle,
 } from "../../../model/scheduling/unschedulable.ts";
@@ -18,7 +17,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 export interface Reasons {
   /** Identifies the set of reasons, ignoring their ever-changing counts. Empty if there are none. */
   readonly key: string;
-  readonly lines: readonly string[];
+  readonly lines: readonly Cause[];
   /** The commands that the text in `lines` suggests, as data. */
   readonly helps?: readonly Advice[];
   /** Undefined while the nodes are queried again after a user request. */
@@ -62,10 +61,10 @@ export function refusedData(
     detail: unfit ?? refusal.detail,
     isLasting: unfit !== undefined,
   };
-  const { next, helps } = advise`${storedFitNodeText(name)}, or ${removeDataAdvice(name)}`;
+  const { next, helps } = refusedDataAdvice(name);
   return {
     key: `refused:${node}:${unfit ?? refusal.reason}:${replicas.length}`,
-    lines: [`${storedRefusedDataText(obstacle)}; ${next}`],
+    lines: [joinCauses([storedRefusedDataText(obstacle), next])],
     ...helpsField(helps),
     obstacles: [obstacle],
   };
@@ -94,10 +93,8 @@ export function noPlace(
     (attributes) => specMisfit(state.spec, withOverlay(attributes)) === undefined,
   );
   const isIncomplete = search.coverage < 1;
-  const rest = isIncomplete
-    ? "not all responded to the last search"
-    : "searched without success, again within about 5 minutes";
-  const lines = fleet.partial === undefined ? local : [...local, `other nodes: ${rest}`];
+  const rest = causeText(isIncomplete ? "search-incomplete" : "search-failed");
+  const lines = fleet.partial === undefined ? local : [...local, rest];
   return {
     key: isIncomplete ? `${key},incomplete` : key,
     lines,

@@ -6,6 +6,7 @@
  * A round's unused offers briefly serve as fallbacks. A node that refuses an award gets a backoff. A
  * scheduling failure is logged once and retried.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { helpsField, type Advice } from "../../../model/problems/advice.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -201,7 +202,7 @@ export class Scheduler {
     }
     const { templateHash } = step.state;
     if (awards.length > 0)
-      step.propose({ kind: "award", templateHash, awards, reason: "it was ready before the old one went" });
+      step.propose({ kind: "award", templateHash, awards, reason: causeText("replacement") });
   }
 
   /** Logs once why slots cannot be scheduled, and once when all are scheduled. */
@@ -274,7 +275,7 @@ export class Scheduler {
       templateHash: round.templateHash,
       offers: round.offers,
       until: step.now + this.#options.offerFreshMs,
-      reason: `best of ${round.offers.length} offers, ${round.queriedCount} nodes asked`,
+      reason: causeText("best-offer", { offers: round.offers.length, nodes: round.queriedCount }),
     });
     const left = missing.slice(countOf(taken));
     // Neither preempt nor report a failure while a node outside a partial view may have capacity.
@@ -307,7 +308,7 @@ export class Scheduler {
     }));
     for (const { replica, node } of awards) this.#preempting.set(replica, node);
     const { templateHash } = round;
-    step.propose({ kind: "award", templateHash, awards, reason: "less important replicas make room" });
+    step.propose({ kind: "award", templateHash, awards, reason: causeText("preempts") });
     return true;
   }
 
@@ -328,24 +329,24 @@ export class Scheduler {
         refusals.push({
           node,
           reason: "busy",
-          detail: "must first stop replicas that were replaced while it was down",
+          detail: causeText("stale-replicas"),
         });
     for (const node of step.fleet.alive.values())
       if (!supportsProtocol(node, protocolOfReplica(step.state.spec)))
         refusals.push({
           node: node.id,
           reason: "policy",
-          detail: "runs an older release that does not support this spec",
+          detail: causeText("older-release"),
         });
     for (const { id, isClosed, isLeaving } of step.fleet.alive.values())
       if ((isClosed === true || isLeaving === true) && !refusals.some(({ node }) => node === id))
         refusals.push(
           isClosed === true
             ? closedRefusalOf(id)
-            : { node: id, reason: "policy", detail: "is leaving the fleet" },
+            : { node: id, reason: "policy", detail: causeText("node-leaving") },
         );
     const offers = withinHolderLimit(step, round.offers, ({ node }) => node);
-    const detail = `a deployment runs on at most ${step.options.holdersMax} nodes in a fleet with partial views`;
+    const detail = causeText("node-limit", { count: step.options.holdersMax });
     for (const offer of round.offers)
       if (!offers.includes(offer)) refusals.push({ node: offer.node, reason: "policy", detail });
     const explained = this.#policy.explain(refusals, offers, round.request);
@@ -373,7 +374,7 @@ export class Scheduler {
     const taken = this.#award(step, missing, {
       ...spare,
       offers,
-      reason: "next best offer",
+      reason: causeText("next-offer"),
     });
     return taken.size > 0;
   }
@@ -382,7 +383,7 @@ export class Scheduler {
   #award(
     step: LeaderStep,
     missing: readonly number[],
-    from: Spare & { readonly reason: string },
+    from: Spare & { readonly reason: Cause },
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
     // Add the logged awards that had not reached the node's promise table when it made its offer.

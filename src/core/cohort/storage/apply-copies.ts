@@ -1,4 +1,5 @@
 /** Applies the requests of a replicated volume's primary. See docs/internals/protocols/replication.md. */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { unreachable } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import {
@@ -41,15 +42,15 @@ export function applyCopiesRequest(draft: Draft, holder: PromiseRecord, request:
     case "verified":
       return applyVerified(draft, holder, record, request);
     case "exported":
-      return drop(draft, holder, "its volumes are no longer replicated");
+      return drop(draft, holder, causeText("replication-ended"));
     case "stale":
-      return drop(draft, holder, "its copy is newer than the record, so the copies are compared again");
+      return drop(draft, holder, causeText("copy-newer"));
     default:
       return unreachable(request);
   }
 }
 
-function drop(draft: Draft, holder: PromiseRecord, cause: string): boolean {
+function drop(draft: Draft, holder: PromiseRecord, cause: Cause): boolean {
   deleteCopies(draft, holder.replica);
   draft.homes = new Map(draft.homes).set(holder.replica, holder.node);
   note(draft, { kind: "copies", cause }, holder);
@@ -59,7 +60,7 @@ function drop(draft: Draft, holder: PromiseRecord, cause: string): boolean {
 function redirect(draft: Draft, holder: PromiseRecord, node: NodeId): boolean {
   if (node === holder.node || !isServing(holder)) return false;
   draft.homes = new Map(draft.homes).set(holder.replica, node);
-  applyRelease(draft, { promises: [holder.id], reason: "another node has a later copy" });
+  applyRelease(draft, { promises: [holder.id], reason: causeText("later-copy") });
   return true;
 }
 
@@ -68,7 +69,7 @@ function create(draft: Draft, holder: PromiseRecord, stored: Generation): boolea
   const { node, replica } = holder;
   const generation = { lineage: stored.lineage, number: stored.number + 1 };
   setCopies(draft, replica, { generation, stored, primary: node, current: [node], outdated: [] });
-  const cause = stored.number === 0 ? "has the first copy" : "continues with an existing copy";
+  const cause = stored.number === 0 ? causeText("first-copy") : causeText("existing-copy");
   note(draft, { kind: "copies", cause }, holder);
   return true;
 }
@@ -96,10 +97,10 @@ function begin(draft: Draft, holder: PromiseRecord, record: SlotCopies, request:
     failedOn: undefined,
     isPending: kept === undefined ? undefined : true,
   });
-  if (primary !== node) note(draft, { kind: "copies", cause: "its copy is now the primary" }, holder);
+  if (primary !== node) note(draft, { kind: "copies", cause: causeText("copy-promoted") }, holder);
   for (const other of record.current)
     if (other !== node && other !== kept)
-      note(draft, { kind: "copies", node: other, cause: `its copy of replica ${replica} is outdated` });
+      note(draft, { kind: "copies", node: other, cause: causeText("copy-outdated", { replica }) });
   return true;
 }
 
@@ -128,7 +129,7 @@ function synced(draft: Draft, holder: PromiseRecord, record: SlotCopies, node: N
     isPending: undefined,
     problem: undefined,
   });
-  note(draft, { kind: "copies", node, cause: `its copy of replica ${holder.replica} is current` });
+  note(draft, { kind: "copies", node, cause: causeText("copy-current", { replica: holder.replica }) });
   return true;
 }
 
@@ -141,13 +142,13 @@ function unusable(
   const others = record.current.filter((node) => node !== holder.node);
   if (others.length === 0 && record.failure === cause) return false;
   if (staysCurrent === true && !isServing(holder)) return false;
-  note(draft, { kind: "copies", cause: `its copy is unusable: ${cause}` }, holder);
+  note(draft, { kind: "copies", cause: causeText("copy-unusable", { error: cause }) }, holder);
   if (others.length === 0) setCopies(draft, holder.replica, { ...record, failure: cause });
   else {
     const after =
       staysCurrent === true ? { ...record, failedOn: holder.node } : withCurrent(record, others, draft.atMs);
     setCopies(draft, holder.replica, { ...after, moveTo: undefined });
-    applyRelease(draft, { promises: [holder.id], reason: "the other copy takes over" });
+    applyRelease(draft, { promises: [holder.id], reason: causeText("failover") });
   }
   return true;
 }

@@ -1,4 +1,5 @@
 /** Applies the log entries that choose a slot's secondary, and that make the secondary the primary. */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { unreachable } from "../../../model/assert.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -13,9 +14,9 @@ export type SecondaryStep =
   | { readonly kind: "choose"; readonly node: NodeId }
   | ({ readonly kind: "explain" } & Pick<SlotCopies, "placementProblem" | "refusal">)
   /** Releases the primary's replica, so that the slot goes to the secondary. Both copies must be current. */
-  | { readonly kind: "swap"; readonly reason: string }
+  | { readonly kind: "swap"; readonly reason: Cause }
   /** Cancels a move. */
-  | { readonly kind: "stay"; readonly reason: string };
+  | { readonly kind: "stay"; readonly reason: Cause };
 
 /** A decision of the leader. Ignored unless `basis` is still the slot's secondary. */
 export interface SecondaryChange {
@@ -65,14 +66,18 @@ function choose(draft: Draft, replica: number, record: SlotCopies, node: NodeId)
     placementProblem: undefined,
     refusal: undefined,
   });
-  note(draft, { kind: "copies", node, cause: `gets the second copy of replica ${replica}` });
+  note(draft, { kind: "copies", node, cause: causeText("second-copy", { replica }) });
 }
 
-export function cancelMove(draft: Draft, replica: number, reason: string): void {
+export function cancelMove(draft: Draft, replica: number, reason: Cause): void {
   const record = draft.copies.get(replica);
   if (record?.moveTo === undefined) return;
   setCopies(draft, replica, { ...record, moveTo: undefined });
-  note(draft, { kind: "stayed", node: record.primary, cause: `replica ${replica} does not move: ${reason}` });
+  note(draft, {
+    kind: "stayed",
+    node: record.primary,
+    cause: causeText("primary-move-failed", { replica, cause: reason }),
+  });
 }
 
 /** Returns a problem if the move is refused. */
@@ -94,7 +99,7 @@ export function applyPrimaryMove(draft: Draft, { replica, to }: PrimaryMove): Pr
       next: "run the command again when the replica runs",
     };
   if (to === undefined || to === record.primary)
-    return void cancelMove(draft, replica, "the move was cancelled");
+    return void cancelMove(draft, replica, causeText("move-cancelled"));
   if (holder === undefined && !record.current.includes(to))
     return {
       code: "conflict",
@@ -110,6 +115,6 @@ export function applyPrimaryMove(draft: Draft, { replica, to }: PrimaryMove): Pr
   if (to === record.secondary) setCopies(draft, replica, { ...record, moveTo: to, failedOn: undefined });
   else choose(draft, replica, { ...record, moveTo: to }, to);
   if (holder === undefined) draft.homes = new Map(draft.homes).set(replica, to);
-  note(draft, { kind: "moving", node: to, cause: `replica ${replica} moves here once this copy is current` });
+  note(draft, { kind: "moving", node: to, cause: causeText("primary-move-started", { replica }) });
   return undefined;
 }

@@ -1,4 +1,5 @@
 /** Applies the log entries about the comparison of a slot's copies, and about the choice between them. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -92,11 +93,11 @@ export function applyKeepCopy(
     // A comparison that is still running must not record the difference again.
     verification: { round: nextRound(record) },
   });
-  const cause = `its copy of replica ${replica} is kept${isCurrent ? "" : ", although it is outdated"}`;
+  const cause = causeText(isCurrent ? "copy-kept" : "outdated-copy-kept", { replica });
   note(draft, { kind: "copies", node, cause });
   const holder = holderOfSlot(draft, replica);
   if (holder !== undefined && holder.node !== node)
-    applyRelease(draft, { promises: [holder.id], reason: "the other copy is kept" });
+    applyRelease(draft, { promises: [holder.id], reason: causeText("other-copy-kept") });
   return ok(true);
 }
 
@@ -121,9 +122,9 @@ export function applyVerified(
   const endsMove =
     hasUndecidedCopies(omitUndefined(after)) && record.current.includes(node) && record.secondary !== node;
   setCopies(draft, holder.replica, endsMove ? { ...after, secondary: node } : after);
-  if (endsMove) cancelMove(draft, holder.replica, "its two copies differ");
+  if (endsMove) cancelMove(draft, holder.replica, causeText("copies-differ"));
   if ((difference === undefined) !== (record.difference === undefined)) {
-    const cause = difference === undefined ? "its two copies are equal again" : "its two copies differ";
+    const cause = difference === undefined ? causeText("copies-equal") : causeText("copies-differ");
     note(draft, { kind: "copies", cause }, holder);
   }
   return true;

@@ -1,4 +1,5 @@
 /** The leader's controller for replicated volumes. It runs one `SecondaryWatch` for each running primary. */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { OfferResponse } from "../../../model/scheduling/offers.ts";
@@ -87,7 +88,9 @@ export class CopiesController implements Controller {
         now < pausedUntil || holder.phase === "completed" || state.spec.template.restart === "never";
       const eviction = staysPut ? undefined : toGo.get(holder.id);
       const moveReason =
-        record.moveTo === undefined ? eviction : `it moves to ${nodeName(fleet, record.moveTo)}`;
+        record.moveTo === undefined
+          ? eviction
+          : causeText("primary-moves", { node: nodeName(fleet, record.moveTo) });
       yield { holder, record, moveReason };
     }
   }

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
@@ -62,7 +63,7 @@ class Cohort extends Harness {
   }
 
   refuse(node: string, promise: string): this {
-    const refusal = { node, reason: "memory", detail: "not enough memory" } as const;
+    const refusal = { node, reason: "memory", detail: asCause("not enough memory") } as const;
     return this.feed({ kind: "award-answer", node, results: [{ promise, refusal }] });
   }
 
@@ -124,7 +125,9 @@ describe("a slot", () => {
       .members({ dead: ["b"] })
       .pass(15_000);
     const awards = [{ replica: 0, node: "c" }];
-    expect(cohort.after({ kind: "award", templateHash: "web:1", awards, reason: "" }).promises.size).toBe(1);
+    expect(
+      cohort.after({ kind: "award", templateHash: "web:1", awards, reason: asCause("") }).promises.size,
+    ).toBe(1);
   });
 
   test("goes to the primary, then to the secondary, and waits with both refusals", () => {
@@ -161,7 +164,7 @@ describe("a slot", () => {
       kind: "secondary",
       replica: 0,
       basis: "c",
-      step: { kind: "swap", reason: "" },
+      step: { kind: "swap", reason: asCause("") },
     });
     expect([copies.get(0)?.moveTo, copies.get(0)?.failedOn]).toEqual(["c", undefined]);
     cohort.change({ kind: "move-primary", replica: 0, to: "c" });
@@ -177,7 +180,7 @@ describe("a slot", () => {
       kind: "secondary",
       replica: 0,
       basis: "c",
-      step: { kind: "swap", reason: "" },
+      step: { kind: "swap", reason: asCause("") },
     });
     expect(late.promises.get("g/1")?.stage).toBe("promised");
     cohort.send({ kind: "synced", basis: generation(2), node: "c" }).ready("c");
@@ -195,7 +198,7 @@ describe("a spec change", () => {
     expect(cohort.declare({ ...plain, guarantee: "exclusive" }, "web:1")?.ok).toBe(false);
     cohort.ready("b").report("b", "g/1", 2, "stopped");
     expect(cohort.takeEffects("award")).toMatchObject([{ to: "b", promises: [{ guarantee: "exclusive" }] }]);
-    expect(cohort.after({ kind: "failed", templateHash: "v2", cause: "" }).spec).toEqual(plain);
+    expect(cohort.after({ kind: "failed", templateHash: "v2", cause: asCause("") }).spec).toEqual(plain);
     cohort.change({ kind: "undo" });
     expect(cohort.state.spec).toEqual(plain);
     cohort.change({ kind: "undo", to: 2 });

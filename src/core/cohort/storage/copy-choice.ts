@@ -1,4 +1,5 @@
 /** Decides which copy of a replicated volume an empty slot goes to. */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { nodeName } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
@@ -20,6 +21,6 @@ export function dataNodesOf({ state, fleet }: LeaderStep, slot: BoundSlot): read
 export function outdatedReasons({ state, fleet }: LeaderStep, { replica }: BoundSlot): Reasons {
   const { current = [], outdated: [newest] = [] } = state.copies.get(replica) ?? {};
   if (current.length !== 1 || newest === undefined) return noReasons;
-  const line = `the copy of replica ${replica} on ${nodeName(fleet, newest.node)} is outdated, and is used only if the current copy is abandoned`;
+  const line = causeText("only-outdated-copy", { replica, node: nodeName(fleet, newest.node) });
   return { ...noReasons, key: `outdated:${replica}`, lines: [line] };
 }

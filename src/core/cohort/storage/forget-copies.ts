@@ -1,4 +1,5 @@
 /** Applies `forget-data` to replicated volumes. */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
 import { applyRelease } from "../log/release.ts";
@@ -53,7 +54,7 @@ export function forgetCopies(draft: Draft, lost: NodeId, fallbacks: readonly Cop
     note(draft, {
       kind: "copies",
       node: lost,
-      cause: `its copy of replica ${slot} is forgotten${differs ? ", although it differs" : "; no data is lost"}`,
+      cause: causeText(differs ? "differing-copy-forgotten" : "copy-forgotten", { replica: slot }),
     });
   }
   for (const fallback of fallbacks) {
@@ -67,19 +68,19 @@ export function forgetCopies(draft: Draft, lost: NodeId, fallbacks: readonly Cop
 function fallBack(draft: Draft, { replica, node }: CopyFallback): void {
   const holder = holderOfSlot(draft, replica);
   if (holder !== undefined)
-    applyRelease(draft, { promises: [holder.id], reason: "its latest data is abandoned" });
+    applyRelease(draft, { promises: [holder.id], reason: causeText("latest-data-abandoned") });
   if (node !== undefined) {
     setCopies(draft, replica, forcedOn(node, draft.copies.get(replica)));
     return note(draft, {
       kind: "copies",
       node,
-      cause: `replica ${replica} continues from this copy, which may lack writes`,
+      cause: causeText("copy-forced", { replica }),
     });
   }
   deleteCopies(draft, replica);
   draft.homes = new Map([...draft.homes].filter(([slot]) => slot !== replica));
   note(draft, {
     kind: "copies",
-    cause: `replica ${replica} has no usable copy, and starts with empty volumes`,
+    cause: causeText("no-usable-copy", { replica }),
   });
 }

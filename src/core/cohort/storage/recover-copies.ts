@@ -3,6 +3,7 @@
  * last generations, so no record is kept. A slot either continues from a surviving copy, as the user has
  * allowed, or has no record, so that its node must first compare its copy with the other one.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { latestCopy, type FoundCopy } from "../../../model/storage/found-copies.ts";
 import type { SlotCopies } from "../../../model/storage/replication.ts";
@@ -39,7 +40,7 @@ export function recoverCopies(
     const node = slot.kind === "waits" ? slot.lost : slot.copy.node;
     const holder = holderOfSlot(draft, replica);
     if (holder !== undefined)
-      applyRelease(draft, { promises: [holder.id], reason: "the deployment is recovered" });
+      applyRelease(draft, { promises: [holder.id], reason: causeText("stopped-for-recovery") });
     deleteCopies(draft, replica);
     draft.homes = new Map(draft.homes).set(replica, node);
     if (slot.kind !== "forced") continue;
@@ -47,7 +48,7 @@ export function recoverCopies(
     note(draft, {
       kind: "copies",
       node,
-      cause: `replica ${replica} continues from this copy, which may lack writes`,
+      cause: causeText("copy-forced", { replica }),
     });
   }
   return { state: closeDraft(draft), slots };

@@ -2,6 +2,7 @@
  * The leader's decisions for one running primary and its secondary: when the secondary is replaced, and when
  * the two swap roles. A watch lasts as long as the primary's promise and the choice of the secondary.
  */
+import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { specMisfit, withOverlay } from "../../../model/scheduling/constraints.ts";
@@ -21,7 +22,7 @@ export interface WatchedSlot {
   readonly holder: PromiseRecord;
   readonly record: SlotCopies;
   /** Why the replica should move to its secondary, if it should. */
-  readonly moveReason: string | undefined;
+  readonly moveReason: Cause | undefined;
 }
 
 export class SecondaryWatch {
@@ -60,7 +61,10 @@ export class SecondaryWatch {
     if (moveTo !== undefined && (isReplaced || step.isLost(moveTo)))
       return {
         kind: "stay",
-        reason: `${nodeName(step.fleet, moveTo)}: ${refusal ?? record.problem ?? "is not available"}`,
+        reason: causeText("named", {
+          name: nodeName(step.fleet, moveTo),
+          cause: asCause(refusal ?? record.problem ?? causeText("target-unavailable")),
+        }),
       };
     const isReady = this.#response?.kind === "ready" && step.fleet.alive.has(secondary ?? "");
     if (maySwap && isReady && !isReplaced) return { kind: "swap", reason: moveReason };

@@ -3,6 +3,7 @@
  * every Raft member calls it when the entry is committed. Refusals are stored in the replicated state, so
  * their text must stay the same in every release.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { isHeld, type Locks } from "../../../model/storage/lock.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
@@ -36,8 +37,11 @@ export function changeStore(state: StoreState, change: StoreChange, place: Store
   if (ifHeld !== undefined && !isHeld(place, ifHeld))
     return refused({
       code: "changed",
-      message: `the lock ${storeName(place.store)}/${ifHeld.lock} is not held with the fence ${ifHeld.fence}; nothing was changed`,
-      next: "stop the work, and take the lock again",
+      message: causeText("lock-not-held", {
+        name: `${storeName(place.store)}/${ifHeld.lock}`,
+        fence: ifHeld.fence,
+      }),
+      next: causeText("lock-again"),
     });
   const held = valueIn(state, change.key);
   const unmet = unmetCondition(held, change, `${storeName(place.store)}/${change.key}`);
@@ -76,7 +80,7 @@ function unmetCondition(
   return {
     code: "changed",
     message: `${name} ${is}, and was expected ${ifAbsent === true ? "not to exist" : `at version ${ifVersion}`}; nothing was changed`,
-    next: "read it again, and repeat what is still wanted",
+    next: causeText("check-value"),
   };
 }
 

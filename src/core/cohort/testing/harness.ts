@@ -1,4 +1,5 @@
 /** Test harness for a leader's state machine, with a fake fleet, log and nodes. */
+import { asCause } from "../../../model/causes/cause.ts";
 import { assert, defined } from "../../../model/assert.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { LabelsAndTaints } from "../../../model/fleet/labels-and-taints.ts";
@@ -178,7 +179,11 @@ export class Harness {
         capacity: free,
         hasImages: true,
       };
-      const refusal: Refusal = { node: to, reason: "port-taken", detail: "port 80/tcp is taken by nginx" };
+      const refusal: Refusal = {
+        node: to,
+        reason: "port-taken",
+        detail: asCause("port 80/tcp is taken by nginx"),
+      };
       const response: OfferResponse = count > 0 ? { kind: "offer", offer } : { kind: "refusal", refusal };
       this.feed({ kind: "call-answer", callId, node: to, response });
     }

@@ -1,4 +1,5 @@
 /** Applies rollout entries (settle, pause, resume, fail and roll back) to the replicated state. */
+import { causeText, adviceCause } from "../../../model/causes/cause.ts";
 import { advise } from "../../../model/problems/advice-text.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
@@ -28,17 +29,20 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
   const failed = formatVersion({ ...rollout, template: spec.template });
   if (spec.update?.onFailure === "wait") {
     draft.rollout = { ...rollout, failure };
-    note(draft, { kind: "failed", cause: `${failed} has failed and is still being tried: ${cause}` });
+    note(draft, { kind: "failed", cause: causeText("version-retried", { version: failed, cause }) });
     return;
   }
   if (spec.update?.onFailure === "pause" || conflictProblem(rolledBack(draft, back.template)) !== undefined) {
     draft.rollout = { ...rollout, isPaused: true, failure };
-    note(draft, { kind: "failed", cause: `${failed} has failed and is paused: ${cause}` });
+    note(draft, { kind: "failed", cause: causeText("version-paused", { version: failed, cause }) });
     return;
   }
-  const template = templateToReturnTo(draft, back, `has failed: ${cause}`);
+  const template = templateToReturnTo(draft, back, causeText("config-failed", { cause }));
   changeSpec(draft, rolledBack(draft, template), back.templateHash, { failure });
-  note(draft, { kind: "failed", cause: `${failed} has failed, ${formatVersion(back)} comes back: ${cause}` });
+  note(draft, {
+    kind: "failed",
+    cause: causeText("version-rolled-back", { version: failed, former: formatVersion(back), cause }),
+  });
 }
 
 /** Completes the rollout: the desired version has run for a while in all scheduled replicas. */
@@ -51,7 +55,10 @@ export function applySettled(draft: Draft, { templateHash }: Change<"settled">):
   // Only `onFailure: wait` lets a failed version continue without a pause.
   const hasRecovered = failure?.templateHash === templateHash && rollout.isPaused !== true;
   draft.rollout = { ...(hasRecovered ? rest : rollout), isUnderWay: false };
-  note(draft, { kind: "updated", cause: `${formatVersion({ ...rollout, template: spec.template })} runs` });
+  note(draft, {
+    kind: "updated",
+    cause: causeText("version-running", { version: formatVersion({ ...rollout, template: spec.template }) }),
+  });
 }
 
 /**
@@ -89,7 +96,7 @@ export function pause(draft: Draft): boolean {
     [...draft.replacements].filter(([slot, successor]) => held.has(successor) || !isOutdated(slot)),
   );
   draft.emptyOtherwise = Math.min(draft.emptyOtherwise, slotsWithout(draft, isServing));
-  note(draft, { kind: "paused", cause: "no further replica gets another version" });
+  note(draft, { kind: "paused", cause: causeText("paused") });
   return true;
 }
 
@@ -103,13 +110,13 @@ export function resume(draft: Draft): boolean {
   const { isPaused: _paused, failure, ...rest } = rollout;
   const isOwn = failure?.templateHash === templateHash;
   draft.rollout = failure === undefined || isOwn ? rest : { ...rest, failure };
-  note(draft, { kind: "resumed", cause: "further replicas get the version that is declared" });
+  note(draft, { kind: "resumed", cause: causeText("resumed") });
   if (!isOwn) return true;
   for (const promise of draft.promises.values()) {
     if (!isServing(promise) || promise.templateHash !== templateHash || isAvailableIn(draft, promise))
       continue;
     draft.promises.set(promise.id, { ...promise, stage: "releasing", sinceMs: draft.atMs });
-    note(draft, { kind: "releasing", cause: "it is tried anew" }, promise);
+    note(draft, { kind: "releasing", cause: causeText("retried") }, promise);
   }
   return true;
 }
@@ -136,8 +143,8 @@ export function formerVersion(draft: Draft, to: number | undefined): Outcome<For
   return refused({
     code: "not-found",
     message:
-      to === undefined ? `${name} has no earlier version that ran` : `${name} has no earlier version ${to}`,
-    ...advise`${{ kind: "list-versions", deployment: name }} lists those that are kept`,
+      to === undefined ? causeText("no-earlier-version", { name }) : `${name} has no earlier version ${to}`,
+    ...adviceCause("list-versions", advise`${{ kind: "list-versions", deployment: name }}`),
   });
 }
 
@@ -148,5 +155,5 @@ export function formatVersion({
   readonly version: number;
   readonly template: ReplicaTemplate;
 }): string {
-  return `version ${version} (${versionContents(template)})`;
+  return `${version} (${versionContents(template)})`;
 }

@@ -4,6 +4,7 @@
  * Replicas with the same template hash have the same configs, except for configs that are reloaded without a
  * restart.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import {
   embeddedConfigOf,
   formatEmbeddedConfig,
@@ -37,29 +38,29 @@ function runsToEnd({ spec, promises, checksEnds }: Draft): boolean {
 
 /**
  * Adopts new config versions that need no new replicas, and returns whether anything changed. If replicas
- * must be replaced, instead returns the new spec for the caller to apply, and a prefix for the history
+ * must be replaced, instead returns the new spec for the caller to apply, and the configs for the history
  * event's text.
  */
 export function takeConfigs(
   draft: Draft,
   offered: readonly EmbeddedConfig[],
-): boolean | { readonly spec: DeploymentSpec; readonly description: string } {
+): boolean | { readonly spec: DeploymentSpec; readonly configs: string } {
   const { template } = draft.spec;
   const news = newerConfigsFor(template, offered);
   if (news.length === 0) return false;
   const spec = { ...draft.spec, template: withEmbeddedConfigs(template, news) };
-  const description = news.map(formatEmbeddedConfig).join(", ");
+  const configs = news.map(formatEmbeddedConfig).join(", ");
   const isReload = news.every(({ name }) => isReloaded(template, name));
   // A config version whose content the replicas already have, such as the undo of a failed change, needs no
   // new replicas.
   const isSame = news.every((config) =>
     isSameContent(embeddedConfigOf(template.configs, config.name), config),
   );
-  if (!isReload && !isSame && !runsToEnd(draft)) return { spec, description: `${description} for ` };
+  if (!isReload && !isSame && !runsToEnd(draft)) return { spec, configs };
   draft.spec = spec;
   draft.specVersion += 1;
-  const how = isSame ? "has the content that runs" : isReload ? "is reloaded" : "is for the next run";
-  note(draft, { kind: "declared", cause: `${description} ${how}` });
+  const code = isSame ? "config-unchanged" : isReload ? "config-reloaded" : "config-for-next-run";
+  note(draft, { kind: "declared", cause: causeText(code, { configs }) });
   return true;
 }
 
@@ -114,7 +115,7 @@ export function haveSameContents(template: ReplicaTemplate, other: ReplicaTempla
 export function templateToReturnTo(
   { spec: { template: held }, templateHash }: Draft,
   former: { readonly template: ReplicaTemplate; readonly templateHash: string },
-  cause: string,
+  cause: Cause,
 ): ReplicaTemplate {
   const isBlamed = baseHash(former.templateHash) === baseHash(templateHash);
   const reloaded = reloadedConfigs(former.template);

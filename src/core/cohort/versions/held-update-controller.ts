@@ -2,8 +2,8 @@
  * The leader's controller for a held update. The controller evaluates the dependency versions that the leader
  * has received in its term.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
-import { formatWaiting } from "../../../model/deployment/start-order.ts";
 import { verdictOn, type Verdict } from "../../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
@@ -40,8 +40,8 @@ export class HeldUpdateController {
     if (update === undefined) return;
     const versions = state.awaitedVersions;
     const reached: DeploymentName[] = [];
-    const reasons: string[] = [];
-    let failure: string | undefined;
+    const reasons: Cause[] = [];
+    let failure: Cause | undefined;
     for (const [name, condition] of Object.entries(heldFor(state))) {
       const awaited = versions[name];
       if (awaited === undefined) continue;
@@ -59,9 +59,9 @@ export class HeldUpdateController {
       // this namespace must not read.
       const isSameNamespace = name.startsWith(`${state.spec.namespace}/`);
       if (verdict.kind === "failed")
-        failure ??= `${name} ${verdict.description}${isSameNamespace && verdict.cause !== undefined ? `: ${verdict.cause}` : ""}`;
+        failure ??= causeText(verdict.reason, { name, cause: isSameNamespace ? verdict.cause : undefined });
       else if (verdict.kind !== "waiting") reached.push(name);
-      else reasons.push([formatWaiting(name, condition), verdict.hindrance ?? []].flat().join(": "));
+      else reasons.push(causeText("awaiting-dependency", { name, condition, cause: verdict.hindrance }));
     }
     const hasChanged =
       failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
@@ -78,10 +78,10 @@ export class HeldUpdateController {
 
 function verdictOnMissing(wasDeclared: boolean, since: Instant, now: Instant): Verdict {
   if (now >= since + goneMs)
-    return { kind: "failed", description: wasDeclared ? "was deleted" : "was not declared" };
+    return { kind: "failed", reason: wasDeclared ? "dependency-deleted" : "dependency-not-created" };
   if (now < since + missingMs) return { kind: "waiting" };
   return {
     kind: "waiting",
-    hindrance: wasDeclared ? "there is no such deployment" : "it is not declared yet",
+    hindrance: wasDeclared ? causeText("is-missing") : causeText("is-not-created"),
   };
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { jobDefaults } from "../../../model/jobs/job.ts";
 import {
@@ -42,7 +43,7 @@ test("H30: only the awaited version releases the update, even after a leader cha
   hear(harness, 5, { templateHash: "m1" });
   // The same template completed, and failed, before it was applied again.
   hear(harness, 6, {});
-  hear(harness, 6, { standing: "failed", failure: { templateHash: "m2", cause: "exited with 1" } });
+  hear(harness, 6, { standing: "failed", failure: { templateHash: "m2", cause: asCause("exited with 1") } });
   hear(harness, 7, { standing: "started" });
   hear(harness, 8, { templateHash: "m1", heldHash: "m2" });
   expect(stateOf(harness).templateHash).toBe("web:1");
@@ -64,7 +65,7 @@ test("H30: while an update is held, lost and added replicas get the old version,
   expect(stateOf(hear(harness, 9, {}))).toMatchObject({ templateHash: "web:2", spec: { replicas: 3 } });
 });
 
-const failure = { templateHash: "m2", cause: "exited with 9" };
+const failure = { templateHash: "m2", cause: asCause("exited with 9") };
 test.each<[string, Partial<ListedVersion>]>([
   ["has failed: exited with 9", { standing: "failed", failure }],
   ["was taken back: exited with 9", { templateHash: "m1", failure }],
@@ -76,7 +77,7 @@ test.each<[string, Partial<ListedVersion>]>([
     const cause = `shop/migrate ${words}`;
     expect(state.templateHash).toBe("web:1");
     expect(state.rollout?.former).toMatchObject([{ templateHash: "web:2", outcome: "failed", cause }]);
-    expect(endpointsOf(state).version?.failure).toEqual({ templateHash: "web:2", cause });
+    expect<unknown>(endpointsOf(state).version?.failure).toEqual({ templateHash: "web:2", cause });
   },
 );
 
@@ -86,8 +87,10 @@ test.each([
 ])("a missing dependency is reported, and the wait times out", (awaited, hindrance, end) => {
   const harness = declare(running(), "web:2", awaited);
   harness.feed({ kind: "other", deployment: "shop/migrate", status: "missing" }).pass(1_000);
-  expect(stateOf(harness).heldUpdate?.reasons).toEqual([`waits for shop/migrate to end well: ${hindrance}`]);
-  expect(stateOf(harness.pass(goneMs)).heldUpdate?.failure?.cause).toBe(`shop/migrate ${end}`);
+  expect<unknown>(stateOf(harness).heldUpdate?.reasons).toEqual([
+    `waits for shop/migrate to end well: ${hindrance}`,
+  ]);
+  expect<unknown>(stateOf(harness.pass(goneMs)).heldUpdate?.failure?.cause).toBe(`shop/migrate ${end}`);
 });
 
 test("a new spec replaces the held update, and results for the old one are ignored", () => {

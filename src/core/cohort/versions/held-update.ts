@@ -3,6 +3,7 @@
  * in docs/internals/protocols/cohort.md). The new spec is stored separately, and is applied once those
  * deployments meet their conditions. Until then the leader reconciles only the old version.
  */
+import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
 import type { Pin } from "../../../model/images/pin.ts";
 import { formatReached, formatWaiting, type Dependencies } from "../../../model/deployment/start-order.ts";
@@ -25,12 +26,12 @@ export interface HeldUpdate {
   readonly declaredMs: number;
   readonly isConfined?: true;
   /** Readable reasons for the wait. */
-  readonly reasons: readonly string[];
+  readonly reasons: readonly Cause[];
   /**
    * Set if the update was cancelled. The `HeldUpdate` is then kept only to report the failure, until the next
    * spec is applied.
    */
-  readonly failure?: { readonly version: number; readonly cause: string };
+  readonly failure?: { readonly version: number; readonly cause: Cause };
 }
 
 type Holding = Pick<CohortState, "heldUpdate" | "awaitedVersions">;
@@ -50,19 +51,26 @@ export function holdUpdate(draft: Draft, update: Omit<HeldUpdate, "declaredMs" |
   draft.heldUpdate = { ...update, declaredMs: draft.atMs, reasons: [] };
   const reasons = Object.entries(heldFor(draft)).map((one) => formatWaiting(...one));
   draft.heldUpdate = { ...draft.heldUpdate, reasons };
-  note(draft, { kind: "held", cause: `${formatUpdate(draft.heldUpdate)} ${reasons.join("; ")}` });
+  note(draft, {
+    kind: "held",
+    cause: causeText("update-held", { images: imagesOf(draft.heldUpdate), reasons: joinCauses(reasons) }),
+  });
 }
 
 /**
  * Drops the held update, and returns whether one was waiting. Omit `why` if a new spec replaces the update
  * and adds its own history event.
  */
-export function dropUpdate(draft: Draft, why?: string): boolean {
+export function dropUpdate(draft: Draft, why?: Cause): boolean {
   const waiting = waitingUpdate(draft);
   if (draft.heldUpdate !== undefined) draft.awaitedVersions = {};
   draft.heldUpdate = undefined;
   if (waiting === undefined) return false;
-  if (why !== undefined) note(draft, { kind: "held", cause: `${formatUpdate(waiting)} is dropped: ${why}` });
+  if (why !== undefined)
+    note(draft, {
+      kind: "held",
+      cause: causeText("update-dropped", { images: imagesOf(waiting), cause: why }),
+    });
   return true;
 }
 
@@ -84,8 +92,14 @@ export function applyAwaited(
   draft.awaitedVersions = withoutNames(draft.awaitedVersions, reached);
   const isFree = Object.keys(draft.awaitedVersions).length === 0;
   draft.heldUpdate = isFree ? undefined : { ...update, reasons };
-  const news = [...seen.map((one) => formatReached(...one)), ...reasons].join("; ");
-  note(draft, { kind: "held", cause: `${formatUpdate(update)} ${isFree ? "goes on" : "is held"}: ${news}` });
+  const news = joinCauses([...seen.map((one) => formatReached(...one)), ...reasons]);
+  note(draft, {
+    kind: "held",
+    cause: causeText(isFree ? "update-continues" : "update-still-held", {
+      images: imagesOf(update),
+      reasons: news,
+    }),
+  });
   return isFree ? update : undefined;
 }
 
@@ -98,7 +112,7 @@ function areSame(some: AwaitedVersions, others: AwaitedVersions): boolean {
 }
 
 /** Cancels a held update. The current version's rollout may still be in progress and is not affected. */
-export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: string): void {
+export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: Cause): void {
   const { templateHash, declaredMs, spec, pins } = update;
   const rollout = draft.rollout ?? firstRollout(draft);
   draft.specVersion += 1;
@@ -113,9 +127,12 @@ export function cancelUpdate(draft: Draft, update: HeldUpdate, cause: string): v
   }
   draft.heldUpdate = { ...update, reasons: [], failure: { version, cause } };
   draft.awaitedVersions = {};
-  note(draft, { kind: "failed", cause: `${formatVersion(failed)} is taken back before it began: ${cause}` });
+  note(draft, {
+    kind: "failed",
+    cause: causeText("version-cancelled", { version: formatVersion(failed), cause }),
+  });
 }
 
-function formatUpdate({ spec }: HeldUpdate): string {
-  return `the update to ${formatImages(spec.template)}`;
+function imagesOf({ spec }: HeldUpdate): string {
+  return formatImages(spec.template);
 }

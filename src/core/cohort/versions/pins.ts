@@ -3,6 +3,7 @@
  * provides the digest, the first replica that pulls the image determines the digest. Every later award of the
  * version carries the pin.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import {
@@ -54,7 +55,11 @@ export function settlePins(draft: Draft, id: PromiseId): void {
     const pin = pinFor(draft.pins.get(templateHash), image);
     if (origin !== "registry" || pin?.origin !== "registry" || pin.digest === digest) continue;
     draft.promises.set(id, { ...promise, templateHash: strayHash(templateHash) });
-    const cause = `its ${image} is ${shortDigest(digest)}, that of its version ${shortDigest(pin.digest)}`;
+    const cause = causeText("other-digest", {
+      image,
+      digest: shortDigest(digest),
+      pin: shortDigest(pin.digest),
+    });
     return note(draft, { kind: "replacing", cause }, promise);
   }
 }

@@ -1,4 +1,6 @@
 /** The leader's controller that decides when start-first replacements begin and end. */
+import { defined } from "../../../model/assert.ts";
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { Pace } from "../leader/reconcile.ts";
 import { canStartFirst } from "../../../model/deployment/template.ts";
@@ -30,27 +32,28 @@ export class ReplacementController {
   advance(
     step: LeaderStep,
     pace: Pick<Pace, "isTried" | "isWatched">,
-    { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, string> },
+    { isInVain, toGo }: { readonly isInVain: boolean; readonly toGo: ReadonlyMap<PromiseId, Cause> },
   ): void {
     const { state, isLost } = step;
-    const reasonOf = ({ id }: PromiseRecord): string | undefined => toGo.get(id);
+    const reasonOf = ({ id }: PromiseRecord): Cause =>
+      defined(toGo.get(id), "the reason why a replica must leave");
     const isGoing = ({ id }: PromiseRecord): boolean => toGo.has(id);
     const { begin, idle, done, kept } = replacementSteps(state, { isGoing, isLost }, pace);
     if (begin.length > 0 && !step.isInFlight("replace"))
-      for (const [reason = "", promises] of Map.groupBy(begin, reasonOf))
+      for (const [reason, promises] of Map.groupBy(begin, reasonOf))
         step.propose({ kind: "replace", replicas: promises.map(({ replica }) => replica), reason });
     if (idle.length > 0 && !step.isInFlight("release"))
-      for (const [reason = "", promises] of Map.groupBy(idle, reasonOf))
+      for (const [reason, promises] of Map.groupBy(idle, reasonOf))
         step.propose({ kind: "release", promises: promises.map(({ id }) => id), reason });
     if (done.length > 0 && !step.isInFlight("replaced"))
-      step.propose({ kind: "replaced", replicas: done, reason: "another replica serves in its place" });
+      step.propose({ kind: "replaced", replicas: done, reason: causeText("replacement-ready") });
     const blocked = isInVain ? updatesWithoutCapacity(state, isGoing) : [];
     if (blocked.length > 0) this.#noCapacityHash = state.templateHash;
     if (kept.length + blocked.length > 0 && !step.isInFlight("kept"))
       step.propose({
         kind: "kept",
         replicas: [...kept, ...blocked],
-        reason: blocked.length > 0 ? "there is no room for another one beside it" : "it may stay",
+        reason: blocked.length > 0 ? causeText("no-spare-capacity") : causeText("replacement-cancelled"),
       });
   }
 }

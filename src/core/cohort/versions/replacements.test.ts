@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
 import type { Place } from "../../../model/scheduling/constraints.ts";
@@ -82,7 +83,7 @@ test("with stop-first, the old replica stops first even if there is capacity", (
 
 test("with start-first, the update waits for capacity instead of stopping the old replica", () => {
   const harness = prepare(declare(running(), "web:2", 2, { order: "start-first" }));
-  const refusal = { node: "c", reason: "memory", detail: "not enough memory" } as const;
+  const refusal = { node: "c", reason: "memory", detail: asCause("not enough memory") } as const;
   harness.feed({ kind: "award-answer", node: "c", results: [{ promise: "g/3", refusal }] });
   harness.offers({ a: 0, b: 0, c: 0 });
   prepare(harness);
@@ -118,7 +119,7 @@ test("a failing version removes no old replica, and the next spec continues from
 
 test("without capacity for an extra replica, the old replica stops first", () => {
   const harness = prepare(declare(running(), "web:2"));
-  const refusal = { node: "c", reason: "memory", detail: "not enough memory" } as const;
+  const refusal = { node: "c", reason: "memory", detail: asCause("not enough memory") } as const;
   harness.feed({ kind: "award-answer", node: "c", results: [{ promise: "g/3", refusal }] });
   harness.offers({ a: 0, b: 0, c: 0 });
   expect(harness.places()).toEqual(whole);
@@ -151,7 +152,7 @@ test("a replica on a leaving node keeps running if it fits nowhere else, and the
     .members({ leaving: ["c"] })
     .offers({ a: 0, b: 0 });
   expect(harness.places()).toEqual(whole);
-  expect(harness.machine.state?.unplaced.reasons).toEqual([
+  expect<unknown>(harness.machine.state?.unplaced.reasons).toEqual([
     "2 nodes: port 80/tcp is taken by nginx",
     "1 node: is leaving the fleet",
   ]);

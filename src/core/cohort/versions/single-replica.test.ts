@@ -93,7 +93,9 @@ test.each([
 
 test("a new version fails if its replica completes with an unknown exit code", () => {
   const harness = report(updated(started(), newImage), "completed", unknownEnd);
-  expect(failureOf(harness)).toBe("shop/web/0 exited and will not restart: its exit code is unknown");
+  expect<unknown>(failureOf(harness)).toBe(
+    "shop/web/0 exited and will not restart: its exit code is unknown",
+  );
 });
 
 test("a new secret replaces a replica that ended with an unknown exit code, unless the entry has no flag", () => {

@@ -1,4 +1,5 @@
 /** Computes the template and hash that `rollout undo` restores. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { haveSameDigests } from "../../../model/images/pin.ts";
 import { baseHash, restartedHash } from "../../../model/deployment/spec-version.ts";
@@ -22,7 +23,10 @@ export function undoTarget(
     baseHash(former.templateHash) === baseHash(draft.templateHash) &&
     haveSameDigests(pins, draft.pins.get(draft.templateHash));
   if (!keepsCopies || isSameRelease)
-    return { template: templateToReturnTo(draft, former, "was undone"), templateHash: former.templateHash };
+    return {
+      template: templateToReturnTo(draft, former, causeText("config-undone")),
+      templateHash: former.templateHash,
+    };
   const template = withEmbeddedConfigs(former.template, draft.spec.template.configs ?? []);
   if (haveSameContents(template, former.template)) return { template, templateHash: former.templateHash };
   const running = runningHash(draft, { template, templateHash: former.templateHash, pins });

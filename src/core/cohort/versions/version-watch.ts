@@ -7,6 +7,7 @@
  * update waits. A replica with `restart: never` does not fail its version either, because a rollback would
  * run the previous version a second time.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { startupAllowanceMs } from "../../../model/container/probe.ts";
 import { failedContainer } from "../../../model/cohort/promise.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
@@ -49,7 +50,7 @@ function failureOf(
   step: LeaderStep,
   fresh: readonly PromiseRecord[],
   observations: Observations,
-): { readonly cause?: string; readonly dueAt?: Instant } {
+): { readonly cause?: Cause; readonly dueAt?: Instant } {
   const {
     state: { spec },
     now,
@@ -61,40 +62,44 @@ function failureOf(
   let dueAt: Instant | undefined;
   for (const promise of fresh) {
     const name = `${deploymentName(spec)}/${promise.replica}`;
-    const how = endOf(promise);
+    const how = endOf(name, promise);
     const seen = observations.get(promise.id);
     if (how !== undefined) {
       const failsAt = update?.onFailure === "wait" ? (seen?.firstSeenAt ?? now) + readyWithinMs : now;
-      if (failsAt <= now) return { cause: `${name} ${how}` };
+      if (failsAt <= now) return { cause: how };
       dueAt = earlier(dueAt, failsAt);
     }
     if (seen?.standing !== "unwell") continue;
     const waitMs = Math.min(readyWithinMs, outageLimitMs(step, promise) ?? Infinity);
     const lateAt = seen.since + startupMs + waitMs;
-    const outage = waitMs < readyWithinMs ? ", and no other replica serves" : "";
-    const why = promise.message === undefined ? "" : `: ${promise.message}`;
-    if (lateAt <= now)
-      return { cause: `${name} is not ready after ${(startupMs + waitMs) / 1_000} s${outage}${why}` };
+    const code = waitMs < readyWithinMs ? "outage-timeout" : "ready-timeout";
+    const seconds = (startupMs + waitMs) / 1_000;
+    if (lateAt <= now) return { cause: causeText(code, { replica: name, seconds, cause: promise.message }) };
     dueAt = earlier(dueAt, lateAt);
   }
   return dueAt === undefined ? {} : { dueAt };
 }
 
 /** Describes a permanent failure or a crash loop. Returns undefined if there is neither. */
-function endOf({ phase, restarts, containers, message }: PromiseRecord): string | undefined {
+function endOf(replica: string, { phase, restarts, containers, message }: PromiseRecord): Cause | undefined {
   if (phase === "completed") {
     const failed = failedContainer(containers);
     const how =
-      failed?.exitCode === undefined ? "its exit code is unknown" : `exited with ${failed.exitCode}`;
-    return failed && `exited and will not restart: ${failed.lastEnd ?? how}`;
+      failed?.exitCode === undefined
+        ? causeText("exit-code-unknown")
+        : causeText("exited", { code: failed.exitCode });
+    return failed && causeText("replica-exited", { replica, cause: failed.lastEnd ?? how });
   }
   if (phase !== "backoff") return undefined;
   // A missing image is not a failure of the version.
   const unstartable = containers.find((one) => one.needsChange === true && one.imageDigest !== undefined);
   if (unstartable !== undefined)
-    return `cannot start: ${unstartable.message ?? message ?? "its program was not found"}`;
+    return causeText("replica-cannot-start", {
+      replica,
+      cause: unstartable.message ?? message ?? causeText("program-missing"),
+    });
   if (restarts < restartsMax) return undefined;
   const end =
     containers.find((one) => one.phase !== "completed" && one.lastEnd !== undefined)?.lastEnd ?? message;
-  return `exited ${restarts + 1} times${end === undefined ? "" : `, most recently: ${end}`}`;
+  return causeText("crash-loop", { replica, count: restarts + 1, cause: end });
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { ContainerReport } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
@@ -35,7 +36,7 @@ function prepare(harness: Harness): Harness {
 
 const container: ContainerReport = {
   ...{ name: "main", isInit: false, phase: "backoff", ready: false, restarts: 3 },
-  ...{ lastEnd: "exited with 1", imageDigest: "sha256:1" },
+  ...{ lastEnd: asCause("exited with 1"), imageDigest: "sha256:1" },
 };
 
 /** Reports that the successor on c is crash-looping. */
@@ -72,8 +73,8 @@ test("a crash-looping version is rolled back while the old replicas keep serving
 test("applying the rolled-back version acknowledges the failure and causes no rollback loop", () => {
   const harness = crash(declare(running(), "web:2")).report("c", "g/3", 7, "stopped");
   ask(harness, { kind: "scale", replicas: 2 });
-  expect(rolloutOf(harness).failure).toEqual(failure);
-  expect(rolloutOf(declare(harness, "web:1")).failure).toEqual({ ...failure, isOver: true });
+  expect<unknown>(rolloutOf(harness).failure).toEqual(failure);
+  expect<unknown>(rolloutOf(declare(harness, "web:1")).failure).toEqual({ ...failure, isOver: true });
   expect(harness.places()).toEqual(whole);
 });
 
@@ -94,20 +95,31 @@ test("a version fails if it is not ready in time, and a startup probe extends th
     template: singleContainer({ image: "web:2", probes: { startup } }),
     update: { readyWithinMs: 60_000 },
   });
-  harness.report("c", "g/3", 1, "running", { ready: false, message: "connection refused" });
+  harness.report("c", "g/3", 1, "running", { ready: false, message: asCause("connection refused") });
   expect(stateOf(harness.pass(89_999)).templateHash).toBe("web:2");
   expect(stateOf(harness.pass(1)).templateHash).toBe("web:1");
-  expect(rolloutOf(harness).failure?.cause).toBe("shop/web/2 is not ready after 90 s: connection refused");
+  expect<unknown>(rolloutOf(harness).failure?.cause).toBe(
+    "shop/web/2 is not ready after 90 s: connection refused",
+  );
 });
 
 test("a missing program fails the version, but an image that cannot be pulled does not", () => {
-  const unfit = { ...container, restarts: 0, needsChange: true, message: "no such program: wbe" } as const;
+  const unfit = {
+    ...container,
+    restarts: 0,
+    needsChange: true,
+    message: asCause("no such program: wbe"),
+  } as const;
   const { imageDigest: _digest, ...absent } = unfit;
   const harness = declare(running(), "web:2").report("c", "g/3", 1, "backoff", { containers: [absent] });
   expect(stateOf(harness.pass(600_000)).templateHash).toBe("web:2");
-  harness.report("c", "g/3", 2, "backoff", { message: "another", containers: [unfit], ready: false });
+  harness.report("c", "g/3", 2, "backoff", {
+    message: asCause("another"),
+    containers: [unfit],
+    ready: false,
+  });
   harness.report("c", "g/3", 3, "starting").report("c", "g/3", 4, "backoff", { containers: [unfit] });
-  expect(rolloutOf(harness).failure?.cause).toBe("shop/web/2 cannot start: no such program: wbe");
+  expect<unknown>(rolloutOf(harness).failure?.cause).toBe("shop/web/2 cannot start: no such program: wbe");
 });
 
 test("there is no rollback without an earlier version that ran", () => {
@@ -158,7 +170,7 @@ test("with `onFailure: wait`, a crash loop fails only after `readyWithin`, and t
   // A short run between two crashes does not extend the deadline.
   harness.report("c", "g/3", 6, "running", { restarts: 3 });
   harness.report("c", "g/3", 7, "backoff", { restarts: 3, containers: [container] }).pass(1_000);
-  expect([rolloutOf(harness).failure, rolloutOf(harness).isPaused]).toEqual([failure, undefined]);
+  expect<unknown>([rolloutOf(harness).failure, rolloutOf(harness).isPaused]).toEqual([failure, undefined]);
   expect(harness.pass(600_000).places()).toEqual([...whole, "g/3 2@c promised"]);
   expect(decodeState(encodeState(stateOf(harness)))).toEqual(stateOf(harness));
   harness.report("c", "g/3", 8, "running", { restarts: 4 }).pass(options.trialMs);
@@ -251,11 +263,11 @@ test("a crash loop is described by the crashing container, not by a completed in
     isInit: true,
     phase: "completed",
     restarts: 0,
-    lastEnd: "exited with 0",
+    lastEnd: asCause("exited with 0"),
   };
   const harness = declare(running(), "web:2").report("c", "g/3", 5, "backoff", {
     restarts: 3,
     containers: [init, container],
   });
-  expect(rolloutOf(harness).failure).toEqual(failure);
+  expect<unknown>(rolloutOf(harness).failure).toEqual(failure);
 });

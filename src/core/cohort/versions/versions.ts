@@ -2,6 +2,7 @@
  * A deployment's version history and the rollout status of its desired version. A version is a template that
  * was applied, numbered by the `specVersion` of that change.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { VersionOutcome } from "../../../model/views.ts";
 
@@ -16,13 +17,13 @@ export interface FormerVersion extends Version {
   readonly template: ReplicaTemplate;
   readonly outcome: VersionOutcome;
   /** Reason why the version failed. */
-  readonly cause?: string;
+  readonly cause?: Cause;
 }
 
 export interface VersionFailure {
   readonly version: number;
   readonly templateHash: string;
-  readonly cause: string;
+  readonly cause: Cause;
   /** The user has applied the version that the rollback restored, so the failure is not reported any more. */
   readonly isOver?: true;
 }

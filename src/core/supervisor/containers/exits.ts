@@ -2,6 +2,7 @@
  * Handles container exits in the supervisor. The restart policy is applied exactly once per exit, whatever
  * the cause.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import {
@@ -45,11 +46,7 @@ function noteSlowStop(instance: Instance, part: Part): void {
   const { desired, terms } = instance.entry;
   if (desired === "released" || part.ending?.sent !== "kill" || terms.template.stopTimeoutMs === 0) return;
   const timeout = formatDuration(terms.template.stopTimeoutMs);
-  setPartMessage(
-    instance,
-    part,
-    `was killed ${timeout} after its stop signal, and clients wait during a stop: handle the signal, or set init: true`,
-  );
+  setPartMessage(instance, part, causeText("slow-stop", { timeout }));
 }
 
 export function remainsOf(status: ObservedContainer | undefined): "doubtful" | "logs" {
@@ -78,7 +75,7 @@ export function applyRestartPolicy(
   part: Part,
   now: Instant,
   options: SupervisorOptions,
-): string | undefined {
+): Cause | undefined {
   const { state } = part;
   if (state.kind !== "ended" || state.isSettled || state.remains === "doubtful") return undefined;
   if (part.inFlight !== undefined || instance.entry.desired === "released") return undefined;
@@ -90,7 +87,7 @@ export function applyRestartPolicy(
     return undefined;
   }
   const entry = entryOf(instance, part);
-  const cause = entry.message ?? "ended";
+  const cause = entry.message ?? causeText("ended");
   // A container that exited without ever running is a failed start, which is retried under every restart
   // policy.
   const hasRun = entry.startedAttempt === state.attempt;
@@ -111,7 +108,7 @@ export function applyRestartPolicy(
     const retries = entry.retries ?? 0;
     if (retries >= restartLimit) {
       updateContainerEntry(instance, part, { isDone: true });
-      setPartMessage(instance, part, `${cause}; not started again: restartLimit is ${restartLimit}`);
+      setPartMessage(instance, part, causeText("restart-limit", { cause, limit: restartLimit }));
       return cause;
     }
     updateContainerEntry(instance, part, { retries: retries + 1 });
@@ -150,7 +147,7 @@ export function renewAttempt(instance: Instance, part: Part): void {
  * Requests a restart of the container and resets its crash backoff. A running container is stopped first, and
  * a container in backoff starts immediately.
  */
-export function restartRun(part: Part, cause: string, now: Instant): void {
+export function restartRun(part: Part, cause: Cause, now: Instant): void {
   part.crashes = 0;
   if (part.state.kind === "running") beginStop(part, cause, now);
   else part.retryAt = undefined;
@@ -160,6 +157,6 @@ export function restartRun(part: Part, cause: string, now: Instant): void {
  * Starts to stop a container whose promise is still active. After the exit, the restart policy decides
  * whether the container runs again.
  */
-export function beginStop(part: Part, cause: string, now: Instant): void {
+export function beginStop(part: Part, cause: Cause, now: Instant): void {
   part.ending ??= { sent: "nothing", until: now, killAt: undefined, cause };
 }

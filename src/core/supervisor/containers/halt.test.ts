@@ -16,7 +16,7 @@ test("halt stops containers gracefully and in order, and the next agent restarts
   expect(harness.machine.isHalted()).toBe(true);
   const left = [harness.observed("app", "exited", 0, 0), harness.observed("proxy", "exited", 0, 137)];
   expect(harness.restart(left, false).settle().phases).toEqual(["app running ready", "proxy running ready"]);
-  expect(harness.report.containers[0]?.lastEnd).toBe("its machine was shut down");
+  expect<unknown>(harness.report.containers[0]?.lastEnd).toBe("its machine was shut down");
 });
 
 test("halt cancels a pending container start", () => {

@@ -6,6 +6,7 @@
  * A replica whose volumes are being moved is halted in the same way, and resumes when the move no longer
  * needs it stopped.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
 import type { Instance } from "../promises/instance.ts";
@@ -14,7 +15,7 @@ import { startsBefore } from "./part.ts";
 import { isUnmounted } from "../mounts/state.ts";
 
 /** Stops the next container. Containers stop one at a time, in reverse start order. */
-export function haltNext({ entry, parts }: Instance, cause: string, now: Instant): void {
+export function haltNext({ entry, parts }: Instance, cause: Cause, now: Instant): void {
   const running = parts.filter(mayRun);
   const last = running.find((part) => !running.some((other) => startsBefore(part, other)));
   if (entry.desired === "running" && last?.state.kind === "running") beginStop(last, cause, now);

@@ -2,6 +2,7 @@
  * The supervisor's in-memory state of one container of a replica, called a "part" in the code. A part has the
  * container's current run, and the operation ("step") in flight, such as an image pull, a start or a stop.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { AdapterName } from "../../../model/runtimes/runtime-table.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { ContainerPhase, InstancePhase } from "../../../model/cohort/promise.ts";
@@ -60,7 +61,7 @@ export interface StopProgress {
    * The reason for stopping a container whose promise is still active. Undefined if the container stops
    * because its promise was released.
    */
-  readonly cause: string | undefined;
+  readonly cause: Cause | undefined;
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
  * Restart policy and backoff for exited containers, and for failed operations such as image pulls and starts.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { RestartPolicy } from "../../../model/deployment/spec.ts";
 import type { ObservedContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
@@ -36,13 +37,10 @@ function doubled(times: number, options: SupervisorOptions): number {
   return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
 }
 
-/**
- * Returns a human-readable cause of a container's exit. Do not reword the returned texts: they are stored in
- * the deployment's history, and `format/event-cause.ts` matches them.
- */
-export function describeExit(status: ObservedContainer | undefined): string {
+/** Returns the cause of a container's exit. */
+export function describeExit(status: ObservedContainer | undefined): Cause {
   if (status?.message !== undefined) return status.message;
-  if (status?.oomKilled === true) return "killed: out of memory";
-  if (status?.exitCode === undefined) return "ended, and nobody saw how (the machine or its monitor stopped)";
-  return `exited with ${status.exitCode}`;
+  if (status?.oomKilled === true) return causeText("oom-killed");
+  if (status?.exitCode === undefined) return causeText("exit-unobserved");
+  return causeText("exited", { code: status.exitCode });
 }

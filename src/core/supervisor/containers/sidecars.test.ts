@@ -1,5 +1,5 @@
 import { expect, test } from "bun:test";
-import { sidecarStopCause } from "../../../model/cohort/promise.ts";
+import { causeText, asCause } from "../../../model/causes/cause.ts";
 import type { ContainerTemplate } from "../../../model/deployment/spec.ts";
 import { Harness } from "../testing/harness.ts";
 import { containerOf, replicaOf } from "../testing/simulated-terms.ts";
@@ -27,7 +27,7 @@ test.each([0, 7])("sidecars stop when the program exits with %d, and that is the
   expect(harness.ended("logs", 143).settle().requested).toEqual(["stop proxy"]);
   expect(harness.report.phase).toBe("running");
   expect(harness.ended("proxy", 1).settle().requested).toEqual([]);
-  const stopped = { phase: "completed", exitCode: 0, lastEnd: sidecarStopCause };
+  const stopped = { phase: "completed", exitCode: 0, lastEnd: causeText("sidecar-stopped") };
   expect(harness.report).toMatchObject({
     phase: "completed",
     exitCode,
@@ -70,6 +70,6 @@ test("restarting a completed program also restarts its sidecars", () => {
     .ended("proxy", 143)
     .settle();
   void harness.requested;
-  harness.feed({ kind: "restart", promise: "g/1", container: "work", cause: "asked" }).settle();
+  harness.feed({ kind: "restart", promise: "g/1", container: "work", cause: asCause("asked") }).settle();
   expect(stepsOf(harness, "start").toSorted()).toEqual(["start logs", "start proxy", "start work"]);
 });

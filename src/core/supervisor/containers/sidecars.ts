@@ -2,7 +2,7 @@
  * Sidecars: containers that start before a replica's main containers, run as long as the main containers run,
  * and stop last.
  */
-import { sidecarStopCause } from "../../../model/cohort/promise.ts";
+import { causeText } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
 import {
@@ -26,9 +26,9 @@ export function stopSidecars(instance: Instance, now: Instant): void {
     if (part.inFlight !== undefined || mayRun(part)) continue;
     part.retryAt = undefined;
     updateContainerEntry(instance, part, { isDone: true });
-    setExit(instance, part, { exitCode: 0, oomKilled: false, cause: sidecarStopCause });
+    setExit(instance, part, { exitCode: 0, oomKilled: false, cause: causeText("sidecar-stopped") });
     setPartMessage(instance, part, undefined);
   }
   const last = open.findLast(mayRun);
-  if (last?.state.kind === "running") beginStop(last, sidecarStopCause, now);
+  if (last?.state.kind === "running") beginStop(last, causeText("sidecar-stopped"), now);
 }

@@ -2,6 +2,7 @@
  * Enforces the time limit of a job attempt on the node itself, so that the limit also applies when no leader
  * is reachable.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
 import type { Instance } from "../promises/instance.ts";
@@ -17,6 +18,6 @@ export function enforceTimeLimit(instance: Instance, now: Instant, wallMs: numbe
   // clock does not cover that time.
   instance.limitAt ??= now + limitMs - (phase === "running" ? Math.max(0, wallMs - sinceMs) : 0);
   if (now < instance.limitAt) return instance.limitAt;
-  for (const part of running) beginStop(part, `reached its time limit of ${limitMs / 1_000} s`, now);
+  for (const part of running) beginStop(part, causeText("time-limit", { seconds: limitMs / 1_000 }), now);
   return undefined;
 }

@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { cohort, Harness } from "../testing/harness.ts";
 import { containerOf, probeOf, replicaOf, simulatedTerms } from "../testing/simulated-terms.ts";
 import { warmWaitMs } from "./warm-start.ts";
@@ -32,7 +33,12 @@ test("only the probe that makes the replica ready takes the snapshot, and no oth
 test("a replica whose snapshot failed is ready, and reports the reason", () => {
   const harness = warm();
   const containerId = harness.observed("app", "running").id;
-  const result = { purpose: "port", isHealthy: true, detail: "", snapshotFailure: "no memory" } as const;
+  const result = {
+    purpose: "port",
+    isHealthy: true,
+    detail: asCause(""),
+    snapshotFailure: "no memory",
+  } as const;
   harness.feed({ kind: "probed", promise: "g/1", container: "app", containerId, ...result });
   expect(harness.report).toMatchObject({ ready: true, message: "warm start failed: no memory" });
 });

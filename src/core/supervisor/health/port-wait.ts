@@ -4,6 +4,7 @@
  * process may never open the port, so after a timeout the replica counts as ready anyway, with a status
  * message that names the closed port.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
 import { updateContainerEntry, entryOf, setPartMessage, type Instance } from "../promises/instance.ts";
@@ -75,8 +76,8 @@ function updateStatus(instance: Instance, part: Part, ports: readonly number[]):
   const portWaitMs = waitMsOf(instance) ?? 0;
   const ready = entryOf(instance, part).isPortSilent === true;
   const message = ready
-    ? `nothing is listening on ${formatPorts(ports)}; treated as ready anyway`
-    : `waiting up to ${portWaitMs / 1_000} s for ${formatPorts(ports)} to open`;
+    ? causeText("ready-without-port", { ports: formatPorts(ports) })
+    : causeText("awaiting-port", { seconds: portWaitMs / 1_000, ports: formatPorts(ports) });
   updateContainerEntry(instance, part, { ready });
   if (ready || instance.sleep?.stage !== "waking") setPartMessage(instance, part, message);
 }

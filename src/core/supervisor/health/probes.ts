@@ -3,6 +3,7 @@
  * after its first success. A container without a startup probe counts as started immediately. A container
  * without a readiness probe is ready as soon as it counts as started, unless `port-wait.ts` applies.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { isHealthCheck } from "../../../model/container/health-check.ts";
 import type { Probes } from "../../../model/container/probe.ts";
 import type { Instant } from "../../machine.ts";
@@ -143,7 +144,7 @@ export function probed(instance: Instance, part: Part, result: Probed, now: Inst
   else if (run.successes >= run.probe.successThreshold) succeeded(instance, part, run.purpose);
   else if (run.failures >= run.probe.failureThreshold) failed(instance, part, result, now);
   if (result.snapshotFailure !== undefined)
-    setPartMessage(instance, part, `warm start failed: ${result.snapshotFailure}`);
+    setPartMessage(instance, part, causeText("warm-start-failed", { error: result.snapshotFailure }));
   if (isHealthCheck(run.purpose, run.probe)) run.nextAt = now + periodOf(instance, part, run, now);
 }
 
@@ -161,9 +162,7 @@ function succeeded(instance: Instance, part: Part, purpose: ProbePurpose): void 
 }
 
 function failed(instance: Instance, part: Part, { purpose, detail }: Probed, now: Instant): void {
-  // Do not reword: agents of every release match this text to hide the details from restricted users
-  // (model/permissions/redaction.ts).
-  const cause = `${purpose} probe failed: ${detail}`;
+  const cause = causeText("probe-failed", { purpose, result: detail });
   const { ready, message } = entryOf(instance, part);
   if (purpose !== "readiness") beginStop(part, cause, now);
   // Keep the first message while the readiness probe keeps failing. Otherwise, details that change with each

@@ -1,4 +1,5 @@
 /** The supervisor's inputs and effects for mounted volumes. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 
@@ -32,4 +33,4 @@ export type MountInput =
   /** The `mount` in flight begins to copy data, which can take long. */
   | { readonly kind: "mount-copying"; readonly promise: PromiseId }
   /** A mount has become unusable. */
-  | { readonly kind: "mount-broken"; readonly promise: PromiseId; readonly cause: string };
+  | { readonly kind: "mount-broken"; readonly promise: PromiseId; readonly cause: Cause };

@@ -2,6 +2,7 @@
  * The supervisor's in-memory state of a replica's mounted volumes. See "Mounts" in
  * docs/internals/protocols/supervisor.md.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import { allVolumeMountsOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
 import type { Instance } from "../promises/instance.ts";
@@ -15,7 +16,7 @@ export interface Mounts {
   /** True from the decision to unmount until `unmount` has succeeded. */
   isClosing: boolean;
   /** The reason why the mounts are unusable. */
-  brokenBy: string | undefined;
+  brokenBy: Cause | undefined;
   /** True once a `mount` has begun to copy data. */
   hasCopied: boolean;
   /** The last failed step, until a step succeeds. */

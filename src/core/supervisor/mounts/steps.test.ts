@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { supervisorDefaults } from "../options.ts";
 import { cohort, Harness } from "../testing/harness.ts";
@@ -41,7 +42,7 @@ test("plain volumes cost no commit and no unmount", () => {
 
 test("a slow mount is reported, and a release cancels it", () => {
   const node = new Harness(template()).settle().at(3_000);
-  expect(node.report.message).toBe("waiting for its volumes to be mounted");
+  expect<unknown>(node.report.message).toBe("waiting for its volumes to be mounted");
   expect(node.release().feed(failed).settle().requested.slice(3)).toEqual(["detach", "cancel", "unmount"]);
   expect(node.report.phase).toBe("stopping");
   expect(node.feed(done).report.phase).toBe("stopped");
@@ -92,7 +93,7 @@ test("a halt is complete only after the unmount", () => {
 
 test("a broken mount kills the container, which starts again on a new mount", () => {
   const node = running()
-    .feed({ kind: "mount-broken", promise, cause: "the disk failed" })
+    .feed({ kind: "mount-broken", promise, cause: asCause("the disk failed") })
     .settle()
     .ended("db", 137);
   expect(node.feed(done).feed(done).settle().requested).toEqual([
@@ -102,14 +103,17 @@ test("a broken mount kills the container, which starts again on a new mount", ()
     "create db",
     "start db",
   ]);
-  expect(node.report.containers[0]?.lastEnd).toBe("the disk failed");
+  expect<unknown>(node.report.containers[0]?.lastEnd).toBe("the disk failed");
 });
 
 test("a mount that breaks whenever it is made is retried with a delay", () => {
   const node = new Harness(template()).settle();
-  node.feed({ kind: "mount-broken", promise, cause: "the disk failed" }).feed(done).feed(done);
+  node
+    .feed({ kind: "mount-broken", promise, cause: asCause("the disk failed") })
+    .feed(done)
+    .feed(done);
   expect(node.requested.slice(2)).toEqual(["mount", "cancel", "unmount"]);
-  expect(node.report.message).toBe("cannot mount the volumes: the disk failed");
+  expect<unknown>(node.report.message).toBe("cannot mount the volumes: the disk failed");
   expect(node.at(1_000).requested).toEqual(["mount"]);
 });
 

@@ -1,6 +1,6 @@
 /** Decides when a replica's volumes are mounted and unmounted, and when their waiting I/O is aborted. */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
-import { mountFailurePrefix } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
 import type { Part } from "../containers/part.ts";
@@ -22,10 +22,6 @@ export interface MountPass {
   readonly mayStart: boolean;
   readonly wakeAt: (when: Instant) => void;
 }
-
-const slowMessage = "waiting for its volumes to be mounted";
-const failurePrefix = (step: MountStepName): string =>
-  step === "mount" ? mountFailurePrefix : "cannot unmount the volumes: ";
 
 /** Decides whether the volumes must be unmounted. Runs before the containers' next steps are chosen. */
 export function settleMounts(instance: Instance, mounts: Mounts, pass: MountPass): void {
@@ -129,7 +125,7 @@ function abortIfStalled(instance: Instance, mounts: Mounts, pass: MountPass): vo
   const abortAt = trackStall(instance, mounts, pass);
   if (abortAt === undefined || pass.now < abortAt) return;
   mounts.stall = undefined;
-  mounts.brokenBy ??= "a volume stopped responding";
+  mounts.brokenBy ??= causeText("volume-hung");
   pass.effects.beforePersist({ kind: "mounts", action: "abort-io", terms: instance.entry.terms });
 }
 
@@ -137,11 +133,12 @@ function explainWait(instance: Instance, { failure, inFlight }: Mounts, pass: Mo
   const { desired, message } = instance.entry;
   // The reasons for a withdrawal, a returned promise and a missing lease take precedence.
   if (message !== undefined && (instance.isWithdrawn || desired === "released" || !pass.mayStart)) return;
-  if (failure !== undefined) return setMessage(instance, failurePrefix(failure.step) + failure.message);
+  if (failure !== undefined)
+    return setMessage(instance, causeText(`${failure.step}-failed`, { error: failure.message }));
   if (inFlight?.step !== "mount" || instance.parts.some(mayRun)) return;
   const slowAt = inFlight.since + pass.options.mountMessageDelayMs;
   if (pass.now < slowAt) pass.wakeAt(slowAt);
-  else setMessage(instance, slowMessage);
+  else setMessage(instance, causeText("awaiting-mount"));
 }
 
 function clearMessage(instance: Instance): void {
@@ -154,7 +151,7 @@ export function applyMountInput(
   instance: Instance,
   input: MountInput,
   pass: Pick<MountPass, "now" | "options" | "effects">,
-): string | undefined {
+): Cause | undefined {
   const { mounts } = instance;
   if (mounts === undefined || mounts.state === "none") return undefined;
   instance.needsVisit = true;
@@ -190,7 +187,7 @@ function stepFailed(
     isMachineFault,
   }: { readonly step: MountStepName; readonly message: string; readonly isMachineFault: boolean },
   { now, options, effects }: Pick<MountPass, "now" | "options" | "effects">,
-): string | undefined {
+): Cause | undefined {
   const { failure } = mounts;
   const promise = instance.entry.terms.id;
   const count = failure?.step === step ? failure.count + 1 : 1;
@@ -198,7 +195,7 @@ function stepFailed(
   mounts.failure = { step, count, message, retryAt: now + delayMs };
   if (message !== failure?.message) effects.event({ name: "mount-failed", promise, step, message });
   const isLast = step === "mount" && isMachineFault && count >= options.ownFailuresMax;
-  return isLast && !instance.parts.some(mayRun) ? failurePrefix(step) + message : undefined;
+  return isLast && !instance.parts.some(mayRun) ? causeText("mount-failed", { error: message }) : undefined;
 }
 
 function stepDone(instance: Instance, mounts: Mounts, step: MountStepName, isPlain: boolean): void {

@@ -1,4 +1,5 @@
 /** The supervisor's in-memory state of one promise, that is, of one replica on this node. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { pinFor, type Pin } from "../../../model/images/pin.ts";
 import type { Probe } from "../../../model/container/probe.ts";
@@ -172,7 +173,7 @@ export function setImageProbe(instance: Instance, part: Part, probe: Probe | und
 }
 
 /** Sets the replica's status message for the next status report. Undefined clears the message. */
-export function setMessage(instance: Instance, message: string | undefined): void {
+export function setMessage(instance: Instance, message: Cause | undefined): void {
   if (instance.entry.message === message) return;
   const { message: _, ...entry } = instance.entry;
   instance.entry = message === undefined ? entry : { ...entry, message };
@@ -215,7 +216,7 @@ export function setEndpoint(
 export function setPartMessage(
   instance: Instance,
   part: Part,
-  message: string | undefined,
+  message: Cause | undefined,
   needsChange = false,
 ): void {
   const { message: old, needsChange: _, ...entry } = entryOf(instance, part);
@@ -228,7 +229,7 @@ export function setPartMessage(
 export function setExit(
   instance: Instance,
   part: Part,
-  end: { readonly exitCode: number | undefined; readonly oomKilled: boolean; readonly cause: string },
+  end: { readonly exitCode: number | undefined; readonly oomKilled: boolean; readonly cause: Cause },
 ): void {
   const { exitCode: _code, oomKilled: _oom, limitHits: _hits, ...entry } = entryOf(instance, part);
   replacePart(instance, part, {

@@ -99,7 +99,7 @@ describe("K12: an exclusive instance", () => {
       .ended("main", 3)
       .settle()
       .at(2 * leaseMs);
-    expect(harness.report.message).toBe("exited with 3");
+    expect<unknown>(harness.report.message).toBe("exited with 3");
   });
 
   test("requests no lease after it has completed", () => {

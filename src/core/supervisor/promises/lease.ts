@@ -3,6 +3,7 @@
  * starts without a lease, and running containers are stopped before the lease expires. A separate guard
  * process kills any containers that remain at expiry, even if the agent has died.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { leaseMs } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
@@ -22,7 +23,7 @@ export interface Lease {
   /** The time of the first request since the last grant. */
   readonly requestingSince: Instant | undefined;
   /** Why the node could not use the last grant. */
-  readonly failure?: string;
+  readonly failure?: Cause;
 }
 
 /**
@@ -33,11 +34,11 @@ export function initialLease(now: Instant): Lease {
   return { until: undefined, endsAt: now + leaseMs, requestAt: now, requestingSince: undefined };
 }
 
-function whyNotRenewed({ failure, requestAt }: Lease, now: Instant, options: SupervisorOptions): string {
+function whyNotRenewed({ failure, requestAt }: Lease, now: Instant, options: SupervisorOptions): Cause {
   if (failure !== undefined) return failure;
   return now > requestAt + options.leaseRenewMs
-    ? "the agent could not ask for a renewal, because it was paused or could not write to its disk"
-    : "no majority of its deployment's voters could be asked whether it may run on";
+    ? causeText("lease-not-requested")
+    : causeText("lease-not-renewed");
 }
 
 /** Returns true if the instance needs no lease, or has enough lease time left to start a container. */
@@ -74,10 +75,10 @@ export function applyLeaseFailure(
   message: string,
   now: Instant,
   { leaseStopMarginMs }: SupervisorOptions,
-): string | undefined {
+): Cause | undefined {
   const { lease } = instance;
   if (lease === undefined || !isNeeded(instance)) return undefined;
-  const failure = `the node cannot record the lease: ${message}`;
+  const failure = causeText("lease-not-recorded", { error: message });
   instance.lease = { ...lease, failure };
   return now < lease.endsAt - leaseStopMarginMs ? undefined : failure;
 }
@@ -120,10 +121,10 @@ export function stopIfLeaseExpiring(
   instance: Instance,
   now: Instant,
   options: SupervisorOptions,
-): string | undefined {
+): Cause | undefined {
   const { lease } = instance;
   if (lease === undefined || now < lease.endsAt - options.leaseStopMarginMs) return undefined;
-  const cause = `its lease ended: ${whyNotRenewed(lease, now, options)}`;
+  const cause = causeText("lease-expired", { cause: whyNotRenewed(lease, now, options) });
   let hasBegun = false;
   for (const part of instance.parts) {
     if (part.state.kind !== "running") continue;
@@ -142,7 +143,7 @@ export function noteWaiting(instance: Instance, now: Instant, options: Superviso
   if (!isNeeded(instance)) return;
   const since = instance.lease?.requestingSince;
   const isLong = since !== undefined && now >= since + options.leaseMessageDelayMs;
-  const reason = instance.lease?.failure ?? "no majority of its deployment's voters has answered";
+  const reason = instance.lease?.failure ?? causeText("lease-not-granted");
   if (isLong && !mayStart(instance, now, options) && instance.entry.desired === "running")
-    setMessage(instance, `waits for its lease: ${reason}`);
+    setMessage(instance, causeText("awaiting-lease", { cause: reason }));
 }

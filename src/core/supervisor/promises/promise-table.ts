@@ -2,9 +2,10 @@
  * The promise table of one node: the replicas that the node has committed to run. Handles admission, release
  * and removal of promises, and tracks which cohort receives each promise's status reports.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { compareRanks } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, PromiseId } from "../../../model/ids.ts";
-import { haltCause, moveCause, type CohortRef, type PromiseTerms } from "../../../model/cohort/promise.ts";
+import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { withSnapshotMemory } from "../containers/warm-start.ts";
 import type { Instant } from "../../machine.ts";
 import type { Effects } from "../effects.ts";
@@ -152,7 +153,7 @@ export class PromiseTable {
 
   release(
     promise: PromiseId,
-    { reason, cohort }: { readonly reason: string; readonly cohort?: CohortRef },
+    { reason, cohort }: { readonly reason: Cause; readonly cohort?: CohortRef },
     effects: Effects,
     now: Instant,
   ): void {
@@ -193,7 +194,7 @@ export class PromiseTable {
   }
 
   /** Releases all promises and refuses new ones, because the node is leaving the fleet. */
-  releaseAll(reason: string, effects: Effects, now: Instant): void {
+  releaseAll(reason: Cause, effects: Effects, now: Instant): void {
     this.#isLeaving = true;
     for (const { entry } of this.#instances.values()) {
       const { terms, cohort, desired } = entry;
@@ -212,9 +213,9 @@ export class PromiseTable {
   }
 
   /** Returns the reason why the instance must not run, or undefined if the instance may run. */
-  haltCauseOf({ entry }: Instance): string | undefined {
-    if (this.#isHalting) return haltCause;
-    return this.#isHeld(entry.terms) ? moveCause : undefined;
+  haltCauseOf({ entry }: Instance): Cause | undefined {
+    if (this.#isHalting) return causeText("machine-shutdown");
+    return this.#isHeld(entry.terms) ? causeText("stopped-for-move") : undefined;
   }
 
   /**

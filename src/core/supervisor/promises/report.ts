@@ -1,6 +1,7 @@
 /**
  * The content and timing of the status reports that a node sends to a deployment's leader about each replica.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import { absentSeq, type ContainerReport, type InstanceReport } from "../../../model/cohort/promise.ts";
@@ -81,13 +82,15 @@ function containerReports(entry: PromiseEntry): readonly ContainerReport[] {
  * Returns the first relevant container message, prefixed with the container's name if the replica has several
  * containers.
  */
-function containerMessageOf(entry: PromiseEntry): string | undefined {
+function containerMessageOf(entry: PromiseEntry): Cause | undefined {
   const names = namesOf(entry);
   const isRelevant = ({ isDone, exitCode, message }: ContainerEntry): boolean =>
     message !== undefined && (!isDone || exitCode !== 0 || entry.phase === "completed");
   const index = entry.containers.findIndex(isRelevant);
   const message = entry.containers[index]?.message;
-  return message === undefined || names.length === 1 ? message : `${names[index]}: ${message}`;
+  return message === undefined || names.length === 1
+    ? message
+    : causeText("named", { name: `${names[index]}`, cause: message });
 }
 
 /** Serializes a report without its sequence number. Equal content needs no new report. */
@@ -137,7 +140,7 @@ export function stoppedReport(promise: PromiseId, sinceMs: number): InstanceRepo
     phase: "stopped",
     ready: false,
     restarts: 0,
-    message: "not in this node's book",
+    message: causeText("not-on-node"),
     sinceMs,
     containers: [],
   };

@@ -2,6 +2,7 @@
  * One reconciliation pass over the promise table, oldest promise first. The pass derives each promise's next
  * steps from the current state, and skips promises that are unchanged and have no timer due.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import { probeTimeoutOf } from "../../../model/runtimes/vm.ts";
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -121,7 +122,7 @@ export class ReconcilePass {
       this.#executeMove(instance, part, move, effects);
       this.#probe(instance, part, effects);
       if (move.kind === "blocked")
-        setMessage(instance, `waiting for the previous replica (${blocker}) to stop on this node`);
+        setMessage(instance, causeText("awaiting-previous", { promise: `${blocker}` }));
     }
     this.#executeMove(instance, undefined, networkMove(instance, this.#now, blocker !== undefined), effects);
     if (mounts !== undefined) advanceMounts(instance, mounts, pass);
@@ -175,7 +176,7 @@ export class ReconcilePass {
     if (instance.entry.desired === "released" || !lacksNetwork(instance)) return;
     for (const part of instance.parts) {
       if (part.state.kind !== "running" || part.ending !== undefined) continue;
-      const cause = "the replica's network is gone";
+      const cause = causeText("network-gone");
       beginStop(part, cause, now);
       effects.event({ name: "ending", promise, container: part.name, cause });
     }
@@ -213,7 +214,7 @@ export class ReconcilePass {
   #awaitsSnapshot(instance: Instance, part: Part): boolean {
     const until = snapshotWaitEnd(instance, part, this.#ports.table.instances.values(), this.#now);
     if (until === undefined) return false;
-    setMessage(instance, "waiting for another replica's snapshot");
+    setMessage(instance, causeText("awaiting-snapshot"));
     enqueue(instance, undefined);
     wakeAt(instance, until);
     return true;

@@ -2,6 +2,7 @@
  * State transitions of a replica when a step starts, succeeds or fails. A step is one operation of the
  * supervisor, such as pulling an image, creating the network or stopping a container.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { Instant } from "../../machine.ts";
 import { containerEnded } from "../containers/exits.ts";
@@ -175,21 +176,9 @@ export function noteStart(instance: Instance, part: Part, attempt: number): void
   updateContainerEntry(instance, part, { startedAttempt: attempt, ...counted });
 }
 
-/**
- * Do not reword the step descriptions below or the "cannot ...: " around them: agents of every release match
- * these texts to hide the details from restricted users (model/permissions/redaction.ts).
- */
-const stepDescriptions: Readonly<Record<StepName, string>> = {
-  "ensure-image": "get the image",
-  attach: "prepare the network",
-  create: "create the container",
-  start: "start the container",
-  "pre-stop": "run the hook before the stop",
-  stop: "stop the container",
-  kill: "kill the container",
-  remove: "remove the container",
-  detach: "remove the network",
-};
+function failureCause(step: StepName, { message }: StepFailure): Cause {
+  return causeText(step === "ensure-image" ? "image-pull-failed" : `${step}-failed`, { error: message });
+}
 
 export function networkStepFailed(
   instance: Instance,
@@ -203,7 +192,7 @@ export function networkStepFailed(
   if (instance.entry.desired === "released" && step === "attach") return;
   instance.networkFailures++;
   instance.retryAt = now + failureDelayMs(instance.networkFailures, error.permanent, options);
-  setMessage(instance, `cannot ${stepDescriptions[step]}: ${error.message}`);
+  setMessage(instance, failureCause(step, error));
 }
 
 export function partStepFailed(
@@ -246,12 +235,7 @@ export function partStepFailed(
   if (instance.entry.desired === "released" && step !== "remove") return;
   part.stepFailures++;
   part.retryAt = now + failureDelayMs(part.stepFailures, error.permanent, options);
-  setPartMessage(
-    instance,
-    part,
-    `cannot ${stepDescriptions[step]}: ${error.message}`,
-    error.owner === "spec",
-  );
+  setPartMessage(instance, part, failureCause(step, error), error.owner === "spec");
 }
 
 /** Handles a failed signal or hook by escalating to the next action without waiting. */

@@ -2,6 +2,7 @@
  * The ports on which a starting replica must listen before its clients are let through. A process listens
  * some time after it starts, and the kernel refuses a client that arrives earlier.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { portsOf } from "../../../model/deployment/template.ts";
 import type { PromiseEntry } from "../protocol.ts";
 import type { ListeningPort } from "./protocol.ts";
@@ -56,9 +57,9 @@ export function isListening(
 }
 
 /** Returns the reason for a timeout that no container's message explains. */
-export function timeoutReason(entry: PromiseEntry): string {
-  if (entry.phase !== "running") return "its containers have not all started";
-  if (entry.containers.some(({ isDone, ready }) => !isDone && !ready)) return "its probes have not succeeded";
+export function timeoutReason(entry: PromiseEntry): Cause {
+  if (entry.phase !== "running") return causeText("containers-not-started");
+  if (entry.containers.some(({ isDone, ready }) => !isDone && !ready)) return causeText("probes-not-passed");
   const ports = expectedPorts(entry).map(({ port, protocol }) => (protocol === "tcp" ? port : `${port}/udp`));
-  return `nothing is listening on port ${ports.slice(0, 3).join(" or ")}`;
+  return causeText("not-listening", { ports: ports.slice(0, 3).join(" or ") });
 }

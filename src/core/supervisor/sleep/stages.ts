@@ -1,4 +1,5 @@
 /** The transitions between the stages of a replica that may sleep. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { sleepDefaults, type SleepPolicy } from "../../../model/deployment/sleep.ts";
 import type { Instant } from "../../machine.ts";
 import { haltNext } from "../containers/halt.ts";
@@ -82,7 +83,7 @@ export function advanceStage(instance: Instance, isHalted: boolean, now: Instant
   const { sleep } = instance;
   if (sleep === undefined) return undefined;
   // A wake does not interrupt the stop, because a container may already have received its stop signal.
-  if (isStoppingForSleep(instance)) haltNext(instance, "stopped while idle", now);
+  if (isStoppingForSleep(instance)) haltNext(instance, causeText("stopped-while-idle"), now);
   const isRunning = activeParts(instance).every(isUp);
   if (!isRunning) sleep.listening = undefined;
   if (instance.endpoint !== "ready") sleep.hold = "none";

@@ -1,4 +1,5 @@
 /** A test harness that drives the supervisor step by step with a single promise. */
+import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { Probe } from "../../../model/container/probe.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
@@ -95,7 +96,7 @@ export class Harness {
       containerId: id,
       purpose,
       isHealthy,
-      detail,
+      detail: asCause(detail),
     });
   }
 
@@ -105,7 +106,7 @@ export class Harness {
   }
 
   release(): this {
-    return this.feed({ kind: "release", promises: ["g/1"], reason: "scaled down", cohort });
+    return this.feed({ kind: "release", promises: ["g/1"], reason: asCause("scaled down"), cohort });
   }
 
   /** Simulates an agent restart with the same promise table and the given containers. */

@@ -3,6 +3,7 @@
  * lossy network, and an agent that can die between any two effects. The simulation checks the invariants K1
  * to K9 of docs/internals/protocols/supervisor.md as it runs.
  */
+import { asCause } from "../../../model/causes/cause.ts";
 import { assert, defined } from "../../../model/assert.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { createRng, type Rng } from "../../rng.ts";
@@ -296,7 +297,7 @@ export class SimulatedNode {
       this.#feed(agent, result);
       // A mounter notices that the mount which it has adopted is unusable.
       if (this.machine.mounts.ioOf(promise) === "failed")
-        this.#feed(agent, { kind: "mount-broken", promise, cause: "injected" });
+        this.#feed(agent, { kind: "mount-broken", promise, cause: asCause("injected") });
     });
   }
 
@@ -305,7 +306,8 @@ export class SimulatedNode {
     const [promise, mount] = [...all][this.#rng.int(all.size + 1)] ?? [];
     if (promise === undefined || mount?.io !== "flowing") return;
     mount.io = io;
-    if (io === "failed") this.#feed(this.#agent, { kind: "mount-broken", promise, cause: "injected" });
+    if (io === "failed")
+      this.#feed(this.#agent, { kind: "mount-broken", promise, cause: asCause("injected") });
   }
 
   #probe(agent: Agent, effect: ProbeEffect): void {
@@ -319,7 +321,7 @@ export class SimulatedNode {
         containerId,
         purpose,
         isHealthy,
-        detail: isHealthy ? "answered" : "refused",
+        detail: asCause(isHealthy ? "answered" : "refused"),
       }),
     );
   }
@@ -407,7 +409,7 @@ export class SimulatedNode {
     const one = template.containers[this.#rng.int(template.containers.length + 1)];
     const of = one === undefined ? {} : { container: one.name };
     this.machine.allowStop(id, one?.name);
-    this.#feed(this.#agent, { kind: "restart", promise: id, cause: "asked for", ...of });
+    this.#feed(this.#agent, { kind: "restart", promise: id, cause: asCause("asked for"), ...of });
   }
 
   #award(): void {
@@ -441,7 +443,7 @@ export class SimulatedNode {
   #keepReleasing(award: Award): void {
     if (award.report?.phase === "stopped") return;
     const { id } = award.terms;
-    this.#feed(this.#agent, { kind: "release", promises: [id], reason: "test", cohort });
+    this.#feed(this.#agent, { kind: "release", promises: [id], reason: asCause("test"), cohort });
     this.#after(1_000, () => this.#keepReleasing(award));
   }
 }

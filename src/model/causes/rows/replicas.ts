@@ -46,8 +46,8 @@ export const replicaRows = {
   "network-gone": "the replica's network is gone",
   "scratch-full": "its scratch directory is full",
   "cannot-run": {
-    stored: "this machine cannot run it: {cause:cause}",
-    shown: "the node cannot run the replica: {cause}",
+    stored: "this machine cannot run it: {error:error}",
+    shown: "the node cannot run the replica: {error}",
   },
   preempted: {
     stored: "made room for {other:deployment}, which is more important",

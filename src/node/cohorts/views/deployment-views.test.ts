@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { asCause } from "../../../model/causes/cause.ts";
 import { initialCohortState } from "../../../core/cohort/bootstrap.ts";
 import { recordWithDeclaration } from "../../../core/cohort/cohort-record.ts";
 import type { CohortState, PromiseRecord } from "../../../core/cohort/state.ts";
@@ -127,12 +128,15 @@ test("a deployment view lists its voters and how many more failures it tolerates
 test("all scheduling problems have the same shape and count the replicas that they block", () => {
   const memory = { reason: "memory", nodes: ["node-a"], needs: 12, most: 9, detail: "too little" } as const;
   const obstacles = [
-    { kind: "no-place", reasons: ["words"], isLasting: false, refusals: [memory] },
-    { kind: "no-place", reasons: ["no node is available"], isLasting: false },
+    { kind: "no-place", reasons: [asCause("words")], isLasting: false, refusals: [memory] },
+    { kind: "no-place", reasons: [asCause("no node is available")], isLasting: false },
     { kind: "data-away", nodeName: "node-b", replicas: [4] },
     { kind: "no-image", nodeName: "node-c", detail: "not found" },
   ] as const;
-  const state = { ...stateWith(3, [promise(1)]), unplaced: { key: "k", reasons: ["words"], obstacles } };
+  const state = {
+    ...stateWith(3, [promise(1)]),
+    unplaced: { key: "k", reasons: [asCause("words")], obstacles },
+  };
   expect(deploymentView(state, everybody, a, freshness).why).toMatchObject([
     { replicas: 2, ...memory },
     { replicas: 2, reason: "no-place", nodes: [], detail: "no node is available" },

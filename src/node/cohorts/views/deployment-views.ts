@@ -157,11 +157,11 @@ function replicaView(state: CohortState, promise: PromiseRecord, fleet: FleetVie
     const { next: message, helps } = isSpent(state, promise)
       ? advise`${cause}, and this run-once replica may have run there; use ${restart} to run it again`
       : advise`${cause}`;
-    return { ...replicaView(state, { ...promise, stage: "broken", message }, fleet), ...helpsField(helps) };
+    return { ...replicaView(state, { ...promise, stage: "broken" }, fleet), message, ...helpsField(helps) };
   }
   if (isLosingLease(state, promise, fleet)) {
     const message = "its node cannot write to its disk, so the replica stops when its lease ends";
-    return replicaView(state, { ...promise, ready: false, message }, fleet);
+    return { ...replicaView(state, { ...promise, ready: false }, fleet), message };
   }
   const unfit = misfitOf(state, fleet.member(promise.node));
   return {

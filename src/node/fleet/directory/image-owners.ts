@@ -3,6 +3,7 @@
  * takes its place. For each name, the directory lists the deployments that have ever replicated such a volume.
  * Their nodes are asked whether they still have it.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { commandOf, removeVolumeCommand } from "../../../model/problems/advice-text.ts";
 import type { CopyMetadata } from "../../../model/storage/replication.ts";
@@ -23,7 +24,7 @@ export interface ImageOwnersPorts {
 export interface ImageOwner {
   readonly deployment: DeploymentId;
   /** Why no plain volume of this name can be created, with the remedies. */
-  readonly reason: string;
+  readonly reason: Cause;
 }
 
 const requestTimeoutMs = 1_000;
@@ -46,7 +47,7 @@ export class ImageOwners {
     const owners = entries.map(async ({ id: deployment, name }) => {
       const remedy = await this.#discardRemedy({ deployment, namespace, name }, volume);
       if (remedy === undefined) return [];
-      const reason = `volume ${volume} belongs to ${namespace}/${name}, which has replicated it; to use its data, first run ${name} without copies and with the volume shared; to start empty, give the volume another name, or ${remedy}`;
+      const reason = causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
       return [{ deployment, reason }];
     });
     return (await Promise.all(owners)).flat();

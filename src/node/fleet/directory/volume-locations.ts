@@ -15,6 +15,7 @@
  * - S4: A node that restarted before creating the volume may have been replaced as the home by a node that is
  *   now unreachable. The restarted node continues only if it sees more than half of the fleet.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { reachMax, type VolumeLocation } from "../../../core/directory/kinds/volume-location.ts";
 import type { RecordRef } from "../../../core/directory/record.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
@@ -91,10 +92,13 @@ export class VolumeLocations {
     const isToMake = claimed.node === this.#self && !claimed.isMade;
     const location = isToMake ? await this.#publish({ ...claimed, isMade: true }) : claimed;
     if (location.node === this.#self) return;
-    throw new VolumeError(`${volume} is on ${await this.#nameOf(location.node)}`, {
-      code: "elsewhere",
-      volume,
-    });
+    throw new VolumeError(
+      causeText("volume-elsewhere", { volume, node: await this.#nameOf(location.node) }),
+      {
+        code: "elsewhere",
+        volume,
+      },
+    );
   }
 
   /**
@@ -130,7 +134,7 @@ export class VolumeLocations {
     ) => Promise<VolumeLocation | undefined>,
   ): Promise<Refusal | undefined> {
     for (const volume of volumes) {
-      const refuse = (reason: Refusal["reason"], detail: string): Refusal => ({
+      const refuse = (reason: Refusal["reason"], detail: Cause): Refusal => ({
         node: this.#self,
         reason,
         detail,
@@ -144,11 +148,14 @@ export class VolumeLocations {
           return refuse("path", owners[0].reason);
         const location = await resolveHome(volume, known);
         if (location === undefined || location.node === this.#self) continue;
-        const refusal = refuse("policy", `${volume} is on ${await this.#nameOf(location.node)}`);
+        const refusal = refuse(
+          "policy",
+          causeText("volume-elsewhere", { volume, node: await this.#nameOf(location.node) }),
+        );
         return location.isMade ? { ...refusal, home: location.node } : refusal;
       } catch (error) {
         if (!(error instanceof ProblemError)) throw error;
-        return refuse("busy", `cannot find out which node has ${volume}: ${error.message}`);
+        return refuse("busy", causeText("volume-lookup-failed", { volume, error: error.message }));
       }
     }
     return undefined;

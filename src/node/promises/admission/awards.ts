@@ -2,6 +2,7 @@
  * Processes awards: first the asynchronous checks against the host and the fleet, then one atomic admission
  * step in the supervisor.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTableSummary, TakenPort } from "../../../core/placement/promise-table.ts";
 import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
@@ -121,7 +122,7 @@ export class Awards {
     return {
       node: this.#promiseTable.node,
       reason: "stopping",
-      detail: `promise ${id} was released here or is another one, or the node leaves`,
+      detail: causeText("award-conflict", { id }),
     };
   }
 }

@@ -2,6 +2,7 @@
  * The deployments that this node recently failed to run. The node refuses their replicas for a while, so that
  * the leader tries other nodes.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { RunFailure } from "../../../core/placement/promise-table.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { needsOf } from "../../../model/deployment/template.ts";
@@ -12,7 +13,7 @@ const backoffMs = 60_000;
 export class FailedDeployments {
   readonly #failures = new Map<DeploymentId, RunFailure & { readonly until: number }>();
 
-  add(deployment: DeploymentId, template: ReplicaTemplate, reason: string, now: number): void {
+  add(deployment: DeploymentId, template: ReplicaTemplate, reason: Cause, now: number): void {
     this.#failures.set(deployment, { until: now + backoffMs, reason, images: needsOf(template).images });
   }
 

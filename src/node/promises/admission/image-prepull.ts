@@ -1,4 +1,5 @@
 /** Pre-pulls a replica's images before the replica is awarded to this node. */
+import { asCause } from "../../../model/causes/cause.ts";
 import type { PreparationResponse } from "../../../core/cohort/messages.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { NodeId } from "../../../model/ids.ts";
@@ -66,7 +67,7 @@ export class Preparations {
     for (const key of keys) this.#pulls.delete(key);
     const error = states.find((state) => state.error !== undefined)?.error;
     if (error === undefined) return { kind: "ready" };
-    const detail = errorMessage(error);
+    const detail = asCause(errorMessage(error));
     if (error instanceof ImageError && specErrorCodes.has(error.info.code)) {
       const { info } = error;
       const isMissing = info.code === "not-found" || info.code === "unauthorized";

@@ -1,4 +1,5 @@
 /** Responds to requests for offers. Offers are computed from the promise table, and reserve nothing. */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { PreparationResponse } from "../../../core/cohort/messages.ts";
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import { isFixed, type PromiseTableSummary, type TakenPort } from "../../../core/placement/promise-table.ts";
@@ -143,7 +144,7 @@ export class Offers {
     const isAmbiguous = membership.own.isOutboundOnly && (place?.on ?? []).length === 0;
     const detail =
       floatingIpRefusal(floatingIp, machineNetwork.interfaces()) ??
-      (isAmbiguous ? "a machine behind NAT takes a floating IP only if on= selects its site" : undefined);
+      (isAmbiguous ? causeText("site-ambiguous") : undefined);
     return detail === undefined ? undefined : { node: promiseTable.summary().node, reason: "place", detail };
   }
 
@@ -167,7 +168,7 @@ export class Offers {
       return { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
     if (path === undefined) return volumeLocations.elsewhere(volumes, deployment);
-    return { node: promiseTable.summary().node, reason: "path", detail: `there is no ${path}` };
+    return { node: promiseTable.summary().node, reason: "path", detail: causeText("path-missing", { path }) };
   }
 
   async #summary(

@@ -3,6 +3,7 @@
  * admitted. Reservations are kept only in memory: after an agent restart, the leader repeats its award, which
  * recreates the reservation.
  */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../../core/machine.ts";
 import type { PromiseRow, KeptCapacity } from "../../../core/placement/promise-table.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
@@ -14,8 +15,8 @@ import type { Clock } from "../../../ports/clock.ts";
 export interface ReservationsPorts {
   readonly clock: Clock;
   /** Takes the replicas out of load balancing. */
-  readonly withdraw: (promises: readonly PromiseId[], reason: string) => void;
-  readonly giveBack: (promises: readonly PromiseId[], reason: string) => void;
+  readonly withdraw: (promises: readonly PromiseId[], reason: Cause) => void;
+  readonly giveBack: (promises: readonly PromiseId[], reason: Cause) => void;
   /** Called when capacity has become free. */
   readonly changed: () => void;
 }
@@ -96,9 +97,7 @@ export class Reservations {
     });
     if (promises.length === 0) return true;
     for (const { deployment } of displaced) this.#preemptedBy.set(deployment, holder);
-    // Do not reword: agents of every release match this text to hide the deployment's name from unauthorized
-    // users (server/permissions/redact.ts).
-    const reason = `made room for ${holder}, which is more important`;
+    const reason = causeText("preempted", { other: holder });
     withdraw(promises, reason);
     clock.at(now + drainMs, () => giveBack(promises, reason));
     return true;

@@ -1,4 +1,5 @@
 /** Limits a node's offer to the copies of replicated volumes that its disk has room for. */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { formatBytes } from "../../../format/bytes.ts";
 import type { OfferResponse, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
 import type { CopyFiles } from "../../../ports/replicated-disks.ts";
@@ -12,13 +13,14 @@ export async function withStorage(
   if (storage === undefined || (response.kind === "refusal" && response.refusal.displaces === undefined))
     return response;
   const { node } = response.kind === "offer" ? response.offer : response.refusal;
-  const refuse = (reason: Refusal["reason"], detail: string): OfferResponse => ({
+  const refuse = (reason: Refusal["reason"], detail: Cause): OfferResponse => ({
     kind: "refusal",
     refusal: { node, reason, detail },
   });
-  if (disks === undefined) return refuse("policy", "cannot keep replicated volumes");
+  if (disks === undefined) return refuse("policy", causeText("no-replication"));
   const capacity = await disks.capacity();
-  if ("missing" in capacity) return refuse("policy", `cannot keep replicated volumes: ${capacity.missing}`);
+  if ("missing" in capacity)
+    return refuse("policy", causeText("no-replication", { missing: capacity.missing }));
   const copies = (await disks.list(deployment)).filter(
     ({ metadata }) =>
       metadata.deployment === deployment && metadata.replica === (storage.replica ?? metadata.replica),
@@ -32,7 +34,11 @@ export async function withStorage(
   if (fitting < 1)
     return refuse(
       "busy",
-      `not enough disk space (needs ${formatBytes(storage.bytes)}, ${formatBytes(capacity.freeBytes)} free)`,
+      causeText("shortage", {
+        resource: "disk space",
+        needs: formatBytes(storage.bytes),
+        free: formatBytes(capacity.freeBytes),
+      }),
     );
   if (response.kind === "refusal") return response;
   const slots = Math.min(response.offer.slots, fitting);

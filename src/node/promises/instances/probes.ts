@@ -1,4 +1,5 @@
 /** Runs the probes and pre-stop hooks that the supervisor requests for running containers. */
+import { asCause, causeText } from "../../../model/causes/cause.ts";
 import type { ProbeAction } from "../../../model/container/probe.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -44,10 +45,8 @@ export class InstanceProbes {
     const abort = new AbortController();
     const cancel = clock.at(clock.now() + target.timeoutMs, () => abort.abort());
     const timedOut = new Promise<ProbeResult>((resolve) => {
-      // Do not reword: agents of every release match this text when they redact probe results
-      // (model/permissions/redaction.ts).
       const onTimeout = (): void =>
-        resolve({ isHealthy: false, detail: `no answer in ${target.timeoutMs} ms` });
+        resolve({ isHealthy: false, detail: causeText("probe-timeout", { ms: target.timeoutMs }) });
       abort.signal.addEventListener("abort", onTimeout, { once: true });
     });
     try {
@@ -55,7 +54,8 @@ export class InstanceProbes {
     } catch (error) {
       return {
         isHealthy: false,
-        detail: target.hidesOutput === true ? "cannot run the command" : oneLine(errorMessage(error)),
+        detail:
+          target.hidesOutput === true ? causeText("command-failed") : asCause(oneLine(errorMessage(error))),
       };
     } finally {
       cancel();
@@ -94,10 +94,10 @@ export class InstanceProbes {
         printed += decoder.decode(data, { stream: true });
     const code = await session.exitCode;
     signal.removeEventListener("abort", kill);
-    // Do not reword: agents of every release match this text when they redact probe output
-    // (model/permissions/redaction.ts).
     const detailText =
-      printed.trim() === "" ? `exited with ${code}` : `exited with ${code}: ${oneLine(printed)}`;
+      printed.trim() === ""
+        ? causeText("exited", { code })
+        : causeText("exited-with-output", { code, output: oneLine(printed) });
     return { isHealthy: code === 0, detail: detailText };
   }
 

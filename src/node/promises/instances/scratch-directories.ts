@@ -1,4 +1,5 @@
 /** The life cycle of each instance's scratch directories, which are keyed by the instance's endpoint ID. */
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { endpointIdOf, ownerOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ContainerTemplate, ReplicaTemplate } from "../../../model/deployment/spec.ts";
@@ -51,7 +52,7 @@ export class ScratchDirectories {
 
 interface Promises {
   get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
-  giveBack(promises: readonly PromiseId[], reason: string): void;
+  giveBack(promises: readonly PromiseId[], reason: Cause): void;
 }
 
 /** Has the instance replaced, because a restarted container would find the same files and be killed again. */
@@ -62,7 +63,7 @@ export function replaceIfScratchFull(
   const owner = isScratchFull === true ? ownerOf(labels) : undefined;
   const terms = owner && promises.get(owner.promise)?.terms;
   if (terms !== undefined && terms.template.restart !== "never")
-    promises.giveBack([terms.id], message ?? "its scratch directory is full");
+    promises.giveBack([terms.id], message ?? causeText("scratch-full"));
 }
 
 /**

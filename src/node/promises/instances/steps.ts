@@ -2,6 +2,7 @@
  * Executes the supervisor's steps for a promise: pulls images, attaches the network, starts containers, and
  * tears them down again.
  */
+import { causeText, asCause } from "../../../model/causes/cause.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { withMachineFiles } from "../spec/own-image.ts";
@@ -282,7 +283,7 @@ export class InstanceSteps {
         { ...effect, hidesOutput },
       );
     } catch (error) {
-      return { isHealthy: false, detail: errorMessage(error) };
+      return { isHealthy: false, detail: asCause(errorMessage(error)) };
     }
   }
 
@@ -292,7 +293,7 @@ export class InstanceSteps {
     const action = defined(template.preStop, "a hook");
     const timeoutMs = terms.template.stopTimeoutMs;
     const result = await this.#ports.probes.probe(action, { containerId: id, endpointId, timeoutMs });
-    if (!result.isHealthy) throw new Error(`the hook before the stop failed: ${result.detail}`);
+    if (!result.isHealthy) throw new Error(causeText("hook-failed", { result: result.detail }));
   }
 
   async #pull(effect: StepEffect, { template, pin }: ContainerRun): Promise<PinnedImage> {

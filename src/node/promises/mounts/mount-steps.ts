@@ -1,4 +1,5 @@
 /** Executes the supervisor's steps `mount` and `unmount` through the registered `VolumeMounter`s. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { MountEffect, MountInput } from "../../../core/supervisor/mounts/protocol.ts";
 import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { allVolumeMountsOf, needsMounter, type VolumeMount } from "../../../model/deployment/template.ts";
@@ -37,7 +38,7 @@ export class MountSteps implements MounterHost {
     return this.#ports.get(promise)?.cohort;
   }
 
-  mountFailed(promise: PromiseId, cause: string): void {
+  mountFailed(promise: PromiseId, cause: Cause): void {
     this.#ports.feed({ kind: "mount-broken", promise, cause });
   }
 

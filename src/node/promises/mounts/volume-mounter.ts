@@ -1,4 +1,5 @@
 /** The interface between the supervisor's steps `mount` and `unmount` and each kind of volume that needs them. */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { VolumeMount } from "../../../model/deployment/template.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -42,5 +43,5 @@ export interface MounterHost {
    * Reports that a mount has become unusable. The supervisor kills the containers, and unmounts.
    * It then mounts again if the restart policy allows another start.
    */
-  mountFailed(promise: PromiseId, cause: string): void;
+  mountFailed(promise: PromiseId, cause: Cause): void;
 }

@@ -2,6 +2,7 @@
  * Decrypts secret files, and resolves variables and files that come from configs, into the form that the
  * runtime needs. An `EmbeddedConfig` is the content of a config, embedded in the replica's template.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import {
   bareLine,
   embeddedConfigOf,
@@ -53,8 +54,7 @@ export function resolveFile(
   if (from !== undefined) return { ...file, ...resolveEmbeddedConfig(sources, from, seal) };
   if (file.secret !== true) return file;
   const bytes = seal.unseal(file.content ?? "");
-  if (bytes === undefined)
-    throw new Error(`${file.path} was sealed by another fleet: declare its content anew`);
+  if (bytes === undefined) throw new Error(causeText("foreign-file", { path: file.path }));
   return { ...file, ...contentOfBytes(bytes) };
 }
 
@@ -65,10 +65,9 @@ export function resolveEmbeddedConfig(
 ): Pick<EmbeddedConfig, "content" | "binary" | "secret"> {
   const config =
     sources.ownConfigs?.find((one) => one.name === name) ?? embeddedConfigOf(sources.configs, name);
-  if (config === undefined) throw new Error(`its deployment has no copy of ${name}: declare it anew`);
+  if (config === undefined) throw new Error(causeText("config-missing", { name }));
   if (config.secret !== true) return contentIn(config);
   const bytes = seal.unseal(config.content);
-  if (bytes === undefined)
-    throw new Error(`the ${kindOf(config)} ${name} was sealed by another fleet: set it anew`);
+  if (bytes === undefined) throw new Error(causeText("foreign-config", { kind: kindOf(config), name }));
   return { ...contentOfBytes(bytes), secret: true };
 }

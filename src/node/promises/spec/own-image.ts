@@ -1,4 +1,5 @@
 /** Keeps replicas that run the agent's built-in image (`ownImage`) on the same release as the agent. */
+import { causeText } from "../../../model/causes/cause.ts";
 import { isWithin } from "../../../model/container/tree-path.ts";
 import type { Image } from "../../../model/images/image.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
@@ -26,7 +27,7 @@ export async function renewOwnImages(
   const image = await images.find(ownImage).catch(() => undefined);
   for (const { id, name, digest } of running)
     if (image !== undefined && digest !== image.digest)
-      promiseTable.restart(id, name, "the machine has another build");
+      promiseTable.restart(id, name, causeText("other-build"));
 }
 
 /**

@@ -3,6 +3,7 @@
  * even if the tag now points to another image. A pin's `origin` says whether the image came from a registry
  * or was loaded on a node from an archive.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { PromiseTableRecord } from "../../../core/supervisor/protocol.ts";
 import { commandName } from "../../../model/problems/advice-text.ts";
 import type { Image } from "../../../model/images/image.ts";
@@ -200,7 +201,11 @@ async function pinOf(images: ImageStore, { image, pull }: Wanted, digest: string
  */
 function pinnedImageGoneError(pin: Pin, cause: ImageError): ImageError {
   return new ImageError(
-    `the registry no longer has the ${pin.image} of this version (${shortDigest(pin.digest)}); ${commandName("restart")} --pull always takes what the tag means now`,
+    causeText("pinned-image-gone", {
+      image: pin.image,
+      digest: shortDigest(pin.digest),
+      command: commandName("restart"),
+    }),
     { code: "not-here", reference: pinnedReference(pin) },
     { cause },
   );

@@ -1,5 +1,6 @@
 /** The handlers of RPCs from other nodes. */
 import type * as v from "valibot";
+import { causeText } from "../../../model/causes/cause.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { isFromLeader, type Message } from "../../../core/consensus/message.ts";
 import { deploymentOf, epochOf, type GroupId, type NodeId } from "../../../model/ids.ts";
@@ -104,7 +105,7 @@ function installTableHandlers(ports: HandlerPorts): void {
     if (accepted.length > 0) promiseTable.acknowledged(accepted);
     const unwanted = unknown.filter((promise) => promiseTable.hasAuthority(cohort, promise));
     const released = unwanted.filter((promise) => !handover.delaysRelease(from, cohort, promise));
-    if (released.length > 0) promiseTable.release(released, "its cohort does not want it any more", cohort);
+    if (released.length > 0) promiseTable.release(released, causeText("not-in-deployment"), cohort);
     if (unwanted.length < unknown.length) ports.recovery.outranked(from, cohort);
     return {};
   });

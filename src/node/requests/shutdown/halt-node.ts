@@ -2,10 +2,10 @@
  * Preparation for a machine shutdown. The node stays in the fleet and keeps its promises, and its containers
  * are stopped gracefully.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
 import { supervisorDefaults } from "../../../core/supervisor/options.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import { haltCause } from "../../../model/cohort/promise.ts";
 import { pause } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { withdrawAllReplicas, type WithdrawPorts } from "./withdraw-replicas.ts";
@@ -23,7 +23,7 @@ const marginMs = 10_000;
 export async function haltNode(ports: HaltPorts, self: NodeId): Promise<void> {
   const { promiseTable, clock, logger } = ports;
   logger.info("stopping all containers: the machine is shutting down");
-  await withdrawAllReplicas(ports, self, haltCause);
+  await withdrawAllReplicas(ports, self, causeText("machine-shutdown"));
   promiseTable.halt();
   const over = new AbortController();
   const halted = async (): Promise<boolean> => {

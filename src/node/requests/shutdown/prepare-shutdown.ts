@@ -2,6 +2,7 @@
  * Preparation for the agent's exit. Depending on the request, the agent keeps the containers running, stops
  * them for a machine shutdown, or leaves the fleet.
  */
+import { causeText } from "../../../model/causes/cause.ts";
 import type { FleetApi } from "../../../api/fleet.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import type { Membership } from "../../fleet/membership/membership.ts";
@@ -53,7 +54,7 @@ async function leaveFleet(ports: LeavingPorts, who: Departure): Promise<void> {
   await handWorkOver(ports, who);
   // Other nodes accept traffic from this node's published ports only while this node is in the fleet, so stop
   // the replicas and the ports before leaving.
-  await ports.promiseTable.stopAll("the node leaves the fleet");
+  await ports.promiseTable.stopAll(causeText("stopped-for-leave"));
   await ports.network?.leave();
   await ports.membership.leave();
 }
@@ -95,5 +96,5 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
     throw new ProblemError(neededProblem(name, stuck));
   }
   if (!isForced) await ports.imageHolders.handOver();
-  await withdrawAllReplicas(ports, peers.self, "its node leaves the fleet");
+  await withdrawAllReplicas(ports, peers.self, causeText("withdrawn-for-leave"));
 }

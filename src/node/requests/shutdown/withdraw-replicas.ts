@@ -2,6 +2,7 @@
  * Withdrawal of all of this node's replicas from routing before they stop, so that they get no new
  * connections.
  */
+import type { Cause } from "../../../model/causes/cause.ts";
 import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { PromiseTableDriver } from "../../promises/promise-table-driver.ts";
@@ -25,7 +26,7 @@ const propagationMs = 100;
 export async function withdrawAllReplicas(
   { clock, promiseTable, endpointsDriver }: WithdrawPorts,
   self: NodeId,
-  reason: string,
+  reason: Cause,
 ): Promise<void> {
   const deployments = new Set(promiseTable.entries().map(({ terms }) => terms.deployment));
   if (deployments.size === 0) return;

@@ -2,6 +2,7 @@
  * Conflict checks for the ports and addresses that a new replica wants on this node. A port may already be
  * used by another replica, a host process or another fleet's agent.
  */
+import { causeText } from "../../../../model/causes/cause.ts";
 import {
   portsConflict,
   placeOf,
@@ -47,14 +48,15 @@ export class PortClaims {
   rejectConflicts(spec: EndpointSpec, records: readonly EndpointRecord[], isBalanced: boolean): void {
     const others = records.filter(({ id }) => id !== spec.id);
     const duplicate = others.find((other) => other.ipv6 === spec.ipv6);
-    // Do not reword "taken by": agents of every release match this text to hide the holder's name from
-    // unauthorized users (server/permissions/redact.ts).
     if (duplicate !== undefined)
-      throw new FabricError(`attach ${spec.id}: address ${spec.ipv6} is taken by ${duplicate.owner}`, {
-        code: "address-taken",
-        address: spec.ipv6,
-        holder: duplicate.owner,
-      });
+      throw new FabricError(
+        `attach ${spec.id}: ${causeText("address-taken", { address: spec.ipv6, other: duplicate.owner })}`,
+        {
+          code: "address-taken",
+          address: spec.ipv6,
+          holder: duplicate.owner,
+        },
+      );
     const competitors = others.filter(
       ({ ipv6 }) => !isBalanced || deploymentOf(ipv6) !== deploymentOf(spec.ipv6),
     );
@@ -67,7 +69,7 @@ export class PortClaims {
       const holder = seen.has(key) ? `${spec.owner} itself` : this.holder(place, competitors);
       seen.add(key);
       if (holder !== undefined)
-        throw new FabricError(`attach ${spec.id}: port ${key} is taken by ${holder}`, {
+        throw new FabricError(`attach ${spec.id}: ${causeText("port-taken", { port: key, other: holder })}`, {
           code: "port-taken",
           port: published,
           protocol,

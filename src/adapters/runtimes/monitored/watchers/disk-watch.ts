@@ -8,6 +8,7 @@
  * needs an unmount. A loopback filesystem per container would cost tens of milliseconds and megabytes per
  * start.
  */
+import { causeText } from "../../../../model/causes/cause.ts";
 import { diskUsage } from "../../../../linux/disk-usage.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -126,7 +127,10 @@ function excessOf(
 
 /** Returns the status message of a container that was killed for its disk usage. */
 export function formatExcess({ usedBytes, limitBytes, isScratch }: Excess): string {
-  return `it used ${mebibytes(usedBytes)} MiB of the node's disk${isScratch ? " with its scratch files" : ""}, over its limit of ${mebibytes(limitBytes)} MiB`;
+  return causeText(isScratch ? "scratch-limit" : "disk-limit", {
+    used: mebibytes(usedBytes),
+    limit: mebibytes(limitBytes),
+  });
 }
 
 function mebibytes(bytes: number): string {

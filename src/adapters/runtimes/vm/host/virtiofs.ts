@@ -4,6 +4,7 @@
  */
 import { chmodSync, closeSync, existsSync, mkdirSync, openSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { causeText } from "../../../../model/causes/cause.ts";
 import { openLibc, SystemCallError } from "../../../../linux/libc.ts";
 import type { CgroupTree } from "../../monitored/cgroups/cgroups.ts";
 import type { MonitoredContainer } from "../../monitored/container-kind.ts";
@@ -33,7 +34,7 @@ for pause in 0 0.1 1 1 1 1 1; do
   sleep $pause
   [ ! -s "$CODE_FILE" ] && grep -qx "$SANDBOX_PID" "$members" || exit
 done
-printf %s "virtiofsd, which serves the VM's mounts, exited with code $status" >"$REASON_FILE"
+printf %s "${causeText("virtiofsd-exited", { code: "$status" })}" >"$REASON_FILE"
 kill -9 "$SANDBOX_PID"`;
 
 /** Mounts each share under its index in a new directory, and returns the directory. */
