@@ -210,6 +210,19 @@ export class CohortMember {
     return this.#role.isLeading && this.#standing.kind !== "yielding" && this.#cohort.isActiveLeader;
   }
 
+  /**
+   * True if this member led when the local database stalled. The other voters then elect a new leader, and this
+   * member processes no message that would tell it so.
+   */
+  get isStalledLeader(): boolean {
+    return this.isLeader && this.#ports.turn.failure !== undefined && this.status().voters.length > 1;
+  }
+
+  /** True if this member may respond to a read as the leader. */
+  get servesReads(): boolean {
+    return this.isCurrentLeader && !this.isStalledLeader;
+  }
+
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
   get isAwaitingReports(): boolean {
     return this.#cohort.isAwaitingInquiries(this.#ports.clock.now());

@@ -42,7 +42,7 @@ export function serveDocumentReads({ peers, cohortMembers }: DocumentMembersPort
       epoch: state.epoch,
     } as const;
     if (read.isDeleted) return read;
-    if (!isStale && !member.isCurrentLeader)
+    if (!isStale && !member.servesReads)
       return { kind: "not-steward", ...omitUndefined({ steward: member.leader }) };
     if (part === "versions") return { ...read, versions: versionDocumentsOf(state) };
     const document = storedDocumentOf(state.spec);

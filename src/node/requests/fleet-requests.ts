@@ -154,7 +154,8 @@ export class FleetRequests implements FleetApi {
     const usage = await ownUsage(this.#ports, this.#options);
     // A failing disk must not hide the other metrics.
     const copies = (await this.#ports.replication?.list().catch(() => [])) ?? [];
-    const ofDeployments = cohortMembers.all().filter(({ record }) => isDeployment(record));
+    const members = cohortMembers.all().filter(({ isStalledLeader }) => !isStalledLeader);
+    const ofDeployments = members.filter(({ record }) => isDeployment(record));
     return [
       ...agentMetrics({
         status: this.status(),
@@ -166,7 +167,7 @@ export class FleetRequests implements FleetApi {
       declaredDeployments(directory.guarded().filter((record) => isDeployment(record))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
       storeLeaders(cohortMembers.all(), directory.guarded(), this.nodes()),
-      missingStoreVoters(cohortMembers.all(), this.nodes()),
+      missingStoreVoters(members, this.nodes()),
       leaderlessDocuments(cohortMembers.all(), directory.guarded(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),

@@ -207,7 +207,7 @@ function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, 
     const state = member?.state;
     // A cohort member that is still waiting for its first snapshot also reports the group as unknown.
     if (member === undefined || state === undefined) return { kind: "unknown-group" } as const;
-    if (!member.isCurrentLeader) return notLeader(member);
+    if (!member.servesReads) return notLeader(member);
     const freshness = { source: "steward", node: peers.self, index: state.index } as const;
     const response =
       what === "deployment"
@@ -223,7 +223,7 @@ function installViewHandlers({ peers, cohortMembers, view, ownPromises, logger, 
     const member = await cohortMembers.joined(group);
     const job = member?.state?.job;
     if (member === undefined || job === undefined) return { kind: "unknown-group" } as const;
-    return member.isCurrentLeader ? ({ kind: "runs", job } as const) : notLeader(member);
+    return member.servesReads ? ({ kind: "runs", job } as const) : notLeader(member);
   });
   peers.handle(methods.promises, async () => ({ json: JSON.stringify(await ownPromises()) }));
   peers.handleStream(
