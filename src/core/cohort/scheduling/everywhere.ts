@@ -73,7 +73,8 @@ export function slotsEverywhere(
 }
 
 /**
- * Returns the slot whose data or replica is on the node, or else the lowest slot that has no data anywhere.
+ * Returns the slot whose data or replica is on the node, or else the lowest slot that has neither anywhere.
+ * A lost node keeps its slot, because its replica may still run when the node returns.
  */
 function slotFor(
   { homes: dataNodes, promises }: CohortState,
@@ -83,8 +84,14 @@ function slotFor(
   for (const [slot, dataNode] of dataNodes) if (dataNode === node && !used.has(slot)) return slot;
   for (const one of promises.values())
     if (one.node === node && one.stage === "promised" && !used.has(one.replica)) return one.replica;
+  const elsewhere = new Set(
+    promises
+      .values()
+      .filter((one) => one.node !== node)
+      .map(({ replica }) => replica),
+  );
   let slot = 0;
-  while (used.has(slot) || dataNodes.has(slot)) slot++;
+  while (used.has(slot) || dataNodes.has(slot) || elsewhere.has(slot)) slot++;
   return slot;
 }
 
