@@ -37,7 +37,7 @@ export function difference(world: World, ledger: WriteLedger, names: readonly st
   return containersDifference(world, wanted) ?? missingVoters(world);
 }
 
-function memberWithoutLeader(world: World, name: string): string | undefined {
+export function memberWithoutLeader(world: World, name: string): string | undefined {
   const hasActive = (node: World["nodes"][number]): boolean =>
     node.agent?.cohorts().some(({ state }) => state?.spec.name === name && state.status === "active") ??
     false;

@@ -402,6 +402,7 @@ export class Faults {
       const now = world.clock.now();
       if (node.isGone || now - this.#lastLossAt < restoreMs || !this.#isCalm() || !this.#canSpare(node))
         return;
+      if (!this.#isFullyReplicated()) return;
       this.#powerOff(node);
       this.#rolledBackAt = this.#lastLossAt = now;
       world.trace(`disk of ${node.name} is rolled back by ${ageMs}`);
@@ -409,6 +410,14 @@ export class Faults {
       this.#record("disk rollback");
     });
     return false;
+  }
+
+  /** Returns whether every voter has every committed entry, so that a majority has them without any one disk. */
+  #isFullyReplicated(): boolean {
+    return this.#world.live
+      .flatMap(({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? [])
+      .map((leader) => leader.status())
+      .every(({ voters, match, commitIndex }) => voters.every((id) => (match.get(id) ?? 0) >= commitIndex));
   }
 
   /** Returns whether all remaining nodes are up and connected. */

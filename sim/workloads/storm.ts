@@ -3,7 +3,8 @@
  * and the final checks.
  */
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
-import { activity, changes, difference, isUneven } from "../checkers/convergence.ts";
+import { defined } from "../../src/model/assert.ts";
+import { activity, changes, difference, isUneven, memberWithoutLeader } from "../checkers/convergence.ts";
 import { ExclusiveChecker } from "../checkers/exclusive.ts";
 import { imageDifference } from "../checkers/images.ts";
 import { InPlaceChecker } from "../checkers/in-place.ts";
@@ -85,6 +86,8 @@ const calmMs = 15_000;
  */
 const failureMs = 60_000;
 const responseTimeoutMs = 5_000;
+/** How long the user waits for an election. */
+const electionMs = 30_000;
 const repairsMax = 10;
 /**
  * The longest delay from when a leader learns of an imbalance until a replica moves to a less loaded node.
@@ -200,6 +203,7 @@ class Storm {
     }
     world.sickness = 0;
     await this.#faults.end();
+    if (this.#faults.hasForgotten && !features.has("automatic recovery")) await this.#recoverByHand();
     if (features.has("failing version")) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
@@ -259,6 +263,27 @@ class Storm {
   /** All deployments that the fleet should run. */
   get #deployments(): readonly string[] {
     return [...this.#profile.deployments, ...(this.#inPlace === undefined ? [] : InPlaceChecker.names)];
+  }
+
+  /** Runs `muster recover` for each deployment whose voters have lost too much to elect a leader. */
+  async #recoverByHand(): Promise<void> {
+    const world = this.#world;
+    const leaderless = (): readonly string[] => {
+      this.#runChecks();
+      return this.#deployments.filter(
+        (name) =>
+          this.#ledger.activeCohort(name) === undefined && memberWithoutLeader(world, name) !== undefined,
+      );
+    };
+    await world.until(() => leaderless().length === 0, electionMs, stepMs);
+    for (const name of leaderless()) {
+      const { deployments } = defined(world.live[0]?.agent, "an agent");
+      const outcome = await world.settle(
+        deployments.recover({ namespace: "default", name }, false),
+        electionMs,
+      );
+      world.trace(`recover ${name}: ${JSON.stringify(outcome)}`);
+    }
   }
 
   /**
