@@ -3,6 +3,8 @@ import { methods } from "../../../wire/rpc/methods.ts";
 import { callLeader, type LeaderRoutePorts } from "../../cohorts/routing/leader-route.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";
+import type { GroupId, NodeId } from "../../../model/ids.ts";
+import { leaseMs } from "../../../model/cohort/lease.ts";
 
 export interface LeaseRequestPorts extends LeaderRoutePorts {
   readonly peers: Peers;
@@ -17,15 +19,24 @@ export interface LeaseRequestPorts extends LeaderRoutePorts {
 const requestTimeoutMs = 1_000;
 
 export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["requestLeases"] {
+  // The node that last granted each cohort's leases. A holder outside the cohort would otherwise be redirected
+  // on most renewals.
+  const leaders = new Map<GroupId, { readonly node: NodeId; readonly at: number }>();
   return async ({ group, voters }, promises) => {
     if (ports.mayBeClone()) return [];
     const deadline = ports.clock.now() + requestTimeoutMs;
     const request = { group, promises: [...promises] };
-    const response = await callLeader(ports, { group, voters }, deadline, async (node, timeoutMs) => {
+    for (const [id, { at }] of leaders) if (ports.clock.now() - at > leaseMs) leaders.delete(id);
+    const last = leaders.get(group)?.node;
+    const route = { group, voters: last === undefined ? voters : [last, ...voters] };
+    const response = await callLeader(ports, route, deadline, async (node, timeoutMs) => {
       try {
         const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
-        return response.kind === "granted" ? { kind: "done", value: response.promises } : response;
+        if (response.kind !== "granted") return response;
+        leaders.set(group, { node, at: ports.clock.now() });
+        return { kind: "done", value: response.promises };
       } catch (error) {
+        if (node === last) leaders.delete(group);
         return { kind: "failed", reason: String(error) };
       }
     });
