@@ -1,120 +1,150 @@
 /**
- * Checks that an idle fleet sends few messages (invariant Q1 in `sim/README.md`). The expected traffic is:
- * - Each node sends and receives one membership ping per 300 ms.
- * - If a Raft group cannot quiesce, for example because of a dead voter, its leader sends each other member a
- *   heartbeat every 200 ms and gets a response.
- * - Nodes that share a Raft group but exchange no heartbeats send each other a keepalive ("greeting") every
- *   500 ms.
- * - An outbound-only node sends each of its relays a heartbeat every 400 ms.
- * - With partial views, a node renews each subscription every 3 s. Any member in its view may be one.
- * - Every 10 s, each holder reports to its leader and reads the directory record. Only large fleets have
- *   enough holders to need an allowance for that.
- * - A holder renews the lease of each exclusive replica every 2.5 s. A holder outside the Raft group does not
- *   remember the leader, so a voter may first redirect the request.
- *
- * All other traffic is rare.
+ * Checks that each node of an idle fleet stays within its message budget (invariant Q1). The budget is explained in
+ * docs/internals/idle-traffic.md, whose table has the rows of `budget`.
  */
 import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
+import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
+import { defaultConsensusOptions } from "../../src/core/consensus/consensus-machine.ts";
 import { directoryDefaults } from "../../src/core/directory/protocol.ts";
+import { endpointsDefaults } from "../../src/core/endpoints/options.ts";
+import { membershipDefaults } from "../../src/core/membership/options.ts";
+import { RENEWAL_PERIODS } from "../../src/core/membership/subscriptions.ts";
 import { supervisorDefaults } from "../../src/core/supervisor/options.ts";
 import { nearestOnRing } from "../../src/model/fleet/ring.ts";
+import type { DeploymentId, NodeId } from "../../src/model/ids.ts";
+import type { CohortMember } from "../../src/node/cohorts/cohort-member.ts";
+import { keepaliveIntervalMs } from "../../src/node/cohorts/liveness/peer-monitor.ts";
+import { pollIntervalMs as recordPollMs } from "../../src/node/fleet/directory/fleet-record.ts";
+import { heartbeatMs as relayHeartbeatMs } from "../../src/node/peers/heartbeats.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
+import { pingIntervalMs as routingPingMs } from "../../src/core/routing/machine.ts";
 
-interface Reading {
-  readonly datagrams: number;
-  readonly posts: number;
-  readonly calls: number;
+const kinds = ["datagrams", "posts", "calls"] as const;
+type Counts = Readonly<Record<(typeof kinds)[number], number>>;
+
+/** The messages that one protocol may send in each of its periods. */
+type Row = Partial<Counts> & { readonly periodMs: number };
+
+const { probeIntervalMs, reconnectIntervalMs } = membershipDefaults;
+const { directoryNodes, compareIntervalMs } = directoryDefaults;
+const raftHeartbeatMs = defaultConsensusOptions.heartbeatTicks * defaultConsensusOptions.tickMs;
+/** Access grants, quotas, namespaces and loaded images. */
+const fleetRecords = 4;
+
+function budget(world: World, node: SimulatedNode): Readonly<Record<string, Row>> {
+  const { agent, id } = node;
+  const members = agent?.cohorts().filter(({ state }) => state !== undefined) ?? [];
+  const led = members.filter(mayLead);
+  const partners = members.flatMap((member) => heartbeatPartners(member, id));
+  const otherPeers = new Set(members.flatMap((member) => peersIn(member, id))).difference(new Set(partners));
+  const exclusive = members.filter(({ state }) => state?.spec.guarantee === "exclusive");
+  const leased = world.running().filter((one) => one.node === node && one.token !== undefined);
+  const viewSize = agent?.discovery.sample().length ?? 0;
+  const isPartial = agent?.discovery.isPartial === true;
+  const ownReads = recordsReadBy(node).length;
+  const reads = ownReads + readsServedBy(world, id);
+  return {
+    probes: { periodMs: probeIntervalMs, datagrams: 3 },
+    reconnects: { periodMs: reconnectIntervalMs, datagrams: 1 },
+    subscriptions: { periodMs: RENEWAL_PERIODS * probeIntervalMs, datagrams: isPartial ? viewSize : 0 },
+    routingPings: { periodMs: routingPingMs, datagrams: isPartial ? 3 : 0 },
+    relayHeartbeats: { periodMs: relayHeartbeatMs, posts: agent?.fleet.status().relays?.length ?? 0 },
+    fleetRecords: { periodMs: recordPollMs, calls: fleetRecords },
+    directoryRepair: { periodMs: compareIntervalMs, posts: 2 * directoryNodes },
+    raftHeartbeats: { periodMs: raftHeartbeatMs, posts: partners.length },
+    keepalives: { periodMs: keepaliveIntervalMs, posts: otherPeers.size },
+    endpointHeartbeats: {
+      periodMs: endpointsDefaults.checkMs,
+      posts: led.length > 0 ? world.live.length : 0,
+    },
+    offers: { periodMs: defaultCohortOptions.backoffMaxMs, calls: led.length * viewSize },
+    reports: { periodMs: scanIntervalMs, calls: 1 + sum(led, promiseCount) },
+    recordReads: {
+      periodMs: scanIntervalMs,
+      posts: reads * directoryNodes,
+      ...(isPartial && { datagrams: reads, calls: ownReads }),
+    },
+    leases: {
+      periodMs: supervisorDefaults.leaseRenewMs,
+      calls: new Set(leased.map(({ promise }) => promise)).size,
+      posts: sum(exclusive, (member) => promiseCount(member) * heartbeatPartners(member, id).length),
+    },
+    reserve: { periodMs: 1_000, datagrams: isPartial ? 1 : 0, posts: 1, calls: 1 },
+  };
 }
-
-const datagramsPerSecondMax = 11;
-const heartbeatsPerSecond = 5;
-const relayHeartbeatsPerSecond = 2.5;
-const greetingsPerSecond = 2;
-const renewalsPerSecond = 1 / 3;
-const otherPostsPerSecondMax = 4;
-const callsPerSecondMax = 2;
 
 export class QuietChecker {
   readonly #world: World;
-  readonly #from: number;
-  readonly #before: ReadonlyMap<SimulatedNode, Reading & { readonly due: number }>;
+  readonly #before: ReadonlyMap<
+    SimulatedNode,
+    { readonly at: number; readonly sent: Counts; readonly rows: Readonly<Record<string, Row>> }
+  >;
 
   /** Starts the measurement. */
   constructor(world: World) {
     this.#world = world;
-    this.#from = world.clock.now();
     this.#before = new Map(
-      world.live.map((node) => [node, { ...node.traffic, due: expectedPostRateOf(node) }]),
+      world.live.map((node) => [
+        node,
+        { at: node.clock.now(), sent: { ...node.traffic }, rows: budget(world, node) },
+      ]),
     );
   }
 
-  /** Returns a violation for each rate limit that a node has exceeded since the start. */
+  /** Returns a violation for each kind of message of which a node has sent too many since the start. */
   violations(): readonly string[] {
-    const seconds = (this.#world.clock.now() - this.#from) / 1_000;
-    const scansPerSecond = Math.ceil((seconds * 1_000) / scanIntervalMs) / seconds;
-    const found: string[] = [];
-    for (const [node, before] of this.#before) {
-      const subscriptions =
-        node.agent?.discovery.isPartial === true ? node.agent.discovery.sample().length : 0;
-      const limits: Reading = {
-        datagrams: datagramsPerSecondMax + subscriptions * renewalsPerSecond,
-        posts: Math.max(before.due, expectedPostRateOf(node)) + otherPostsPerSecondMax,
-        calls: callsPerSecondMax + leaseCallRateOf(this.#world, node),
-      };
-      const perScan = holderTrafficOf(this.#world, node);
-      for (const kind of ["datagrams", "posts", "calls"] as const) {
-        const rate = (node.traffic[kind] - before[kind]) / seconds;
-        const limit = limits[kind] + perScan[kind] * scansPerSecond;
-        if (rate > limit)
-          found.push(
-            `Q1: ${node.name} sends ${rate.toFixed(1)} ${kind}/s while idle; the limit is ${Number(limit.toFixed(1))}`,
-          );
-      }
-    }
-    return found;
+    return [...this.#before].flatMap(([node, before]) => {
+      const elapsedMs = Math.round(node.clock.now() - before.at);
+      const rows = Object.entries(budget(this.#world, node));
+      return kinds.flatMap((kind) => {
+        // A deleted cohort may end during the measurement, so each row counts with the larger of its two values.
+        const limit = sum(
+          rows,
+          ([name, row]) =>
+            Math.max(row[kind] ?? 0, before.rows[name]?.[kind] ?? 0) * Math.ceil(elapsedMs / row.periodMs),
+        );
+        const sent = node.traffic[kind] - before.sent[kind];
+        return sent > limit
+          ? `Q1: ${node.name} sent ${sent} ${kind} in ${elapsedMs} ms while idle; its budget is ${limit}`
+          : [];
+      });
+    });
   }
 }
 
-function leaseCallRateOf(world: World, holder: SimulatedNode): number {
-  const leased = world.running().filter(({ node, token }) => node === holder && token !== undefined);
-  return (2 * new Set(leased.map(({ promise }) => promise)).size * 1_000) / supervisorDefaults.leaseRenewMs;
+/** The members of a deleted cohort drop it one by one, so each of them may become its leader. */
+function mayLead({ isLeader, state }: CohortMember): boolean {
+  return isLeader || state?.status !== "active";
 }
 
-/** Returns the messages that a leader or a directory node of a large fleet sends for one scan of all holders. */
-function holderTrafficOf({ live, options }: World, { id, agent }: SimulatedNode): Reading {
-  const traffic = { datagrams: 0, posts: 0, calls: 0 };
-  if (options.viewSize === undefined) return traffic;
+function peersIn(member: CohortMember, self: NodeId): readonly NodeId[] {
+  const { voters, learners } = member.status();
+  return [...voters, ...learners].filter((id) => id !== self);
+}
+
+function heartbeatPartners(member: CohortMember, self: NodeId): readonly NodeId[] {
+  const { leader } = member.status();
+  return mayLead(member) || leader === undefined ? peersIn(member, self) : [leader];
+}
+
+function promiseCount({ state }: CohortMember): number {
+  return state?.promises.size ?? 0;
+}
+
+/** A leader reads its cohort record in each scan, and so does a holder outside the cohort. */
+function recordsReadBy({ agent }: SimulatedNode): readonly DeploymentId[] {
+  const members = agent?.cohorts() ?? [];
+  const held = new Set(agent?.promiseTableSummary().lines.map(({ deployment }) => deployment));
+  for (const { record } of members) held.delete(record.deployment);
+  return [...held, ...members.filter(mayLead).map(({ record }) => record.deployment)];
+}
+
+function readsServedBy({ live }: World, id: NodeId): number {
   const ring = live.map((node) => node.id).toSorted();
-  for (const holder of live)
-    for (const held of new Set(holder.agent?.promiseTableSummary().lines.map((line) => line.deployment))) {
-      if (agent?.cohorts().some(({ record, isLeader }) => isLeader && record.deployment === held)) {
-        traffic.calls += 1;
-        traffic.posts += 1;
-      }
-      // The nearest node responds to the lookup, and reads the record from the others.
-      const [nearest, ...others] = nearestOnRing(held, ring, directoryDefaults.directoryNodes);
-      traffic.datagrams += Number(id === nearest);
-      traffic.posts += id === nearest ? others.length : Number(others.includes(id));
-    }
-  return traffic;
+  return live.flatMap(recordsReadBy).filter((key) => nearestOnRing(key, ring, directoryNodes).includes(id))
+    .length;
 }
 
-/**
- * Returns the Raft heartbeats and keepalives per second that a node sends if none of its groups is quiesced.
- * In a deleted cohort every member is counted as a possible leader: members drop the cohort one by one, and
- * if the leader drops it first, another member takes over.
- */
-function expectedPostRateOf(node: SimulatedNode): number {
-  let heartbeats = (node.agent?.fleet.status().relays?.length ?? 0) * relayHeartbeatsPerSecond;
-  const partners = new Set<string>();
-  const peers = new Set<string>();
-  for (const cohortMember of node.agent?.cohorts() ?? []) {
-    if (cohortMember.state === undefined) continue;
-    const { voters, learners, leader } = cohortMember.status();
-    const others = [...voters, ...learners].filter((member) => member !== node.id);
-    const mayLead = cohortMember.isLeader || cohortMember.state.status !== "active";
-    heartbeats += (mayLead ? others.length : 1) * heartbeatsPerSecond;
-    for (const member of others) (mayLead || member === leader ? partners : peers).add(member);
-  }
-  return heartbeats + peers.difference(partners).size * greetingsPerSecond;
+function sum<T>(items: readonly T[], countOf: (item: T) => number): number {
+  return items.reduce((total, item) => total + countOf(item), 0);
 }

@@ -14,7 +14,7 @@ import { digestOf } from "./records.ts";
 import { isPresent, type Member } from "./view.ts";
 
 /** The shortest interval between renewals, in probe periods. */
-const RENEWAL_PERIODS = 10;
+export const RENEWAL_PERIODS = 10;
 /** A node with many subscriptions lengthens the interval, so that it handles this many renewals a period. */
 const RENEWALS_PER_PERIOD = 10;
 /** A silent subscriber is dropped after this many intervals. */

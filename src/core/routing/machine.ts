@@ -20,7 +20,7 @@ import { Queries } from "./queries.ts";
 import { fleetSizeOf, RoutingTable } from "./table.ts";
 
 /** The interval of pings to routing entries: ten times the probe interval of membership. */
-const pingIntervalMs = 3_000;
+export const pingIntervalMs = 3_000;
 const refreshIntervalMs = 60_000;
 const joinRetryMs = 50;
 const joinAttempts = 8;

@@ -27,7 +27,7 @@ const healthTimeoutMs = 1_000;
 const probeIntervalMs = 620;
 /** A peer from which no probe arrived within `probeIntervalMs` is sent keepalives for this long. */
 const keepaliveWindowMs = 10_000;
-const keepaliveIntervalMs = 500;
+export const keepaliveIntervalMs = 500;
 const minCheckIntervalMs = 250;
 /** Interval for refreshing the set of peers. A new group may have to wait this long before it can quiesce. */
 const peerRefreshMs = 5_000;

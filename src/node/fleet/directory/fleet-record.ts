@@ -59,7 +59,7 @@ export interface FleetRecordOptions<K extends RecordKind> {
  * carries the change to a directory node, and the other fetches it from there.
  */
 export const caughtUpWithinMs = 20_000;
-const pollIntervalMs = 8_000;
+export const pollIntervalMs = 8_000;
 /** Poll interval until the first response, and while all other nodes are unreachable. */
 const fastPollIntervalMs = 500;
 /**
