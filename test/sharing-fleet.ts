@@ -1,6 +1,7 @@
 /** Nodes that run only the transfer of image blobs, on an in-memory network. No node is ever declared dead. */
 import { LineLogger } from "../src/adapters/system/line-logger.ts";
 import { MemoryNetwork, perfectLink } from "../src/adapters/transports/memory-network.ts";
+import { MemoryTransport } from "../src/adapters/transports/memory-transport.ts";
 import { nearestIds } from "../src/core/directory/nearest-nodes.ts";
 import { createRng } from "../src/core/rng.ts";
 import type { MemberRecord } from "../src/model/fleet/member.ts";
@@ -43,7 +44,7 @@ export class SharingFleet {
     options: BlobSharingOptions = {},
   ): Promise<BlobSharing> {
     const clock = this.#clock;
-    const transport = this.network.transport(peer(self));
+    const transport = new MemoryTransport(this.network, peer(self));
     const peers = new Peers({ transport, clock, fleet: { peer, leewayMs: () => 0 } }, { self });
     peers.handle(methods.clock, () => ({ wallMs: clock.wallMs() }));
     const view = [self, nodeId(Number.parseInt(self, 16) + 1)];

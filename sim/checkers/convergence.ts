@@ -10,9 +10,10 @@ import type { World } from "../world/world.ts";
 import { missingVoters } from "./voters.ts";
 import type { WriteLedger } from "./writes.ts";
 import type { LabelsAndTaints } from "../../src/model/fleet/labels-and-taints.ts";
-import { rankOf, type Place } from "../../src/model/scheduling/constraints.ts";
+import { rankOf } from "../../src/model/scheduling/constraints.ts";
 import type { Resources } from "../../src/model/deployment/spec.ts";
 import { canOverlap, needsOf } from "../../src/model/deployment/template.ts";
+import type { Place } from "../../src/model/scheduling/place.ts";
 
 /** Returns how the fleet differs from its users' declarations, or undefined if it matches. */
 export function difference(world: World, ledger: WriteLedger, names: readonly string[]): string | undefined {

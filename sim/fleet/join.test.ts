@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
+import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { membershipDefaults } from "../../src/core/membership/options.ts";
 import { createRng } from "../../src/core/rng.ts";
@@ -21,7 +22,7 @@ const clock: Clock = {
 async function startNode(network: MemoryNetwork, letter: string): Promise<Membership> {
   const id = letter.repeat(32);
   const addresses = [`${letter}:7`];
-  const transport = network.transport({ id, addresses });
+  const transport = new MemoryTransport(network, { id, addresses });
   const fleet = new Membership(
     { transport, clock, logger, store: new MemoryStore({ disk: new MemoryDisk() }) },
     {

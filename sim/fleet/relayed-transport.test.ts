@@ -1,5 +1,6 @@
 import { expect, test } from "bun:test";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
+import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { createRng } from "../../src/core/rng.ts";
 import type { Clock } from "../../src/ports/clock.ts";
 import {
@@ -45,7 +46,7 @@ async function cutApart(forgottenByC?: string) {
   });
   const start = async (peer: PeerAddress | undefined, far: PeerAddress | undefined): Promise<Transport> => {
     const transport = new RelayTransport({
-      transport: network.transport(peer ?? { id: "", addresses: [] }),
+      transport: new MemoryTransport(network, peer ?? { id: "", addresses: [] }),
       through: (id) => (id === far?.id ? b : undefined),
       keyring: { isForgotten: (id) => peer === c && id === forgottenByC },
     });

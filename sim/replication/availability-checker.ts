@@ -7,8 +7,8 @@
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
 import type { SimulatedNode } from "../world/world.ts";
-import { checkToCommitMs } from "./damage.ts";
-import type { Fleet } from "./fleet.ts";
+import { checkToCommitMs, type ImageDamage } from "./damage.ts";
+import type { ObservedFleet } from "./observed-fleet.ts";
 
 /** Covers the detection of a hang, the end of a lease, and the backoff of a few failed starts. */
 const outageMsMax = 90_000;
@@ -18,15 +18,17 @@ const lateResultMs = 15_000;
 export class AvailabilityChecker {
   /** Enables R11. */
   expectsTwoCopies = false;
-  readonly #fleet: Fleet;
+  readonly #fleet: ObservedFleet;
+  readonly #damage: ImageDamage;
   /** By slot, since when the conditions of R10 have held. */
   readonly #runnableSince = new Map<number, number>();
   readonly #lastDamagedAt = new Map<number, number>();
   /** By slot, a current copy that does not work, and the intact copy that was still current some time later. */
   readonly #broken = new Map<number, { node: SimulatedNode; since: number; successor?: SimulatedNode }>();
 
-  constructor(fleet: Fleet) {
+  constructor(fleet: ObservedFleet, damage: ImageDamage) {
     this.#fleet = fleet;
+    this.#damage = damage;
   }
 
   /** The longest time for which any replica could have committed, and has not. */
@@ -38,7 +40,7 @@ export class AvailabilityChecker {
 
   check(): void {
     const fleet = this.#fleet;
-    const { state, checker, damage } = fleet;
+    const { state, checker } = fleet;
     const now = fleet.world.clock.now();
     for (const replica of this.#runnableSince.keys())
       if (state === undefined || !this.#isRunnable(state, replica)) this.#runnableSince.delete(replica);
@@ -52,7 +54,7 @@ export class AvailabilityChecker {
       if (this.expectsTwoCopies && fleet.intactHolders(replica).length < 2)
         checker.report(`R11: db/${replica} has fewer than two current copies without a fault`);
       const wasDamaged = now - (this.#lastDamagedAt.get(replica) ?? -Infinity) < lateResultMs;
-      if (damage.unrepaired.has(replica) || (wasDamaged && difference !== undefined))
+      if (this.#damage.unrepaired.has(replica) || (wasDamaged && difference !== undefined))
         this.#lastDamagedAt.set(replica, now);
       else if (difference !== undefined)
         checker.report(`R12: the intact copies of db/${replica} have a difference in ${difference.kind}`);

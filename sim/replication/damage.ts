@@ -9,7 +9,7 @@ import {
   type MemoryImage,
 } from "../../src/adapters/replicated-disks/memory-image.ts";
 import type { SimulatedNode } from "../world/world.ts";
-import type { Fleet } from "./fleet.ts";
+import type { ObservedFleet } from "./observed-fleet.ts";
 
 export const damageKinds = [
   "deleted image",
@@ -51,11 +51,11 @@ export class ImageDamage {
   readonly unrepaired = new Map<number, Damage>();
   /** When each node last probed its disk. */
   readonly probedAt = new Map<SimulatedNode, number>();
-  readonly #fleet: Fleet;
+  readonly #fleet: ObservedFleet;
   readonly #snapshots = new WeakMap<MemoryImage, readonly MemoryCopy[]>();
   #snapshotAt = 0;
 
-  constructor(fleet: Fleet) {
+  constructor(fleet: ObservedFleet) {
     this.#fleet = fleet;
   }
 

@@ -37,8 +37,8 @@ export class Fleet implements AsyncDisposable {
   readonly world: World;
   readonly rng: Rng;
   readonly checker: DataChecker;
-  readonly availability = new AvailabilityChecker(this);
   readonly damage = new ImageDamage(this);
+  readonly availability = new AvailabilityChecker(this, this.damage);
   /** The names of the nodes that the user may have drained. */
   readonly drained = new Set<string>();
   /** Called when an agent calls a method of its disks. */

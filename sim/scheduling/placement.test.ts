@@ -1,13 +1,13 @@
 /** Placement rules hold, also when two deployments are created concurrently and when node labels change. */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { Place } from "../../src/model/scheduling/constraints.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
 import { SafetyChecker } from "../checkers/safety.ts";
 import { storm } from "../workloads/storm.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { lanLink, World } from "../world/world.ts";
+import type { Place } from "../../src/model/scheduling/place.ts";
 
 const namespace = "default";
 

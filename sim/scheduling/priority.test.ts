@@ -4,7 +4,6 @@
  */
 import { expect, test } from "bun:test";
 import { defined } from "../../src/model/assert.ts";
-import type { Priority } from "../../src/model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { logDefaults } from "../../src/node/log-options.ts";
 import { seeds } from "../../test/rounds.ts";
@@ -12,6 +11,7 @@ import { SafetyChecker } from "../checkers/safety.ts";
 import { templateOf } from "../workloads/profile.ts";
 import { storm } from "../workloads/storm.ts";
 import { lanLink, World } from "../world/world.ts";
+import type { Priority } from "../../src/model/scheduling/place.ts";
 
 const namespace = "default";
 

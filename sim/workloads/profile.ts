@@ -1,6 +1,5 @@
 /** The fleet size and the deployments that a seed selects for its storm. */
 import type { Dependencies } from "../../src/model/deployment/start-order.ts";
-import type { Place } from "../../src/model/scheduling/constraints.ts";
 import type { Probe } from "../../src/model/container/probe.ts";
 import type { ContainerTemplate, PortSpec, ReplicaTemplate } from "../../src/model/deployment/spec.ts";
 import {
@@ -11,6 +10,7 @@ import {
 } from "../../src/model/deployment/template.ts";
 import { pick, randomStream } from "../world/random-stream.ts";
 import { featuresOf, type Feature } from "./features.ts";
+import type { Place } from "../../src/model/scheduling/place.ts";
 
 export interface Profile {
   readonly features: ReadonlySet<Feature>;

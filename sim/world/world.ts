@@ -28,6 +28,7 @@ import { MemoryVolumes } from "../../src/adapters/volumes/memory-volumes.ts";
 import { MemoryRuntime } from "../../src/adapters/runtimes/memory-runtime.ts";
 import { MemoryDisk, MemoryStore } from "../../src/adapters/stores/memory-store.ts";
 import { MemoryNetwork, type LinkConditions } from "../../src/adapters/transports/memory-network.ts";
+import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { containerLabel, promiseLabel } from "../../src/core/supervisor/containers/container-ids.ts";
 import { createRng, type Rng } from "../../src/core/rng.ts";
 import { defined } from "../../src/model/assert.ts";
@@ -333,7 +334,11 @@ export class World {
       },
       node.keys,
     );
-    const network = this.net.transport({ id: node.id, addresses: [node.address], machine: node.host });
+    const network = new MemoryTransport(this.net, {
+      id: node.id,
+      addresses: [node.address],
+      machine: node.host,
+    });
     const transport = guardedTransport(network, keyring, {
       self: node,
       nodes: this.nodes,

@@ -4,8 +4,8 @@ import type { FileContent } from "../model/container/file-content.ts";
 import type { Outcome } from "../model/outcome.ts";
 import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
-import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import type { WriteOptions } from "./writes.ts";
+import type { DiscardOption } from "../model/storage/volume-move.ts";
 
 export type ConfigResult<T> = Promise<Outcome<T, Problem>>;
 

@@ -10,7 +10,7 @@ import type { ResolvedTag } from "../model/images/pin.ts";
 import type { RunsView } from "../model/jobs/job.ts";
 import type { LockLine } from "../model/storage/lock.ts";
 import type { Availability } from "../model/fleet/member.ts";
-import type { MoveRequest, MoveView, MovesView } from "../model/storage/volume-move.ts";
+import type { MoveRequest, MoveView, MovesView, DiscardOption } from "../model/storage/volume-move.ts";
 import type {
   NamespaceView,
   NamespaceChange,
@@ -24,7 +24,7 @@ import type { QuotaOrder } from "../model/quota/verdict.ts";
 import type { ProblemReport, ProblemReceipt } from "../model/problems/reported-problems.ts";
 import type { AccessView, AccessChange } from "../model/permissions/access.ts";
 import type { Role, SelfView } from "../model/permissions/caller.ts";
-import type { Protocol, PullPolicy, DeploymentSpec } from "../model/deployment/spec.ts";
+import type { PullPolicy, DeploymentSpec } from "../model/deployment/spec.ts";
 import type {
   ValuesView,
   ReadValue,
@@ -34,7 +34,6 @@ import type {
   SavedStore,
 } from "../model/storage/store.ts";
 import type { DiagnosedDeployment } from "../model/problems/diagnosis.ts";
-import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import type { PastUsageView, PastUsageQuery } from "../model/usage/past-usage.ts";
 import type { Gauge } from "../model/usage/program-gauge.ts";
 import type { UsageView } from "../model/usage/usage.ts";
@@ -68,6 +67,7 @@ import type { DocumentBackup } from "./documents.ts";
 import type { LoadedImage } from "../model/images/loaded-image.ts";
 import type { Verification } from "../model/history/verification.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
+import type { Protocol } from "../model/network/protocol.ts";
 
 /** A route whose request has no query and no body. */
 interface Bare<Response> {

@@ -3,8 +3,8 @@
  * declaration does not block the others.
  */
 import type { MusterClient } from "../client/muster-client.ts";
-import { refuseBlindPrune, type Declared } from "./declared.ts";
-import type { ApplyOptions, AreRunning, Key, Work, Write } from "./kind.ts";
+import { refuseBlindPrune, type Declared, type Key } from "./declared.ts";
+import type { ApplyOptions, AreRunning, Work } from "./kind.ts";
 import { kinds } from "./kinds.ts";
 import { joined, nothingWritten, writeConcurrently, writeEach, type SeveralWrites } from "./batch-writes.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
@@ -12,6 +12,7 @@ import { waitForAll } from "./waiting.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import { reconcileNamespaces, resolveObjects } from "./resolved.ts";
+import type { Write } from "./changes.ts";
 
 const pruneWaitMs = 60_000;
 /** How often Kubernetes objects are resolved again after another writer has changed one of them. */

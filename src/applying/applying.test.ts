@@ -9,10 +9,10 @@ import { MusterClient } from "../client/muster-client.ts";
 import { apply } from "./apply.ts";
 import { asApplication, type Declared } from "./declared.ts";
 import { readDeclarations, defaultComposeFiles } from "./files.ts";
-import type { Write } from "./kind.ts";
 import { kindOf } from "./kinds.ts";
 import { plan } from "./plan.ts";
 import { waitForAll } from "./waiting.ts";
+import type { Write } from "./changes.ts";
 
 const { signal } = new AbortController();
 let node: MemoryNode;

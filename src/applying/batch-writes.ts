@@ -1,7 +1,8 @@
 /** Performs one write for each of several declarations, and collects the results. */
 import { ProblemError } from "../model/problems/problem.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
-import type { Key, Write } from "./kind.ts";
+import type { Key } from "./declared.ts";
+import type { Write } from "./changes.ts";
 
 /** A pending write. */
 export interface Step extends Key {

@@ -3,15 +3,14 @@ import type { MusterClient } from "../client/muster-client.ts";
 import { deploymentsIn, documentsIn, type Declaration } from "../model/deployment/declaration.ts";
 import { deploymentName, type DeploymentSpec } from "../model/deployment/spec.ts";
 import type { DeploymentView } from "../model/views.ts";
-import { asApplication, type Declared } from "./declared.ts";
+import { asApplication, type Declared, type Key, type Resolved } from "./declared.ts";
 import { hostMovesOf } from "./deployments/host-moves.ts";
 import { withImagePort } from "./deployments/image-ports.ts";
 import { syncStatusOf, type SyncStatus } from "./deployments/sync-status.ts";
 import { documentChangeOf } from "./documents/document-kind.ts";
 import { findOrphanDocuments } from "./documents/orphans.ts";
-import type { Key } from "./kind.ts";
 import type { Projects } from "./projects.ts";
-import { formatMessage, resolveObjects, type Resolved } from "./resolved.ts";
+import { formatMessage, resolveObjects } from "./resolved.ts";
 
 /** How a deployment or document differs from its declaration. */
 export interface Drift extends Pick<SyncStatus, "has" | "fields"> {

@@ -4,14 +4,52 @@ import { deploymentName } from "../model/deployment/spec.ts";
 import type { DeploymentName } from "../model/ids.ts";
 import type { Composed } from "../manifest/compose/compose.ts";
 import { OpenQuestion, usageError } from "./failures.ts";
-import type { Key } from "./kind.ts";
-import type { Coverage } from "./prune-guard.ts";
-import type { Resolved } from "./resolved.ts";
-import type { FileObjects } from "../kubernetes/files/file-object.ts";
+import type { FileObjects, FileMessage } from "../kubernetes/files/file-object.ts";
 import type { KubernetesObject } from "../kubernetes/object.ts";
+import type { DeploymentChange } from "../kubernetes/objects/deployment-change.ts";
+import type { Difference } from "../manifest/differences.ts";
+import type { Document } from "../model/storage/document.ts";
+import type { FilePlace } from "../model/problems/problem.ts";
 
 export interface DeclaredObjects extends FileObjects {
   readonly application?: string;
+}
+
+export interface Key {
+  readonly namespace: string;
+  readonly name: string;
+}
+
+/** The files that an apply could have read, and those that it did read. All paths are absolute. */
+export interface Coverage {
+  /** The files and folders in which a declaration may be expected. They need not exist. */
+  readonly roots: readonly string[];
+  readonly read: readonly string[];
+  /** The directory that paths in messages are relative to. */
+  readonly folder: string;
+  readonly within?: string | undefined;
+  readonly isCheckout?: boolean | undefined;
+}
+
+export interface ResolvedDocument {
+  readonly before: Document | undefined;
+  readonly fields: readonly Difference[];
+}
+
+export interface ResolvedWorkload extends DeploymentChange {
+  /** Undefined for a workload that is not in the files. */
+  readonly place: FilePlace | undefined;
+}
+
+/** The state from which the declarations were computed, by `NAMESPACE/NAME`. Writes require that state. */
+export interface Resolved {
+  readonly documents: ReadonlyMap<string, ResolvedDocument>;
+  readonly workloads: ReadonlyMap<string, ResolvedWorkload>;
+  readonly namespaces: readonly string[];
+  /** True if the specs were computed without the objects that the files no longer declare. */
+  readonly isPruning: boolean;
+  /** Warnings and notes. */
+  readonly messages: readonly FileMessage[];
 }
 
 export interface Declared {

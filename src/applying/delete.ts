@@ -4,11 +4,11 @@ import type { FileMessage } from "../kubernetes/files/file-object.ts";
 import { deploymentsIn } from "../model/deployment/declaration.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
 import { joined, writeConcurrently, writeEach, type SeveralWrites } from "./batch-writes.ts";
-import type { Declared } from "./declared.ts";
+import type { Declared, Key } from "./declared.ts";
 import { existing } from "./deployments/plan.ts";
 import { deletion } from "./deployments/writes.ts";
 import { deleteDocument } from "./documents/document-kind.ts";
-import type { ApplyOptions, Key } from "./kind.ts";
+import type { ApplyOptions } from "./kind.ts";
 import { reconcileNamespaces } from "./resolved.ts";
 
 /** A declaration that does not exist in the fleet is only noted, so that an interrupted deletion can be repeated. */

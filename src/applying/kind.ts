@@ -6,23 +6,10 @@
 import type { DeclarationKind } from "../model/deployment/declaration.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
-import type { Declared } from "./declared.ts";
-import type { DeploymentChange } from "./deployments/plan.ts";
-import type { DeploymentWrite } from "./deployments/writes.ts";
+import type { Declared, Key } from "./declared.ts";
 import type { SeveralWrites, Step } from "./batch-writes.ts";
-import type { DocumentChange, DocumentWrite } from "./documents/document-kind.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
-
-export interface Key {
-  readonly namespace: string;
-  readonly name: string;
-}
-
-/** The planned change to one object. The union has one member per kind. */
-export type Change = DeploymentChange | DocumentChange;
-
-/** A write that the fleet has accepted. The union has one member per kind. */
-export type Write = DeploymentWrite | DocumentWrite;
+import type { Change, Write } from "./changes.ts";
 
 /** The state that a write has reached. `accepted` means that the caller did not wait any further. */
 export type Reached = "accepted" | "running" | "completed" | "gone";

@@ -1,8 +1,8 @@
 /** Warnings and information about a change. A note never prevents an apply. */
 import type { Blocked } from "../model/ingress/owners.ts";
 import type { HostPort } from "../model/network/host-port.ts";
-import type { DeploymentProblem } from "../model/problems/diagnosis.ts";
 import type { GuestVolume } from "../model/storage/guest-volume.ts";
+import type { DeploymentProblem } from "../model/problems/deployment-problem.ts";
 
 /** A tag whose digest changed. The digests are abbreviated. */
 export interface MovedTag {

@@ -2,10 +2,11 @@
 import type { MusterClient } from "../client/muster-client.ts";
 import type { Difference } from "../manifest/differences.ts";
 import { refuseBlindPrune, type Declared } from "./declared.ts";
-import type { ApplyOptions, Change, Plan } from "./kind.ts";
+import type { ApplyOptions, Plan } from "./kind.ts";
 import { kinds } from "./kinds.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { resolveObjects } from "./resolved.ts";
+import type { Change } from "./changes.ts";
 
 export interface PlanOptions extends ApplyOptions {
   /** Shows the values of private fields, which may include passwords. */

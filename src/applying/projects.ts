@@ -12,11 +12,10 @@ import { isComposeText } from "../manifest/compose/files/detect.ts";
 import { composeNames, findFiles, overrideNames } from "../manifest/compose/files/find.ts";
 import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { formatPlace } from "../manifest/manifest.ts";
-import type { Declared } from "./declared.ts";
+import type { Declared, Key, Coverage } from "./declared.ts";
 import { usageError } from "./failures.ts";
-import { observedSurroundings, readDeclarations, type ReadOptions } from "./files.ts";
-import type { Key } from "./kind.ts";
-import type { Coverage } from "./prune-guard.ts";
+import { observedSurroundings, readDeclarations } from "./files.ts";
+import type { ReadOptions } from "./formats/format.ts";
 
 export interface Projects {
   readonly specs: readonly DeploymentSpec[];

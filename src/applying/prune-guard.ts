@@ -11,20 +11,9 @@ import { shownPath } from "../manifest/compose/files/shown-path.ts";
 import { readText } from "../manifest/yaml/decoding.ts";
 import { readSource } from "../manifest/yaml/source.ts";
 import { usageError } from "./failures.ts";
-import type { Key } from "./kind.ts";
 import { fieldsOf } from "./formats/format.ts";
 import { formats } from "./formats/formats.ts";
-
-/** The files that an apply could have read, and those that it did read. All paths are absolute. */
-export interface Coverage {
-  /** The files and folders in which a declaration may be expected. They need not exist. */
-  readonly roots: readonly string[];
-  readonly read: readonly string[];
-  /** The directory that paths in messages are relative to. */
-  readonly folder: string;
-  readonly within?: string | undefined;
-  readonly isCheckout?: boolean | undefined;
-}
+import type { Key, Coverage } from "./declared.ts";
 
 /**
  * A file that the apply did not read: either its text, or a phrase (`reason`) that says why the content is

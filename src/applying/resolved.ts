@@ -4,34 +4,10 @@
  */
 import type { MusterClient } from "../client/muster-client.ts";
 import type { FileMessage } from "../kubernetes/files/file-object.ts";
-import type { DeploymentChange } from "../kubernetes/objects/deployment-change.ts";
-import type { Difference } from "../manifest/differences.ts";
 import { formatPlace } from "../manifest/manifest.ts";
-import type { Document } from "../model/storage/document.ts";
-import type { Declared } from "./declared.ts";
+import type { Declared, Resolved } from "./declared.ts";
 import type { ApplyOptions } from "./kind.ts";
-import { ProblemError, type FilePlace } from "../model/problems/problem.ts";
-
-export interface ResolvedDocument {
-  readonly before: Document | undefined;
-  readonly fields: readonly Difference[];
-}
-
-export interface ResolvedWorkload extends DeploymentChange {
-  /** Undefined for a workload that is not in the files. */
-  readonly place: FilePlace | undefined;
-}
-
-/** The state from which the declarations were computed, by `NAMESPACE/NAME`. Writes require that state. */
-export interface Resolved {
-  readonly documents: ReadonlyMap<string, ResolvedDocument>;
-  readonly workloads: ReadonlyMap<string, ResolvedWorkload>;
-  readonly namespaces: readonly string[];
-  /** True if the specs were computed without the objects that the files no longer declare. */
-  readonly isPruning: boolean;
-  /** Warnings and notes. */
-  readonly messages: readonly FileMessage[];
-}
+import { ProblemError } from "../model/problems/problem.ts";
 
 export interface ResolveOptions extends ApplyOptions {
   readonly isPlan?: boolean;

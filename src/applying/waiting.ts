@@ -1,8 +1,9 @@
 /** Waits for writes to take effect. */
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
-import type { Reached, Write } from "./kind.ts";
+import type { Reached } from "./kind.ts";
 import { kindOf } from "./kinds.ts";
+import type { Write } from "./changes.ts";
 
 export interface Arrived {
   readonly write: Write;

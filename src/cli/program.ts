@@ -2,7 +2,7 @@
  * The table of top-level commands. The CLI uses Commander because `parseArgs` of `node:util` supports neither
  * subcommands nor help output.
  */
-import { createRoot, type Program } from "./root.ts";
+import { createRoot, type Program, type CommandEntry } from "./root.ts";
 import type { CliContext } from "./terminal/console.ts";
 import { formatExamples, rootHelp } from "./usage/examples.ts";
 import { groups } from "./usage/groups.ts";
@@ -62,13 +62,6 @@ import { registerCompletion } from "./usage/completion.ts";
 import { storeCommand } from "./stores/store.ts";
 import { configCommands } from "./configs/config.ts";
 import { documentCommand } from "./stores/document.ts";
-
-export interface CommandEntry {
-  readonly name: string;
-  readonly group: (typeof groups)[keyof typeof groups];
-  readonly description: string;
-  readonly register: (program: Program, context: CliContext) => void;
-}
 
 /** The commands in the order of the help. Each group is printed at the position of its first command. */
 export const commands: readonly CommandEntry[] = [

@@ -15,6 +15,7 @@ import { usageFailure } from "./terminal/failure.ts";
 import { flag } from "./terminal/flags.ts";
 import { parseNameArgument } from "./terminal/target.ts";
 import { commit, version } from "./version.ts";
+import type { groups } from "./usage/groups.ts";
 
 export type Program = ReturnType<typeof createRoot>;
 
@@ -150,4 +151,11 @@ export async function show<T>(
       ? `${withEscapes(JSON.stringify(value, undefined, 2))}\n`
       : withoutControlChars(aimed(format(value))),
   );
+}
+
+export interface CommandEntry {
+  readonly name: string;
+  readonly group: (typeof groups)[keyof typeof groups];
+  readonly description: string;
+  readonly register: (program: Program, context: CliContext) => void;
 }

@@ -3,9 +3,9 @@ import type { DeploymentKey } from "../api/deployments.ts";
 import type { Route } from "../api/routes.ts";
 import type { ConfigKind } from "../model/storage/config.ts";
 import { contentOfBytes } from "../model/container/file-content.ts";
-import type { DiscardOption } from "../model/storage/unnamed-data.ts";
 import { omitUndefined } from "../model/omit-undefined.ts";
 import type { ResponseOf, RequestOf } from "./http/calls.ts";
+import type { DiscardOption } from "../model/storage/volume-move.ts";
 
 type JsonRequest = <const R extends Route>(route: R, sent: RequestOf<R>) => Promise<ResponseOf<R>>;
 

@@ -2,9 +2,7 @@
 import {
   activeCopies,
   availableCopies,
-  type CopyView,
   secondCopyProblem,
-  type OneCopySymptom,
   type ViewWithCopies,
 } from "../model/problems/copies-diagnosis.ts";
 import type { CopiesView } from "../model/storage/replication.ts";
@@ -14,6 +12,7 @@ import { formatBytes } from "./bytes.ts";
 import { withheld } from "../model/permissions/redaction.ts";
 import { sanitize } from "../model/sanitize.ts";
 import type { DifferenceView } from "../model/storage/verification.ts";
+import type { CopyView, OneCopySymptom } from "../model/problems/deployment-problem.ts";
 
 /** Returns the copies for display. Without a leader, even a copy that was current may have become outdated. */
 export function displayedCopies({ copies, isStale }: CopiesView): readonly CopyView[] {

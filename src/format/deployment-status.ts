@@ -10,7 +10,6 @@ import { loadImageAdvice } from "../model/images/missing-image.ts";
 import { formatWaitingForData } from "../model/scheduling/unschedulable.ts";
 import { formatHostPort } from "../model/network/host-port.ts";
 import { deploymentName } from "../model/deployment/spec.ts";
-import type { Symptom, Help, DeploymentProblem } from "../model/problems/diagnosis.ts";
 import type { DeploymentView } from "../model/views.ts";
 import { formatCycle } from "../model/deployment/start-order.ts";
 import { counted } from "./counting.ts";
@@ -20,6 +19,7 @@ import { formatJobStatus, formatActiveRun } from "./job-status.ts";
 import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
 import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
+import type { Symptom, Help, DeploymentProblem } from "../model/problems/deployment-problem.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 

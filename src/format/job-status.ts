@@ -1,9 +1,10 @@
 /** Formats the status of jobs and their runs. */
 import { counted } from "./counting.ts";
 import type { JobView, Run } from "../model/jobs/job.ts";
-import { isOverdue, type RunAtWork } from "../model/jobs/job-problems.ts";
+import { isOverdue } from "../model/jobs/job-problems.ts";
 import { formatAge } from "./duration.ts";
 import { formatReason } from "./event-cause.ts";
+import type { RunAtWork } from "../model/problems/deployment-problem.ts";
 
 /** Formats a time as `22 Dec 02:30 CET`. A zone without an abbreviation is shown as an offset. */
 export function formatDueTime(atMs: number, timeZone: string): string {

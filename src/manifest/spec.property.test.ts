@@ -2,14 +2,12 @@
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { formatDuration } from "../format/duration.ts";
-import { apiScopes } from "../model/permissions/program.ts";
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import * as v from "valibot";
 import { capabilityNames } from "../model/container/capability.ts";
 import { configNamePattern } from "../model/storage/config.ts";
 import { dependencyConditions } from "../model/deployment/start-order.ts";
-import type { Place } from "../model/scheduling/constraints.ts";
 import { cpuPercentMax, isAutoscaled } from "../model/deployment/autoscaling.ts";
 import { rounds } from "../../test/rounds.ts";
 import type { Probe, ProbeAction } from "../model/container/probe.ts";
@@ -54,6 +52,8 @@ import {
   waitMsMax,
 } from "../model/deployment/sleep.ts";
 import type { AliasMap, AllowedPorts } from "../model/network/reach.ts";
+import { apiScopes } from "../model/permissions/caller.ts";
+import type { Place } from "../model/scheduling/place.ts";
 
 const name = fc.stringMatching(/^[a-z0-9][a-z0-9-]{0,8}[a-z0-9]$/).filter((text) => text !== "tmpfs");
 const port = fc.integer({ min: 1, max: 65_535 });

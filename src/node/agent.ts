@@ -3,7 +3,6 @@
  * All I/O goes through ports, so the simulator runs this same class.
  */
 import { causeText } from "../model/causes/cause.ts";
-import { renewOwnImages } from "./promises/spec/own-image.ts";
 import type { MembershipEvent } from "../core/membership/protocol.ts";
 import type { PromiseTableSummary } from "../core/placement/promise-table.ts";
 import type { NodeId } from "../model/ids.ts";
@@ -24,6 +23,7 @@ import type { AgentOptions } from "./options.ts";
 import type { AgentPorts } from "./agent-ports.ts";
 import { readableRecords } from "./turn/stored-records.ts";
 import type { InstanceReport } from "../model/cohort/promise.ts";
+import { renewOwnImages } from "./promises/renew-own-images.ts";
 
 /**
  * Maximum number of seed members sent to a joining node: enough that some are still alive when it contacts

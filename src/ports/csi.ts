@@ -1,5 +1,6 @@
 /** The CSI drivers that run on this machine. */
-import type { CsiCreation, CsiDriverSpec, CsiValues, CsiVolume } from "../model/storage/csi.ts";
+import type { CsiCreation, CsiVolume } from "../model/storage/csi.ts";
+import type { CsiDriverSpec, CsiValues } from "../model/storage/sources.ts";
 
 /** The file names of a driver's sockets. */
 export const csiSockets = { node: "csi.sock", controller: "controller.sock" } as const;

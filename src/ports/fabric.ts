@@ -8,8 +8,9 @@
  */
 import type { AddressFamily, ReplicaNetwork } from "../model/network/endpoints.ts";
 import type { HostPort } from "../model/network/host-port.ts";
-import type { NetworkMode, PortSpec, Protocol } from "../model/deployment/spec.ts";
+import type { NetworkMode, PortSpec } from "../model/deployment/spec.ts";
 import type { Holds } from "./holds.ts";
+import type { Protocol } from "../model/network/protocol.ts";
 
 /**
  * The node's addresses as seen from its replicas. A host resolver that listens only on loopback is reachable

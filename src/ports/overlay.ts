@@ -14,8 +14,9 @@ import type { Advice } from "../model/problems/advice.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../model/ids.ts";
 import type { PacketPlace, BlockingChain, PacketPort } from "../model/network/network-views.ts";
 import type { AllowedPorts, Caller } from "../model/network/reach.ts";
-import type { PortSpec, Protocol } from "../model/deployment/spec.ts";
+import type { PortSpec } from "../model/deployment/spec.ts";
 import type { Endpoint } from "./fabric.ts";
+import type { Protocol } from "../model/network/protocol.ts";
 
 /** This node's identity and addresses in the overlay. */
 export interface OverlayPlace {

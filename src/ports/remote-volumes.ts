@@ -2,7 +2,7 @@
  * The port for mounts of NFS exports and SMB shares. A mount outlives the agent, but not a reboot. Every method
  * is idempotent, and ends in bounded time even if the server is dead. No error quotes the options.
  */
-import type { RemoteSource } from "../model/storage/remote-volume.ts";
+import type { RemoteSource } from "../model/storage/sources.ts";
 
 /** Lowercase letters and digits. */
 export type RemoteMountId = string;

@@ -1,7 +1,7 @@
 /** The contract of `RemoteVolumes`. */
 import { afterEach, beforeEach, describe, expect, test } from "bun:test";
-import type { RemoteSource } from "../../src/model/storage/remote-volume.ts";
 import type { RemoteVolumes } from "../../src/ports/remote-volumes.ts";
+import type { RemoteSource } from "../../src/model/storage/sources.ts";
 
 export const share: RemoteSource = { type: "cifs", device: "//127.0.0.1/files", options: "password=hunter2" };
 /** The harness makes a mount of this source fail. */

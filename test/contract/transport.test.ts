@@ -3,6 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { MemoryNetwork, perfectLink } from "../../src/adapters/transports/memory-network.ts";
+import { MemoryTransport } from "../../src/adapters/transports/memory-transport.ts";
 import { TlsTransport } from "../../src/adapters/transports/tls/tls-transport.ts";
 import { WebSocketStreams } from "../../src/adapters/transports/tls/websocket/websocket-streams.ts";
 import { createRng } from "../../src/core/rng.ts";
@@ -40,7 +41,7 @@ async function memoryHarness(): Promise<TransportHarness> {
   const started: SuiteNode[] = [];
   const node = async (handlers: TransportHandlers, id: string): Promise<SuiteNode> => {
     const addresses = [`${id.slice(0, 6)}:7`];
-    const transport = network.transport({ id, addresses });
+    const transport = new MemoryTransport(network, { id, addresses });
     await transport.start(handlers);
     const made: SuiteNode = { transport, peer: { id, addresses }, restart: (next) => node(next, id) };
     started.push(made);

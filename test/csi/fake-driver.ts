@@ -13,9 +13,9 @@ import { tryLock } from "../../src/linux/file-lock.ts";
 import { attachLoopDevice, detachLoopDevice } from "../../src/linux/loop-device.ts";
 import { mountPoints } from "../../src/linux/mount-points.ts";
 import { programOutput } from "../../src/linux/run-program.ts";
-import type { CsiValues } from "../../src/model/storage/csi.ts";
 import { CsiError } from "../../src/ports/csi.ts";
 import { waitFor } from "../wait-for.ts";
+import type { CsiValues } from "../../src/model/storage/sources.ts";
 
 const [directory = "", key] = process.argv.slice(2);
 const self = process.env["CSI_NODE_NAME"] ?? "";

@@ -5,7 +5,7 @@
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { replicaAddress, serviceAddress } from "../../src/model/network/address.ts";
 import { defined } from "../../src/model/assert.ts";
-import type { PortSpec, Protocol } from "../../src/model/deployment/spec.ts";
+import type { PortSpec } from "../../src/model/deployment/spec.ts";
 import type { Endpoint } from "../../src/ports/fabric.ts";
 import type { OverlayService } from "../../src/ports/overlay.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
@@ -13,6 +13,7 @@ import { waitFor } from "../wait-for.ts";
 import { canRun, networkPrograms } from "./machine-needs.ts";
 import { fleetPrefix, OverlayRig, type Caller } from "./overlay-rig.ts";
 import type { AllowedPorts } from "../../src/model/network/reach.ts";
+import type { Protocol } from "../../src/model/network/protocol.ts";
 
 const published: readonly PortSpec[] = [{ container: 80, published: 8080, protocol: "tcp" }];
 

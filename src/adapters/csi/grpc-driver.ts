@@ -6,7 +6,7 @@ import { Code, ConnectError, createClient, type Client } from "@connectrpc/conne
 import { createGrpcTransport, Http2SessionManager } from "@connectrpc/connect-node";
 import { assert } from "../../model/assert.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { CsiCreation, CsiDriverSpec, CsiValues, CsiVolume } from "../../model/storage/csi.ts";
+import type { CsiCreation, CsiVolume } from "../../model/storage/csi.ts";
 import {
   CsiError,
   csiSockets,
@@ -17,6 +17,7 @@ import {
   type CsiUse,
 } from "../../ports/csi.ts";
 import { Controller, Identity, Node, type Features, type UsageSchema } from "./api/csi.generated.ts";
+import type { CsiDriverSpec, CsiValues } from "../../model/storage/sources.ts";
 
 const baseUrl = "http://localhost";
 const infoTimeoutMs = 5_000;

@@ -1,6 +1,7 @@
 /** A strict model of a storage system. The in-memory fake and the fake gRPC driver of the tests share it. */
-import type { CsiCreation, CsiValues, CsiVolume } from "../../model/storage/csi.ts";
+import type { CsiCreation, CsiVolume } from "../../model/storage/csi.ts";
 import { CsiError } from "../../ports/csi.ts";
+import type { CsiValues } from "../../model/storage/sources.ts";
 
 interface Attachment {
   staged?: string | undefined;

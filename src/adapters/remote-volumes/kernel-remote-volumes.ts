@@ -7,8 +7,8 @@ import { join } from "node:path";
 import { isErrno } from "../../linux/files.ts";
 import { runProgram } from "../../linux/run-program.ts";
 import { assert } from "../../model/assert.ts";
-import type { RemoteSource } from "../../model/storage/remote-volume.ts";
 import type { RemoteMountId, RemoteVolumes } from "../../ports/remote-volumes.ts";
+import type { RemoteSource } from "../../model/storage/sources.ts";
 
 export interface KernelRemoteVolumesOptions {
   /** Separates the mounts of several agents on one machine. */

@@ -1,6 +1,6 @@
 /** The in-memory fake of `RemoteVolumes`, for one machine. */
-import type { RemoteSource } from "../../model/storage/remote-volume.ts";
 import type { RemoteMountId, RemoteVolumes } from "../../ports/remote-volumes.ts";
+import type { RemoteSource } from "../../model/storage/sources.ts";
 
 export class MemoryRemoteVolumes implements RemoteVolumes {
   readonly mounted = new Map<RemoteMountId, RemoteSource>();

@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
-import type { RemoteSource } from "../../model/storage/remote-volume.ts";
 import { mountCallOf } from "./mount-call.ts";
+import type { RemoteSource } from "../../model/storage/sources.ts";
 
 test.each<[RemoteSource["type"], string, string, number, string]>([
   ["nfs", ":/a", "addr=localhost,nolock,soft,rw", 0x6, "nosharecache,addr=127.0.0.1,nolock,soft"],

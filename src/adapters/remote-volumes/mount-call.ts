@@ -1,12 +1,8 @@
 /** Turns a network volume into the arguments of mount(2), as mount.nfs and mount.cifs would. */
 import { lookup } from "node:dns/promises";
 import { isIP } from "node:net";
-import {
-  isAddressOption,
-  serverOf,
-  splitOptions,
-  type RemoteSource,
-} from "../../model/storage/remote-volume.ts";
+import { isAddressOption, serverOf, splitOptions } from "../../model/storage/remote-volume.ts";
+import type { RemoteSource } from "../../model/storage/sources.ts";
 
 export interface MountCall {
   readonly type: string;

@@ -8,7 +8,13 @@ import { assert } from "../../model/assert.ts";
 import type { NodeId } from "../../model/ids.ts";
 import type { Clock } from "../../ports/clock.ts";
 import type { Address, PeerAddress } from "../../ports/transport.ts";
-import { MemoryTransport } from "./memory-transport.ts";
+
+/** The events that the network reports to the transport of a host. */
+interface AttachedTransport {
+  die(): void;
+  peerReset(peer: NodeId): void;
+  breakDeadStreams(): void;
+}
 
 export interface MemoryNetworkPorts {
   readonly clock: Clock;
@@ -64,7 +70,7 @@ export class Host {
   state: HostState = "off";
   /** A host behind NAT receives only replies to its own traffic. */
   isBehindNat = false;
-  transport: MemoryTransport | undefined;
+  transport: AttachedTransport | undefined;
   readonly linksTo = new Map<NodeId, Link>();
   constructor(machine: string, id: NodeId, addresses: readonly Address[]) {
     this.machine = machine;
@@ -165,14 +171,6 @@ export class MemoryNetwork {
     this.link = options.link;
   }
 
-  /**
-   * Returns a new transport for a node. Starting the transport brings the node up, including after a crash or
-   * with different addresses.
-   */
-  transport(options: MemoryHostOptions): MemoryTransport {
-    return new MemoryTransport(this, options);
-  }
-
   /** Partitions two nodes in both directions. Messages in flight are lost. */
   cut(a: NodeId, b: NodeId): void {
     this.cutOneWay(a, b);
@@ -227,7 +225,7 @@ export class MemoryNetwork {
   }
 
   /** Called by a transport when it starts. */
-  attach(transport: MemoryTransport, { id, addresses, machine = id }: MemoryHostOptions): Host {
+  attach(transport: AttachedTransport, { id, addresses, machine = id }: MemoryHostOptions): Host {
     const host = this.#hostOf(machine, id);
     host.transport?.die();
     for (const address of host.addresses) this.#byAddress.delete(address);

@@ -8,6 +8,7 @@ import {
   type TransportHandlers,
 } from "../../ports/transport.ts";
 import { MemoryNetwork, perfectLink, type LinkConditions } from "./memory-network.ts";
+import { MemoryTransport } from "./memory-transport.ts";
 
 /** A virtual clock that fires timers with equal deadlines in reverse order, which is the worst case. */
 class BackwardClock implements Clock {
@@ -55,7 +56,7 @@ async function world(link: Partial<LinkConditions>, seed = 1) {
     open: () => undefined,
   });
   const start = async (id: string): Promise<Transport> => {
-    const transport = network.transport(addressOf(id));
+    const transport = new MemoryTransport(network, addressOf(id));
     await transport.start(handlers(id.slice(0, 1)));
     return transport;
   };

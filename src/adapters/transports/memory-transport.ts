@@ -49,6 +49,7 @@ export class MemoryTransport implements Transport {
   readonly #reverse = new Set<Reverse>();
   readonly #reverseClosedAt = new Map<NodeId, number>();
 
+  /** Starting the transport brings its node up, including after a crash or with different addresses. */
   constructor(network: MemoryNetwork, options: MemoryHostOptions) {
     this.#network = network;
     this.#options = options;
@@ -76,7 +77,7 @@ export class MemoryTransport implements Transport {
     const from = this.#network.sourceOf(host);
     const copy = payload.slice();
     link.unordered(() => {
-      if (!link.isCut) target.transport?.handlers?.datagram(from, copy);
+      if (!link.isCut) transportOf(target)?.handlers?.datagram(from, copy);
     });
   }
 
@@ -86,7 +87,7 @@ export class MemoryTransport implements Transport {
     if (host === undefined) return;
     const route = this.#route(host, to);
     if (route.kind !== "up" || route.link.roll(route.link.conditions.loss)) return;
-    const target = route.host.transport;
+    const target = transportOf(route.host);
     const copy = payload.slice();
     route.link.inOrder(() => {
       if (!route.link.isCut) target?.handlers?.post(this.#id, channel, copy);
@@ -303,7 +304,7 @@ export class MemoryTransport implements Transport {
         route.link.inOrder(() => route.link.inOrder(() => pending.fail(error)));
         return;
       }
-      const target = route.host.transport;
+      const target = transportOf(route.host);
       if (target !== undefined) pending.remote = target;
       route.link.inOrder(() => {
         if (route.link.isCut || target?.handlers === undefined) return;
@@ -386,4 +387,8 @@ function refusal(kind: "refused" | "stranger", peer: NodeId): TransportError {
         peer,
         detail: "another node answers there",
       });
+}
+
+function transportOf({ transport }: Host): MemoryTransport | undefined {
+  return transport instanceof MemoryTransport ? transport : undefined;
 }

@@ -3,14 +3,13 @@
  */
 import { normalize } from "node:path";
 import type { Comparison, Drift } from "../../applying/compare.ts";
-import { objectKeys } from "../../applying/declared.ts";
+import { objectKeys, type Key } from "../../applying/declared.ts";
 import { usageError } from "../../applying/failures.ts";
 import { readProjects, type Projects } from "../../applying/projects.ts";
 import { refuseUnreadPrune } from "../../applying/prune-guard.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { RunContext, Values } from "../addon.ts";
-import type { Key } from "../../applying/kind.ts";
 import { managerOf } from "../../client/queries/gitops.ts";
 
 export const pathsOf = (values: Values): readonly string[] => (values["path"] ?? ".").split(",");

@@ -11,7 +11,6 @@
 import { apply } from "../../applying/apply.ts";
 import { compare, type Comparison, type Drift } from "../../applying/compare.ts";
 import { isRunning } from "../../applying/deployments/sync-status.ts";
-import type { Write } from "../../applying/kind.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import { findTemplate, recordCommits } from "../../client/queries/version-commits.ts";
 import { errorMessage } from "../../model/error-message.ts";
@@ -25,6 +24,7 @@ import { decide } from "./decide.ts";
 import { readCommit, refuseOtherManager, removedFrom, sourceOf } from "./declarations.ts";
 import { readPause } from "./pause.ts";
 import { readStatus, statusKey, statusLines, type Status } from "./status.ts";
+import type { Write } from "../../applying/changes.ts";
 
 /** Limits that keep the status within one store value. */
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];

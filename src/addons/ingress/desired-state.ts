@@ -9,12 +9,7 @@ import { formatSiteError, httpsPort, readSites, type Site } from "../../model/in
 import type { InvalidItem } from "../../model/ingress/status.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { Route } from "../../model/watch/route.ts";
-import {
-  hostsForwardingChallenges,
-  nothingCertified,
-  passedHosts,
-  type Certified,
-} from "./certificates/challenges.ts";
+import { hostsForwardingChallenges, nothingCertified, passedHosts } from "./certificates/challenges.ts";
 import { addedBytesOf } from "./haproxy/buffers.ts";
 import { backendRules, fixedBackends, flagKey, baseConfigOf, plainRules } from "./haproxy/configuration.ts";
 import type { ErrorPages } from "./haproxy/error-pages.ts";
@@ -23,6 +18,7 @@ import { proxySettingsOf, type ProxySettings } from "./haproxy/settings.ts";
 import { waitingRules } from "./haproxy/waiting.ts";
 import type { Listening } from "./listening.ts";
 import { has, placeOf, wildcardOver, type Claim, type Owners } from "../../model/ingress/owners.ts";
+import type { Certified } from "./certificates/served.ts";
 
 export interface Backend extends Claim, BackendServers {
   /** The key of the backend's entry in HAProxy's routing map. */

@@ -9,9 +9,10 @@ import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
-import { problemsOfWatched, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
+import { problemsOfWatched } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
+import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 
 export interface Finding {
   readonly about: "machine" | "deployment" | "store";

@@ -1,11 +1,13 @@
 /** The `Kind` implementation for deployments. Each deployment is stored in the Raft log of its cohort. */
 import type { JobSpec } from "../../model/jobs/job.ts";
 import { formatNextRun } from "../../format/next-run.ts";
-import type { Key, Kind } from "../kind.ts";
-import { planDeployments, type DeploymentChange } from "./plan.ts";
+import type { Kind } from "../kind.ts";
+import { planDeployments } from "./plan.ts";
 import { workOfDeployments } from "./work.ts";
 import { waitFor } from "./writes.ts";
 import { formatConditions, type Dependencies } from "../../model/deployment/start-order.ts";
+import type { Key } from "../declared.ts";
+import type { DeploymentChange } from "../changes.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   plan: planDeployments,

@@ -17,7 +17,8 @@ import { OpenQuestion } from "../failures.ts";
 import { nothingWritten, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { conflictingPorts } from "./port-conflicts.ts";
 import { overQuotaError } from "./quota-check.ts";
-import { deletion, type DeploymentWrite } from "./writes.ts";
+import { deletion } from "./writes.ts";
+import type { DeploymentWrite } from "../changes.ts";
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 

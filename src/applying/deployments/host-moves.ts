@@ -18,7 +18,7 @@ import { OwnersStore } from "../../client/ingress/owners-store.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { isPublished } from "../../client/queries/diagnosis-context.ts";
-import type { DeploymentWrite } from "./writes.ts";
+import type { DeploymentWrite } from "../changes.ts";
 
 const readyWithinMs = 300_000;
 const pollMs = 250;

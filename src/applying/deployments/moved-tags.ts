@@ -15,7 +15,7 @@ import {
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { ApplyOptions, Key } from "../kind.ts";
+import type { ApplyOptions } from "../kind.ts";
 import type { MovedTag, Note } from "../note.ts";
 import { hasSecrets } from "../../model/container/secret-file.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
@@ -23,6 +23,7 @@ import { canonicalReference } from "../../model/images/image-name.ts";
 import { isSuperseded, type LoadedImage } from "../../model/images/loaded-image.ts";
 import { loadedImagesOf } from "../../client/queries/loaded-images.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import type { Key } from "../declared.ts";
 
 type PullOptions = Pick<ApplyOptions, "pull" | "built">;
 type ChosenImage = ResolvedTag & Pick<Pin, "origin">;

@@ -9,7 +9,7 @@ import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec
 import { keepsData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { undeclaredVersion, type DeclaredOrder } from "../../model/deployment/update-order.ts";
 import type { Sequence } from "./sequence.ts";
-import type { DeploymentWrite } from "./writes.ts";
+import type { DeploymentWrite } from "../changes.ts";
 
 type Declare = (spec: DeploymentSpec, order: DeclaredOrder) => Promise<DeploymentWrite>;
 

@@ -1,5 +1,4 @@
 /** Computes the change that `apply` would make to each deployment. */
-import type { JobSpec } from "../../model/jobs/job.ts";
 import { configNamesOf } from "../../model/storage/config.ts";
 import { haveSameDigests } from "../../model/images/pin.ts";
 import { baseHash } from "../../model/deployment/spec-version.ts";
@@ -12,14 +11,13 @@ import { formatImages, versionContents } from "../../model/deployment/template.t
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { templateHashOf } from "../../wire/encoding/digest.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import { differences, type Difference } from "../../manifest/differences.ts";
+import { differences } from "../../manifest/differences.ts";
 import { missingObjects, type Declared } from "../declared.ts";
 import type { ApplyOptions, Plan } from "../kind.ts";
 import type { Note } from "../note.ts";
 import type { MovedTags } from "./moved-tags.ts";
 import { survey } from "./survey.ts";
 import { ownNetwork, portRefusals, conflictingPorts, publishedBy } from "./port-conflicts.ts";
-import type { Dependencies } from "../../model/deployment/start-order.ts";
 import { withCurrentReplicaCount } from "../../model/deployment/autoscaling.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -29,30 +27,7 @@ import { resizeProblem } from "../../model/storage/copies-conflicts.ts";
 import { exactBytes } from "../../format/bytes.ts";
 import { removedByScaling } from "../../client/queries/unnamed-data.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
-
-export interface DeploymentChange {
-  readonly kind: "deployment";
-  readonly namespace: string;
-  readonly name: string;
-  readonly action: "create" | "change" | "delete" | "none";
-  /** Number of replicas that would be replaced because their template changes. */
-  readonly replaced: number;
-  readonly desired: number;
-  readonly images: string;
-  readonly job?: JobSpec;
-  readonly fields: readonly Difference[];
-  /** The published ports that another deployment already uses. */
-  readonly takenPorts?: readonly { readonly port: string; readonly holder: string }[];
-  readonly notes: readonly Note[];
-  /** Step number, from 1, if changes depend on each other. Changes in the same step run in parallel. */
-  readonly step?: number;
-  /** The dependencies that the new version waits for. */
-  readonly awaits?: Dependencies;
-  /** The Kubernetes objects that the workload needs and that do not exist, such as `secret/db`. */
-  readonly missing?: readonly string[];
-  /** For a job: `once` if the new version will run, `again` if a failed run will be repeated. */
-  readonly runs?: "once" | "again";
-}
+import type { DeploymentChange } from "../changes.ts";
 
 export async function planDeployments(
   client: MusterClient,

@@ -3,8 +3,8 @@ import { ProblemError } from "../../model/problems/problem.ts";
 import { demandOf } from "../../model/quota/quota.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Key } from "../kind.ts";
-import { withWorkloadPlaces, type Resolved } from "../resolved.ts";
+import { withWorkloadPlaces } from "../resolved.ts";
+import type { Key, Resolved } from "../declared.ts";
 
 export interface WithinQuota {
   /** The specs in their given order, except that those freeing quota come first. */

@@ -9,13 +9,14 @@ import { withMountSources } from "./mount-sources.ts";
 import { tagNotes } from "./moved-tags.ts";
 import { survey, type Survey } from "./survey.ts";
 import { pathsToCreate } from "./existing-specs.ts";
-import { deletion, type DeploymentWrite } from "./writes.ts";
+import { deletion } from "./writes.ts";
 import type { DeclaredOrder } from "../../model/deployment/update-order.ts";
 import { joined, writeEach, type SeveralWrites } from "../batch-writes.ts";
 import { OrderedWrites } from "./ordered-writes.ts";
 import { asDeclared, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
+import type { DeploymentWrite } from "../changes.ts";
 
 export async function workOfDeployments(
   client: MusterClient,

@@ -1,30 +1,14 @@
 /** The `Kind` implementation for documents, which store the Kubernetes objects other than workloads. */
 import type { MusterClient } from "../../client/muster-client.ts";
-import type { Difference } from "../../manifest/differences.ts";
 import { documentsIn } from "../../model/deployment/declaration.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import type { DocumentSpec, DocumentView } from "../../model/storage/document.ts";
 import { nothingWritten, writeConcurrently } from "../batch-writes.ts";
 import type { Declared } from "../declared.ts";
-import type { Key, Kind } from "../kind.ts";
-import type { Note } from "../note.ts";
+import type { Kind } from "../kind.ts";
 import { findOrphanDocuments } from "./orphans.ts";
-
-export interface DocumentChange extends Key {
-  readonly kind: "document";
-  readonly action: "create" | "change" | "delete" | "none";
-  readonly fields: readonly Difference[];
-  readonly notes: readonly Note[];
-}
-
-export interface DocumentWrite {
-  readonly kind: "document";
-  readonly key: Key;
-  readonly response: { readonly changed: boolean; readonly notes: readonly string[] };
-  readonly notes?: readonly Note[];
-  readonly end?: "deleted";
-}
+import type { DocumentChange, DocumentWrite } from "../changes.ts";
 
 export const documentKind: Kind<"document"> = {
   async plan(client, declared, { prune }) {

@@ -3,13 +3,49 @@ import type { ComposeHost } from "../../manifest/compose/files/compose-host.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { Declared } from "../declared.ts";
-import type { ReadOptions } from "../files.ts";
 
 export interface InputFile {
   readonly file: string;
   readonly text: Uint8Array;
   /** False for a file that was found by scanning a directory. */
   readonly isNamed: boolean;
+}
+
+export interface ReadOptions {
+  /** Base directory for relative paths. Defaults to the working directory. */
+  readonly folder?: string;
+  /** For untrusted files: paths and symlinks must not leave this directory. */
+  readonly within?: string;
+  /**
+   * True if the files are an unattended git checkout. Unset variables and Git LFS pointers are errors in that
+   * case.
+   */
+  readonly isCheckout?: boolean;
+  /** Called with the absolute path of each file or directory that is accessed, whether or not it exists. */
+  readonly onAccess?: (path: string) => void;
+  /**
+   * True if the sources were found by their default names, such as `compose.yaml`. Before pruning, skipped
+   * files with any other default name, such as `docker-compose.yml`, are checked for declarations too.
+   */
+  readonly areSourcesFound?: boolean;
+  /**
+   * Default namespace for manifests. For a Compose project, it replaces the project's name as the namespace.
+   */
+  readonly namespace?: string | undefined;
+  /** Environment variables for Compose files. Empty by default. */
+  readonly env?: Readonly<Record<string, string | undefined>>;
+  /** Env files to use instead of the `.env` next to the Compose file. */
+  readonly envFiles?: readonly string[];
+  /** Reads the `build` of Compose services. The caller builds the images. */
+  readonly build?: boolean | undefined;
+  /** The Compose profiles to enable. */
+  readonly profiles?: readonly string[];
+  /**
+   * For a remote client: fetches the fleet's CPU architecture, in OCI notation. Only Compose files need it.
+   */
+  readonly farArchitecture?: () => Promise<string>;
+  /** Aborts reading from a source that stalls. */
+  readonly signal: AbortSignal;
 }
 
 export interface Format {

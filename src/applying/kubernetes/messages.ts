@@ -5,7 +5,7 @@ import { documentKeyOf } from "../../kubernetes/objects/records.ts";
 import { isWorkload } from "../../kubernetes/resources.ts";
 import { formatPath } from "../../manifest/field-path.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { Key } from "../kind.ts";
+import type { Key } from "../declared.ts";
 
 /** Returns the key of the deployment or document that stores an object. */
 export function storageKeyOf(key: ObjectKey): Key {

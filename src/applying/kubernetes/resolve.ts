@@ -21,10 +21,17 @@ import {
 import { byPlace } from "../../manifest/manifest.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
-import { namespaceOfObject, type Declared, type DeclaredObjects } from "../declared.ts";
+import {
+  namespaceOfObject,
+  type Declared,
+  type DeclaredObjects,
+  type Resolved,
+  type ResolvedDocument,
+  type ResolvedWorkload,
+} from "../declared.ts";
 import { publishedBy } from "../deployments/port-conflicts.ts";
 import { problemIn } from "../formats/kubernetes-format.ts";
-import type { Resolved, ResolveOptions, ResolvedDocument, ResolvedWorkload } from "../resolved.ts";
+import type { ResolveOptions } from "../resolved.ts";
 import { planNamespace } from "./merge.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
 import { objectDifferences } from "./object-differences.ts";

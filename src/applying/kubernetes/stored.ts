@@ -8,8 +8,7 @@ import { findDeployment } from "../../kubernetes/objects/snapshot.ts";
 import { isWorkload } from "../../kubernetes/resources.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DocumentView } from "../../model/storage/document.ts";
-import { namespaceOfObject } from "../declared.ts";
-import type { Key } from "../kind.ts";
+import { namespaceOfObject, type Key } from "../declared.ts";
 import { messagesOf, storageKeyOf } from "./messages.ts";
 
 export interface Stored {

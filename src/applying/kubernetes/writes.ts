@@ -4,8 +4,8 @@ import { checkDeployment, reconcile, steerBeforeWrite } from "../../kubernetes/o
 import { InvalidObject } from "../../kubernetes/objects/stored-object.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
-import type { Resolved } from "../resolved.ts";
 import { messagesOf } from "./messages.ts";
+import type { Resolved } from "../declared.ts";
 
 /**
  * Returns a replacement for `client.declare` that pauses or resumes updates, and fails if the deployment has

@@ -2,10 +2,11 @@
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { managerOf, revertNote } from "../../client/queries/gitops.ts";
-import type { Key, Write } from "../../applying/kind.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
+import type { Key } from "../../applying/declared.ts";
+import type { Write } from "../../applying/changes.ts";
 
 /** Prints a note for each write that has changed a managed deployment. */
 export type NoteGitops = (writes: readonly Pick<Write, "key" | "response">[]) => Promise<void>;

@@ -1,7 +1,6 @@
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
-import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import {
   tagNotes,
@@ -9,7 +8,6 @@ import {
   tagsOfRestarts,
   type MovedTags,
 } from "../../applying/deployments/moved-tags.ts";
-import type { Write } from "../../applying/kind.ts";
 import { writeEach } from "../../applying/batch-writes.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { parseName } from "../../manifest/values/fields.ts";
@@ -26,6 +24,8 @@ import { pullOption } from "./apply/file-flags.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
+import type { DiscardOption } from "../../model/storage/volume-move.ts";
+import type { Write } from "../../applying/changes.ts";
 
 interface RestartFlags extends AgentFlags, WriteFlags, DiscardOption {
   readonly pull?: "always";

@@ -25,10 +25,10 @@ import { prepareGitopsNotes } from "./gitops-notes.ts";
 import { formatFailedVersionOutput } from "./status/crash-output.ts";
 import { showWrites, waitTimeoutMsDefault, type WriteFlags } from "./writes.ts";
 import { formatReason } from "../../format/event-cause.ts";
-import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
 import { removedByRollback } from "../../client/queries/unnamed-data.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
+import type { DiscardOption } from "../../model/storage/volume-move.ts";
 
 const nameArgument = ["<name>", "NAME or NAMESPACE/NAME"] as const;
 

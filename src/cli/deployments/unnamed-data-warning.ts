@@ -3,11 +3,12 @@ import type { DeploymentKey } from "../../api/deployments.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { findUnnamedData } from "../../client/queries/unnamed-data.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
-import { unnamedDataWarning, type DiscardOption } from "../../model/storage/unnamed-data.ts";
+import { unnamedDataWarning } from "../../model/storage/unnamed-data.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { announceLoss } from "../terminal/confirm.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { discardOption } from "../terminal/discard-option.ts";
+import type { DiscardOption } from "../../model/storage/volume-move.ts";
 
 interface Removal {
   /** The subject of the warning, such as "the restart". */

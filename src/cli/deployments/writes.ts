@@ -3,7 +3,6 @@
  * of one deployment.
  */
 import { deploymentName } from "../../model/deployment/spec.ts";
-import type { Key, Write } from "../../applying/kind.ts";
 import { kindOf } from "../../applying/kinds.ts";
 import { nothingWritten, type SeveralWrites } from "../../applying/batch-writes.ts";
 import { waitForAll, type Arrived, type Waited } from "../../applying/waiting.ts";
@@ -15,8 +14,9 @@ import { show } from "../root.ts";
 import { formatNote, formatKeptUpdate } from "./apply/notes.ts";
 import { printCrashOutput } from "./status/crash-output.ts";
 import { waitWithProgress } from "./wait-with-progress.ts";
-import type { DeploymentWrite } from "../../applying/deployments/writes.ts";
 import { shortList } from "../../model/short-list.ts";
+import type { Key } from "../../applying/declared.ts";
+import type { Write, DeploymentWrite } from "../../applying/changes.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 

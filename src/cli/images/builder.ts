@@ -2,8 +2,8 @@
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { CommandFailure } from "../../client/failures.ts";
-import type { ImageBuild } from "../../manifest/compose/services/build.ts";
 import type { CliContext } from "../terminal/console.ts";
+import type { ImageBuild } from "../../manifest/compose/services/service-context.ts";
 
 export type BuilderName = "docker" | "buildah";
 

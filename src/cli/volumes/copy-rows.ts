@@ -9,7 +9,7 @@ import { storageBytesDefault, type CopiesView } from "../../model/storage/replic
 import { hasWritesOf, type VolumeCopyView } from "../../model/storage/volume-copy.ts";
 import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.ts";
 import { formatBytes } from "../../format/bytes.ts";
-import type { CopyView } from "../../model/problems/copies-diagnosis.ts";
+import type { CopyView } from "../../model/problems/deployment-problem.ts";
 
 export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
   readonly node: string;

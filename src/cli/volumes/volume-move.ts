@@ -4,7 +4,7 @@
  */
 import { joined } from "../../format/counting.ts";
 import { formatElapsed, formatPassTime } from "../../format/duration.ts";
-import type { MoveRequest, MoveView } from "../../model/storage/volume-move.ts";
+import type { MoveRequest, MoveView, DiscardOption } from "../../model/storage/volume-move.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -23,13 +23,12 @@ import { ProgressLine } from "../terminal/progress-line.ts";
 import { replicaTarget } from "../terminal/target.ts";
 import { isSameName } from "../../model/fleet/member.ts";
 import { isKnown, unknownProblem } from "../../model/deployment/listed-deployment.ts";
-import type { DiscardOption } from "../../model/storage/unnamed-data.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { discardOption } from "../terminal/discard-option.ts";
 import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "../images/image-format.ts";
-import type { VolumeCommand } from "./volume.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
+import type { VolumeCommand } from "./volume-command.ts";
 
 export interface MoveOptions extends DiscardOption {
   readonly to?: string;

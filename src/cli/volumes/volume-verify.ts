@@ -17,7 +17,7 @@ import { flag } from "../terminal/flags.ts";
 import { ProgressLine } from "../terminal/progress-line.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { parseMachine } from "./volume-move.ts";
-import type { VolumeCommand } from "./volume.ts";
+import type { VolumeCommand } from "./volume-command.ts";
 
 type Flags = AgentFlags & { readonly json?: true };
 

@@ -25,12 +25,10 @@ import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { formatDeclaration } from "../../model/storage/volume-users.ts";
 import { formatVolumeName, removalLoss, type RemovalTarget } from "./removal-loss.ts";
+import { volumeCommand, type VolumeCommand } from "./volume-command.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
-
-const volumeCommand = (program: Program) => program.command("volume").helpCommand(false);
-export type VolumeCommand = ReturnType<typeof volumeCommand>;
 
 export function registerVolume(program: Program, context: CliContext): void {
   const volume = volumeCommand(program);

@@ -5,7 +5,6 @@
 import type { Route } from "../../api/routes.ts";
 import { hasCode, ProblemError, withNext } from "../../model/problems/problem.ts";
 import { AgentUnresponsive, AgentUnreachable } from "../failures.ts";
-import type { Resuming } from "../streams/resumed.ts";
 import type { AgentConnection, Connector } from "./connector.ts";
 
 /**
@@ -71,6 +70,21 @@ export async function withFailover<T>(
 
 /** A stream that lasted this long counts as healthy, so its failure restarts the count of failed attempts. */
 const steadyMs = 6_000;
+
+export interface Resuming {
+  /** Ends the stream without an error. */
+  readonly signal: AbortSignal;
+  /**
+   * Called after each failed attempt. Throwing ends the stream. `connection` is undefined if no connection could be
+   * opened.
+   */
+  readonly onBreak?: (
+    failure: AgentUnreachable | ProblemError,
+    connection: AgentConnection | undefined,
+  ) => void;
+  /** Called for the first item, and for the first item after each reconnect. */
+  readonly onReceived?: () => void;
+}
 
 /**
  * Returns an `onBreak` handler for a resumable stream. The handler allows one attempt per agent and then

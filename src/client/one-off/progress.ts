@@ -5,10 +5,11 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { problemsOf, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { ReplicaView } from "../../model/views.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { formatSymptom } from "../../format/deployment-status.ts";
+import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 
 /** Problems that fail a one-off immediately. An ordinary deployment would wait for them to clear. */
 const fatalProblems: ReadonlySet<DeploymentProblem["kind"]> = new Set([

@@ -1,9 +1,10 @@
 /** The settings that a one-off run copies from its source deployment, for `run --from` and for hooks. */
 import { deploymentName, type ContainerTemplate, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { boundPathsOf, keepsData, localVolumeMountsOf } from "../../model/deployment/template.ts";
-import { constraintParts, type Place } from "../../model/scheduling/constraints.ts";
+import { constraintParts } from "../../model/scheduling/constraints.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { isGuest } from "../../model/storage/guest.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 
 export function randomRunName(stem: string): string {
   return `${stem.slice(0, 52).replace(/-+$/, "")}-run-${crypto.randomUUID().slice(0, 6)}`;

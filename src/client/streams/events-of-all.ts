@@ -8,8 +8,8 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { byTime, historyOf } from "./events-one-by-one.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { NodeEventTracker, type NodeEvent } from "./node-events.ts";
-import type { Resuming } from "./resumed.ts";
 import { watchFleet } from "./watch-fleet.ts";
+import type { Resuming } from "../connection/failover.ts";
 
 export interface AllEventsQuery extends Resuming {
   /** If undefined, all namespaces are read. */

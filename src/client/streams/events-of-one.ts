@@ -2,7 +2,8 @@
 import type { DeploymentKey } from "../../api/deployments.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { resumed, type Resuming } from "./resumed.ts";
+import { resumed } from "./resumed.ts";
+import type { Resuming } from "../connection/failover.ts";
 
 /** An event's position in a history. One log entry may produce several events. */
 interface Place {

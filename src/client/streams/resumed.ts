@@ -3,24 +3,9 @@
  */
 import { ProblemError } from "../../model/problems/problem.ts";
 import { AgentUnreachable, Interrupted } from "../failures.ts";
-import type { MusterClient } from "../muster-client.ts";
 import { sleep } from "../sleep.ts";
 import type { AgentConnection } from "../connection/connector.ts";
-
-export interface Resuming {
-  /** Ends the stream without an error. */
-  readonly signal: AbortSignal;
-  /**
-   * Called after each failed attempt. Throwing ends the stream. `connection` is undefined if no connection could be
-   * opened.
-   */
-  readonly onBreak?: (
-    failure: AgentUnreachable | ProblemError,
-    connection: AgentConnection | undefined,
-  ) => void;
-  /** Called for the first item, and for the first item after each reconnect. */
-  readonly onReceived?: () => void;
-}
+import type { Resuming } from "../connection/failover.ts";
 
 export interface Source<T> {
   /**
@@ -48,7 +33,7 @@ const transientCodes: ReadonlySet<string> = new Set([
 
 /** Yields items across reconnects. Throws permanent errors, such as `forbidden`. */
 export async function* resumed<T>(
-  client: Pick<MusterClient, "connection" | "passOver">,
+  client: { connection(): Promise<AgentConnection>; passOver(connection: AgentConnection): void },
   source: Source<T>,
   { signal, onBreak, onReceived }: Resuming,
 ): AsyncGenerator<T> {

@@ -11,7 +11,8 @@ import {
   type WatchRequest,
 } from "../../model/watch/stream.ts";
 import type { MusterClient } from "../muster-client.ts";
-import { resumed, type Resuming } from "./resumed.ts";
+import { resumed } from "./resumed.ts";
+import type { Resuming } from "../connection/failover.ts";
 
 export interface WatchOptions extends Resuming {
   /** Idle timeout, for connections that need more than the default of four seconds. */

@@ -3,7 +3,7 @@ import type { WriteResponse } from "../../api/writes.ts";
 import { hasDynamicReplicaCount } from "../../model/deployment/spec-version.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
 import { formatImages } from "../../model/deployment/template.ts";
-import { problemsOf, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
+import { problemsOf } from "../../model/problems/diagnosis.ts";
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import { CommandFailure } from "../failures.ts";
@@ -17,6 +17,7 @@ import {
 } from "../../format/deployment-status.ts";
 import { counted } from "../../format/counting.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
+import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 
 /**
  * How long a problem must persist before it fails the wait, if the problem is derived from the state of other

@@ -8,17 +8,19 @@ import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { DependencyStatus } from "../../model/deployment/start-order.ts";
 import type { Outcome } from "../../model/outcome.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import type { Place } from "../../model/scheduling/constraints.ts";
-import type { OfferResponse, PlacementRequest, Refusal } from "../../model/scheduling/offers.ts";
+import type {
+  OfferResponse,
+  PlacementRequest,
+  Refusal,
+  SharedVolume,
+} from "../../model/scheduling/offers.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ReplicaTemplate, Resources } from "../../model/deployment/spec.ts";
-import type { SharedVolume } from "../../model/deployment/template.ts";
 import type { CohortCommand, UserChange } from "./log/commands.ts";
 import type { CohortState, WriteReceipt } from "./state.ts";
 import type { ReportedVersion } from "../../model/deployment/update-order.ts";
 import type { ContainerPast } from "../../model/usage/past-usage.ts";
-import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import type { RuntimeLabel } from "../../model/runtimes/advertised.ts";
 import type { StorageNeed } from "../../model/storage/replication.ts";
 
@@ -373,4 +375,5 @@ export type CohortEffect =
   | { readonly kind: "retire" };
 
 export type { WriteReceipt } from "./state.ts";
-import type { OwnConfig } from "../../model/storage/own-config.ts";
+import type { Place } from "../../model/scheduling/place.ts";
+import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";

@@ -7,10 +7,9 @@ import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { dataNodesBySlot } from "./scheduling/data-nodes.ts";
 import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
-import type { CohortState, PromiseRecord, RequestOutcome } from "./state.ts";
+import type { CohortState, PromiseRecord, RequestOutcome, HeldUpdate } from "./state.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { HeldUpdate } from "./versions/held-update.ts";
 import type { SlotCopies } from "../../model/storage/replication.ts";
 
 export interface EncodedState extends Omit<

@@ -21,7 +21,6 @@ import type { DeploymentSpec, PortSpec, ReplicaTemplate } from "../../model/depl
 import type { Relations } from "../../model/cohort/ancestry.ts";
 import type { Rollout } from "./versions/versions.ts";
 import type { AwaitedVersions } from "../../model/deployment/update-order.ts";
-import type { HeldUpdate } from "./versions/held-update.ts";
 import type { StoreState } from "./store/state.ts";
 import type { SleepStatus } from "../../model/deployment/sleep.ts";
 import type { SlotCopies } from "../../model/storage/replication.ts";
@@ -88,6 +87,22 @@ export interface WriteReceipt {
 }
 
 export type RequestOutcome = Outcome<WriteReceipt, Problem>;
+
+export interface HeldUpdate {
+  readonly spec: DeploymentSpec;
+  readonly templateHash: string;
+  readonly pins: readonly Pin[];
+  /** Wall clock when the update was requested. */
+  readonly declaredMs: number;
+  readonly isConfined?: true;
+  /** Readable reasons for the wait. */
+  readonly reasons: readonly Cause[];
+  /**
+   * Set if the update was cancelled. The `HeldUpdate` is then kept only to report the failure, until the next
+   * spec is applied.
+   */
+  readonly failure?: { readonly version: number; readonly cause: Cause };
+}
 
 export interface CohortState {
   readonly group: GroupId;

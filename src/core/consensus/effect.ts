@@ -1,5 +1,4 @@
-import type { ConfChange } from "./confchange/conf-change.ts";
-import type { Entry, HardState, MemberId, Snapshot } from "./entry.ts";
+import type { Entry, HardState, MemberId, Snapshot, ConfChange } from "./entry.ts";
 import type { ConsensusEvent, Refusal, Role } from "./event.ts";
 import type { Message } from "./message.ts";
 

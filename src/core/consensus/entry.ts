@@ -1,7 +1,27 @@
-import type { ConfChange } from "./confchange/conf-change.ts";
-
 /** The ID of a group member. IDs are ordered as plain strings. */
 export type MemberId = string;
+
+/**
+ * One step of a Raft membership change. An "update" step leaves the configuration unchanged, and only carries
+ * new information about a group member.
+ */
+export interface MemberChange {
+  readonly kind: "add-voter" | "add-learner" | "remove" | "update";
+  readonly member: MemberId;
+}
+
+/**
+ * A Raft membership change as stored in the log. A single step with the transition "auto" takes effect
+ * directly (Raft dissertation 4.1). Any other change goes through a joint configuration (Raft paper 6). With
+ * "auto" or "implicit", the group exits the joint configuration automatically. With "explicit", the group
+ * exits only when an "auto" change without steps is proposed.
+ */
+export interface ConfChange {
+  readonly transition: "auto" | "implicit" | "explicit";
+  readonly changes: readonly MemberChange[];
+  /** Opaque to consensus; handed back when the change is applied. */
+  readonly context: Uint8Array;
+}
 
 /**
  * An entry of the replicated log. `index` counts from 1 without gaps, and `term` never decreases along the

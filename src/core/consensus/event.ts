@@ -1,6 +1,5 @@
-import type { ConfChange } from "./confchange/conf-change.ts";
 import type { ChangeError } from "./confchange/changer.ts";
-import type { ConfState, MemberId } from "./entry.ts";
+import type { ConfState, MemberId, ConfChange } from "./entry.ts";
 import type { CampaignReason, Message } from "./message.ts";
 
 export type Role = "follower" | "pre-candidate" | "candidate" | "leader";

@@ -1,8 +1,8 @@
 import { applyChange } from "./confchange/changer.ts";
-import type { ConfChange } from "./confchange/conf-change.ts";
 import type { RaftState } from "./raft-state.ts";
 import { broadcastAppend, finishReads, maybeCommit, maybeSendAppend } from "./replication.ts";
 import { endTransfer } from "./transfer.ts";
+import type { ConfChange } from "./entry.ts";
 
 /**
  * Applies a committed membership change. A change that is invalid for the current configuration is a no-op on

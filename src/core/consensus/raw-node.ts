@@ -1,5 +1,4 @@
 import { assert } from "../../model/assert.ts";
-import type { ConfChange } from "./confchange/conf-change.ts";
 import { campaign, leadBootstrapTerm } from "./election.ts";
 import type { EntryLog, StoredState } from "./entry-log.ts";
 import {
@@ -10,6 +9,7 @@ import {
   payloadBytes,
   type Proposal,
   type Snapshot,
+  type ConfChange,
 } from "./entry.ts";
 import type { ConsensusEvent, Refusal, Role, SoftState } from "./event.ts";
 import {

@@ -10,20 +10,12 @@
  */
 import type { NodeId } from "../../model/ids.ts";
 import type { Instant } from "../machine.ts";
-import type { DirectoryOptions } from "./protocol.ts";
+import type { DirectoryOptions, ClaimOutcome } from "./protocol.ts";
 import { creationOf, isChangedBy, refText, type DirectoryRecord, type RecordRef } from "./record.ts";
 
 export interface ClaimResponse {
   readonly record: DirectoryRecord;
   readonly isPublished: boolean;
-}
-
-export interface ClaimOutcome {
-  readonly requestId: number;
-  /** The record that may be published. */
-  readonly record: DirectoryRecord;
-  /** Every queried directory node agreed on `record`. */
-  readonly isCertain: boolean;
 }
 
 interface PendingClaim {

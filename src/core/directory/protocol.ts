@@ -1,7 +1,6 @@
 /** Messages, inputs, effects and options of the directory state machine. */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../model/ids.ts";
-import type { ClaimOutcome } from "./claims.ts";
 import type { DirectoryRecord, RecordRef } from "./record.ts";
 
 /**
@@ -93,6 +92,14 @@ export type DirectoryInput =
   /** Answered by one `reply` with the same requestId. */
   | { readonly kind: "get"; readonly requestId: number; readonly ref: RecordRef }
   | { readonly kind: "message"; readonly from: NodeId; readonly message: DirectoryMessage };
+
+export interface ClaimOutcome {
+  readonly requestId: number;
+  /** The record that may be published. */
+  readonly record: DirectoryRecord;
+  /** Every queried directory node agreed on `record`. */
+  readonly isCertain: boolean;
+}
 
 export type DirectoryEffect =
   /** Delivery is best effort; important messages are retried. */

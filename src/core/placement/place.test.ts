@@ -1,13 +1,14 @@
 import { expect, test } from "bun:test";
 import { asCause } from "../../model/causes/cause.ts";
 import type { Offer, PlacementRequest } from "../../model/scheduling/offers.ts";
-import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
+import type { NodeAttributes } from "../../model/scheduling/constraints.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { createRng } from "../rng.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 import { assign, sample } from "./choose.ts";
 import { explain } from "./explain.ts";
 import { quote } from "./quote.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 
 const none = { cpuMillis: 0, memoryBytes: 0 };
 const capacity = { cpuMillis: 1000, memoryBytes: 1000 };

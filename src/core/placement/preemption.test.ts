@@ -1,12 +1,13 @@
 import { describe, expect, test } from "bun:test";
 import fc from "fast-check";
 import { asCause } from "../../model/causes/cause.ts";
-import { priorities, rankOf, type Place, type Priority } from "../../model/scheduling/constraints.ts";
+import { rankOf } from "../../model/scheduling/constraints.ts";
 import { freeOf, type PromiseRow, type PromiseTableSummary } from "./promise-table.ts";
 import { displace } from "./choose.ts";
 import { displacedBy } from "./preemption.ts";
 import { explain } from "./explain.ts";
 import { quote } from "./quote.ts";
+import { priorities, type Place, type Priority } from "../../model/scheduling/place.ts";
 
 const mebibyte = 1024 * 1024;
 const capacity = { cpuMillis: 1000, memoryBytes: 1000 * mebibyte };

@@ -4,11 +4,12 @@
  * run on another node are evicted.
  */
 import type { PromiseId } from "../../model/ids.ts";
-import { rankOf, type Place } from "../../model/scheduling/constraints.ts";
+import { rankOf } from "../../model/scheduling/constraints.ts";
 import type { Refusal } from "../../model/scheduling/offers.ts";
 import type { Resources } from "../../model/deployment/spec.ts";
 import type { PromiseRow, PromiseTableSummary } from "./promise-table.ts";
 import { isResourceName, shortageOf, subtract } from "../../model/scheduling/resources.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 
 interface Need {
   readonly resources: Resources;

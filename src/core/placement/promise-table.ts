@@ -4,12 +4,13 @@
  */
 import type { Cause } from "../../model/causes/cause.ts";
 import type { DeploymentId, DeploymentName, NodeId, PromiseId } from "../../model/ids.ts";
-import type { Place, NodeAttributes } from "../../model/scheduling/constraints.ts";
+import type { NodeAttributes } from "../../model/scheduling/constraints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
 import { placeOf, type HostPort } from "../../model/network/host-port.ts";
 import { anyPort, type Resources } from "../../model/deployment/spec.ts";
-import type { PortNeeds } from "../../model/deployment/template.ts";
 import { subtract } from "../../model/scheduling/resources.ts";
+import type { Place } from "../../model/scheduling/place.ts";
+import type { PortNeeds } from "../../model/scheduling/offers.ts";
 
 /** A host port that is in use. `holder` is a readable name of the deployment or process that uses it. */
 export interface TakenPort extends HostPort {

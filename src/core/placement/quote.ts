@@ -12,7 +12,6 @@ import {
   mostPerNode,
   preference,
   rankOf,
-  type Place,
   type NodeAttributes,
 } from "../../model/scheduling/constraints.ts";
 import {
@@ -20,6 +19,7 @@ import {
   type OfferResponse,
   type PlacementRequest,
   type Refusal,
+  type PortNeeds,
 } from "../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../model/network/host-port.ts";
@@ -27,7 +27,7 @@ import { policyRefusal } from "../../model/fleet/node-policy.ts";
 import { deploymentName, type Resources } from "../../model/deployment/spec.ts";
 import { displacedBy } from "./preemption.ts";
 import { freeOf, isFixed, portsInUse, promisesMax, type PromiseTableSummary } from "./promise-table.ts";
-import { needsOf, type PortNeeds } from "../../model/deployment/template.ts";
+import { needsOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { formatMissingRuntime, lacksRuntime } from "../../model/runtimes/advertised.ts";
 import type { RuntimeKind } from "../../model/runtimes/runtime-table.ts";
@@ -37,6 +37,7 @@ import {
   shortageOf,
   type ResourceName,
 } from "../../model/scheduling/resources.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 
 /**
  * Adds preemption details to a refusal: how many replicas would have to be evicted, their highest priority,

@@ -8,7 +8,7 @@ import type { AddressFamily, ReplicaNetwork } from "../../model/network/endpoint
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../../model/ids.ts";
 import type { LimitCounts, LimitHits } from "../../model/problems/limit-hits.ts";
 import type { Pin } from "../../model/images/pin.ts";
-import { placeText, type Place } from "../../model/scheduling/constraints.ts";
+import { placeText } from "../../model/scheduling/constraints.ts";
 import type { Probe, ProbeAction } from "../../model/container/probe.ts";
 import type {
   CohortRef,
@@ -20,13 +20,13 @@ import type {
 import type { ProblemReport, ReportedProblem } from "../../model/problems/reported-problems.ts";
 import type { Instant } from "../machine.ts";
 import type { ContainerTemplate, PortSpec, Resources } from "../../model/deployment/spec.ts";
-import type { PortNeeds } from "../../model/deployment/template.ts";
-import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import { formatSleep, type SleepStatus } from "../../model/deployment/sleep.ts";
 import type { ListeningPort, SleepInput, SleepStepEffect } from "./sleep/protocol.ts";
 import type { VmStart } from "../../model/runtimes/vm.ts";
 import type { MountEffect, MountInput, MountStepName } from "./mounts/protocol.ts";
-import type { OwnConfig } from "../../model/storage/own-config.ts";
+import type { Place } from "../../model/scheduling/place.ts";
+import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";
+import type { PortNeeds } from "../../model/scheduling/offers.ts";
 
 /** The stored state of one container of a promise. */
 export interface ContainerEntry extends VmStart {

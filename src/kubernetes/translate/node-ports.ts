@@ -1,9 +1,9 @@
 /** Chooses the host ports of NodePort and LoadBalancer Services, and records the choice in the Service. */
 import type { Service, ServicePort } from "kubernetes-types/core/v1";
-import type { Protocol } from "../../model/deployment/spec.ts";
 import { keyOf, type Diagnostic, type KubernetesObject } from "../object.ts";
 import { Field } from "./field.ts";
 import { digestOf } from "./names.ts";
+import type { Protocol } from "../../model/network/protocol.ts";
 
 /** Lists the ports of a LoadBalancer that are also published under their own number, as in `80/tcp,53/udp`. */
 const publishedAnnotation = "muster/published-ports";

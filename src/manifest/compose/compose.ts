@@ -3,7 +3,6 @@
  * each other by name.
  */
 import type { DeploymentKey } from "../../api/deployments.ts";
-import type { ImageBuild } from "./services/build.ts";
 import { setPrograms } from "./services/programs.ts";
 import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { DeploymentName } from "../../model/ids.ts";
@@ -23,7 +22,7 @@ import { Report } from "./files/report.ts";
 import { hostsOfServices, declaresHosts } from "./services/hosts.ts";
 import { draftOf } from "./services/service.ts";
 import { reachOfServices } from "./networks/shared-networks.ts";
-import type { ServiceContext } from "./services/service-context.ts";
+import type { ServiceContext, ImageBuild } from "./services/service-context.ts";
 import { withStartFirst } from "./services/deploy/update.ts";
 import type { ComposeHost } from "./files/compose-host.ts";
 import { placeOf } from "../yaml/tree.ts";

@@ -7,13 +7,14 @@ import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { configNamePattern, configNameRule, namesIn } from "../../model/storage/config.ts";
 import { csiSecretsOf } from "../../model/storage/csi.ts";
-import { byName, ownConfigsBytesMax, ownConfigsMax, type OwnConfig } from "../../model/storage/own-config.ts";
+import { byName, ownConfigsBytesMax, ownConfigsMax } from "../../model/storage/own-config.ts";
 import { order } from "../canonical.ts";
 import type { Form } from "../tables/field.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { parseFlag } from "../values/container.ts";
 import { parsedText, plainText } from "./text-schemas.ts";
+import type { OwnConfig } from "../../model/storage/sources.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 export const configContent = v.pipe(v.string("expected text"), plainText());
 

@@ -2,12 +2,7 @@
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import {
-  csiParameterPattern,
-  type CsiDefaults,
-  type CsiDriverSpec,
-  type CsiSource,
-} from "../../model/storage/csi.ts";
+import { csiParameterPattern } from "../../model/storage/csi.ts";
 import { sortedByKey } from "../canonical.ts";
 import type { Form } from "../tables/field.ts";
 import { closedObject } from "../validation/check.ts";
@@ -16,6 +11,7 @@ import { namePattern } from "../values/fields.ts";
 import { parseSize } from "../values/quantity.ts";
 import { choice, expected, field, namedTexts, parsedText, textOf, type Written } from "./text-schemas.ts";
 import { configName } from "./variable-schema.ts";
+import type { CsiDefaults, CsiDriverSpec, CsiSource } from "../../model/storage/sources.ts";
 
 const optional = v.exactOptional;
 const name = v.pipe(

@@ -6,7 +6,7 @@ import * as v from "valibot";
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { containerDefaults, mainContainerName } from "../../model/deployment/template.ts";
 import { closedObject } from "../validation/check.ts";
-import { conflictsOf, type Conflict } from "../validation/conflicts.ts";
+import { conflictsOf } from "../validation/conflicts.ts";
 import { containersMax, parseName } from "../values/fields.ts";
 import { hostConflicts } from "./hosts-schema.ts";
 import { jobConflicts, restartWithJobError, withRestartOfJob } from "./job-schema.ts";
@@ -34,6 +34,7 @@ import {
 } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 /** The top-level fields of every manifest. */
 export const topEntries = entriesOf([...deploymentRows, ...replicaRows]);

@@ -5,9 +5,9 @@ import { floatingAddressFault, type FloatingIp } from "../../model/network/float
 import type { Form } from "../tables/field.ts";
 import { optionalTrueForm } from "../tables/forms.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { parseAddress } from "../values/fields.ts";
 import { field, parsedText } from "./text-schemas.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 const fields = closedObject({
   address: field(parsedText("an IP address", parseAddress), {

@@ -11,10 +11,10 @@ import { programsBytesMax, type Json, type Programs } from "../../model/deployme
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { asWritten, programsBody, typed } from "./programs-schema.ts";
 import type { Form } from "../tables/field.ts";
 import { field, listOf, shortOrLong, textOf, type FieldDocs, type Written } from "./text-schemas.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 const siteDocs: Readonly<Record<SiteField, FieldDocs>> = {
   host: {

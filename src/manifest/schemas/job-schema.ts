@@ -16,11 +16,11 @@ import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { isTimeZone } from "../../model/jobs/calendar.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { nearest } from "../validation/nearest.ts";
 import { parseDuration } from "../values/quantity.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, parsedText, type Written } from "./text-schemas.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 export const jobDurationMsMin = 1_000;
 export const jobDurationMsMax = 366 * 86_400_000;

@@ -4,10 +4,10 @@
 import * as v from "valibot";
 import type { OneOff, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { parseName, parseReplicas } from "../values/fields.ts";
 import type { Form } from "../tables/field.ts";
 import { field, parsedText } from "./text-schemas.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 const oneOffSchema = closedObject({
   from: v.exactOptional(

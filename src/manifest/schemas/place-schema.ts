@@ -1,13 +1,6 @@
 /** Schema and flags for `place`, the placement rules. */
 import * as v from "valibot";
-import {
-  constraintParts,
-  constraintsMax,
-  priorities,
-  type Place,
-  type Priority,
-  strategies,
-} from "../../model/scheduling/constraints.ts";
+import { constraintParts, constraintsMax, strategies } from "../../model/scheduling/constraints.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import { replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
@@ -18,6 +11,7 @@ import { labelPattern, namePattern } from "../values/fields.ts";
 import { labelValuePattern, taintPattern } from "../values/labels-and-taints.ts";
 import type { Flag } from "../tables/field.ts";
 import { choice, field, listOf, parsedText, type Written } from "./text-schemas.ts";
+import { priorities, type Place, type Priority } from "../../model/scheduling/place.ts";
 
 const deploymentPattern = new RegExp(
   `^(?:${namePattern.source.slice(1, -1)}/)?${namePattern.source.slice(1, -1)}$`,

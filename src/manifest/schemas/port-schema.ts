@@ -1,6 +1,6 @@
 /** Schema and flags for container ports. */
 import * as v from "valibot";
-import { protocols, type PortSpec } from "../../model/deployment/spec.ts";
+import type { PortSpec } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { order } from "../canonical.ts";
 import { closedObject } from "../validation/check.ts";
@@ -14,6 +14,7 @@ import {
 } from "../values/fields.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 const portNumber = parsedText("a port number", parsePortNumber);
 

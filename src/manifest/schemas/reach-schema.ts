@@ -3,7 +3,6 @@
  * in `aliasMaps` and `allowPorts`, so that its `aliases` and `allow` are lists of strings in every release.
  */
 import * as v from "valibot";
-import { protocols } from "../../model/deployment/spec.ts";
 import {
   aliasesMax,
   callersMax,
@@ -24,6 +23,7 @@ import { closedObject } from "../validation/check.ts";
 import { parseAlias, parseAliasPort, parseCaller, parsePortRange } from "../values/alias-and-allow.ts";
 import { parseName, parsePortNumber } from "../values/fields.ts";
 import { choice, field, listOf, parsedText, shortOrLong, type Written } from "./text-schemas.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 /** The two lists as a manifest has them. */
 export interface MixedReach {

@@ -7,14 +7,13 @@ import { withheld } from "../../model/permissions/redaction.ts";
 import {
   deviceHostOf,
   remoteOptionsBytesMax,
-  remoteTypes,
   serverOf,
   splitOptions,
-  type RemoteSource,
 } from "../../model/storage/remote-volume.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { choice, field, textOf, type Written } from "./text-schemas.ts";
+import { remoteTypes, type RemoteSource } from "../../model/storage/sources.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 const deviceLengthMax = 1_024;
 

@@ -3,9 +3,9 @@ import * as v from "valibot";
 import { vmMachines, type ReplicaTemplate, type Unikernel } from "../../model/deployment/spec.ts";
 import type { Flag, Form } from "../tables/field.ts";
 import { closedObject } from "../validation/check.ts";
-import type { Conflict } from "../validation/conflicts.ts";
 import { parseTarget } from "../values/container.ts";
 import { choice, field, parsedText } from "./text-schemas.ts";
+import type { Conflict } from "../validation/conflict.ts";
 
 const vmSchema = closedObject({
   boot: field(parsedText("an absolute path", parseTarget), {

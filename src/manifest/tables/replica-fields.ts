@@ -9,7 +9,6 @@ import {
   restartPolicies,
   type ReplicaTemplate,
 } from "../../model/deployment/spec.ts";
-import { apiScopes } from "../../model/permissions/program.ts";
 import { sharedMemoryBytesDefault, stopTimeoutMsDefault } from "../../model/deployment/template.ts";
 import { parseHostname, parseRuntime, parseThreshold } from "../values/container.ts";
 import { deploymentLabelPattern, stopTimeoutMsMax } from "../values/fields.ts";
@@ -33,6 +32,7 @@ import { parseSubdomain } from "../values/alias-and-allow.ts";
 import { documentSchema, missingSchema } from "../schemas/document-schema.ts";
 import { ownConfigsForm } from "../schemas/config-schema.ts";
 import { floatingIpForm } from "../schemas/floating-ip-schema.ts";
+import { apiScopes } from "../../model/permissions/caller.ts";
 
 const stopTimeoutSchema = v.pipe(
   parsedText("a duration such as 10s", parseDuration),

@@ -1,6 +1,6 @@
 /** Test helpers that make randomly generated templates valid. */
-import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { scaleConflict, type Scale } from "../../model/deployment/autoscaling.ts";
+import type { ContainerTemplate, ReplicaTemplate, Scale } from "../../model/deployment/spec.ts";
+import { scaleConflict } from "../../model/deployment/autoscaling.ts";
 import { conflictsOf } from "../validation/conflicts.ts";
 import type { SleepPolicy } from "../../model/deployment/sleep.ts";
 import { sleepConflicts, type SleepConflictFields } from "../../model/deployment/sleep-conflicts.ts";

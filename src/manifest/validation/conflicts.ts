@@ -35,11 +35,7 @@ import { vmConflicts } from "../schemas/vm-schema.ts";
 import { remoteConflicts } from "../schemas/remote-schema.ts";
 import { ownConfigConflicts } from "../schemas/config-schema.ts";
 import { floatingIpConflicts } from "../schemas/floating-ip-schema.ts";
-
-export interface Conflict {
-  readonly path: readonly (string | number)[];
-  readonly message: string;
-}
+import type { Conflict } from "./conflict.ts";
 
 type Path = Conflict["path"];
 

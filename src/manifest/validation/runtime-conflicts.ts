@@ -2,9 +2,9 @@
 import { runtimeKindOf, type RuntimeChoice } from "../../model/runtimes/runtime-table.ts";
 import { unsupportedOf, type Fields } from "../../model/runtimes/unsupported.ts";
 import { allRows } from "../tables/spec-fields.ts";
-import type { Conflict } from "./conflicts.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import type { Conflict } from "./conflict.ts";
 
 /** These limits have no row in the field tables, because they are nested in `resources`. */
 const nestedPaths: Readonly<Record<string, readonly string[]>> = {

@@ -1,7 +1,7 @@
 /** Validates fields that conflict with `network`, `pid` or `ipc` modes. */
 import type { ContainerTemplate, ReplicaTemplate } from "../../model/deployment/spec.ts";
 import { machineNamespacesOf } from "../../model/deployment/template.ts";
-import type { Conflict } from "./conflicts.ts";
+import type { Conflict } from "./conflict.ts";
 
 export function sharingConflicts(template: ReplicaTemplate): readonly Conflict[] {
   const { networkMode, ipc, sharedMemoryBytes, sysctls = {}, resolvers } = template;

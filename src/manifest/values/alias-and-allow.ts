@@ -2,7 +2,7 @@
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { AliasPort, Caller, PortRange } from "../../model/network/reach.ts";
 import { namePattern, parsePortNumber } from "./fields.ts";
-import { protocols } from "../../model/deployment/spec.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 /** Parses `NAMESPACE/NAME`, or `NAMESPACE/*` for a whole namespace. */
 export function parseCaller(text: string): Outcome<Caller, string> {

@@ -7,11 +7,11 @@ import type { ReplicaNetwork } from "../network/endpoints.ts";
 import type { DeploymentId, GroupId, NodeId, PromiseId } from "../ids.ts";
 import type { LimitHits } from "../problems/limit-hits.ts";
 import type { Pin } from "../images/pin.ts";
-import type { Place } from "../scheduling/constraints.ts";
 import type { ReportedProblem } from "../problems/reported-problems.ts";
 import type { PortSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import type { SleepPolicy, SleepStatus } from "../deployment/sleep.ts";
 import type { VmStart } from "../runtimes/vm.ts";
+import type { Place } from "../scheduling/place.ts";
 
 /** The terms that a leader awards and a node records in its promise table. */
 export interface PromiseTerms {

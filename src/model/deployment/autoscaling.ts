@@ -3,16 +3,9 @@
  * stopped.
  */
 import { causeText } from "../causes/cause.ts";
-import type { DeploymentSpec, ReplicaTemplate } from "./spec.ts";
+import type { DeploymentSpec, ReplicaTemplate, Scale } from "./spec.ts";
 import { reservationOf } from "./template.ts";
 import { sleepConflicts, type SleepConflictFields } from "./sleep-conflicts.ts";
-
-export interface Scale {
-  readonly min: number;
-  readonly max: number;
-  /** Target mean CPU usage of the ready replicas, as a percentage of their reserved CPU. */
-  readonly cpuPercent: number;
-}
 
 /** Maximum for `cpuPercent`. It exceeds 100, because a replica may use more CPU than it reserves. */
 export const cpuPercentMax = 1_000;

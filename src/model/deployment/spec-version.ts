@@ -5,15 +5,16 @@ import {
   formatDependencies,
   type Dependencies,
 } from "./start-order.ts";
-import { isEverywhere, parsePlaceText, placeText, type Place } from "../scheduling/constraints.ts";
+import { isEverywhere, parsePlaceText, placeText } from "../scheduling/constraints.ts";
 import { formatReach, reachChanges, type Reach } from "../network/reach.ts";
 import { programsDigestOf, tagDigestOf, type Programs } from "./programs.ts";
 import type { DeploymentView } from "../views.ts";
-import { formatScale, type Scale } from "./autoscaling.ts";
+import { formatScale } from "./autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { formatSleep, sleepModes, type SleepPolicy } from "./sleep.ts";
 import { unhashedDigestOf } from "./template-document.ts";
-import type { ReplicaTemplate } from "./spec.ts";
+import type { ReplicaTemplate, Scale } from "./spec.ts";
+import type { Place } from "../scheduling/place.ts";
 
 /**
  * Returns the template hash for a rolling restart. Replicas are replaced only when the hash changes, so a

@@ -7,21 +7,22 @@ import type { JobSpec } from "../jobs/job.ts";
 import type { Device } from "../container/device.ts";
 import type { DeploymentName } from "../ids.ts";
 import type { Dependencies } from "./start-order.ts";
-import type { Place } from "../scheduling/constraints.ts";
 import type { Probes, StopHook } from "../container/probe.ts";
 import type { Reach } from "../network/reach.ts";
 import type { UpdatePolicy } from "./update-policy.ts";
-import type { ApiScope } from "../permissions/program.ts";
-import type { Scale } from "./autoscaling.ts";
-import type { EmbeddedConfig, FromConfig } from "../storage/config.ts";
 import type { SleepPolicy } from "./sleep.ts";
-import type { RemoteSource } from "../storage/remote-volume.ts";
-import type { CsiDriverSpec, CsiSource } from "../storage/csi.ts";
-import type { OwnConfig } from "../storage/own-config.ts";
 import type { FloatingIp } from "../network/floating-ip.ts";
-
-export const protocols = ["tcp", "udp"] as const;
-export type Protocol = (typeof protocols)[number];
+import type { ApiScope } from "../permissions/caller.ts";
+import type { Protocol } from "../network/protocol.ts";
+import type { Place } from "../scheduling/place.ts";
+import type {
+  EmbeddedConfig,
+  FromConfig,
+  OwnConfig,
+  RemoteSource,
+  CsiDriverSpec,
+  CsiSource,
+} from "../storage/sources.ts";
 
 /** A port on which the container listens, and how it is published. */
 export interface PortSpec {
@@ -377,6 +378,13 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly configs?: readonly EmbeddedConfig[];
   /** The manifest's `configs`, sorted by name. Contents that are reloaded are not in the template hash. */
   readonly ownConfigs?: readonly OwnConfig[];
+}
+
+export interface Scale {
+  readonly min: number;
+  readonly max: number;
+  /** Target mean CPU usage of the ready replicas, as a percentage of their reserved CPU. */
+  readonly cpuPercent: number;
 }
 
 export interface DeploymentSpec extends Reach {

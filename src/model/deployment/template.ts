@@ -1,8 +1,7 @@
 /** Template defaults, constructors, and properties derived from a template. */
 import { defined } from "../assert.ts";
 import { machineAccessOf, processRuntime } from "../permissions/machine-access.ts";
-import type { Place } from "../scheduling/constraints.ts";
-import type { PlacementRequest } from "../scheduling/offers.ts";
+import type { PlacementRequest, SharedVolume, PortNeeds } from "../scheduling/offers.ts";
 import {
   deploymentName,
   ofMachine,
@@ -21,6 +20,7 @@ import { neededRuntime } from "../runtimes/advertised.ts";
 import { storageNeedOf } from "../storage/replication.ts";
 import { guestVolumesOf } from "../storage/guest-volume.ts";
 import { csiNeedsOf, hasSingleWriterVolume } from "../storage/csi.ts";
+import type { Place } from "../scheduling/place.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -240,9 +240,6 @@ export function keepsOwnData(template: ReplicaTemplate): boolean {
   return localVolumeMountsOf(template).some(({ cache, shared }) => cache !== true && shared !== true);
 }
 
-/** A volume of a namespace, as `shop/data`. */
-export type SharedVolume = string;
-
 /** Returns the distinct shared volumes that the template mounts. */
 export function sharedVolumesOf({
   namespace,
@@ -272,16 +269,6 @@ export function imagesOf(template: ReplicaTemplate): readonly string[] {
   if (!needsImages(template)) return [];
   const { initContainers, containers } = template;
   return [...new Set([...initContainers, ...containers].map(({ image }) => image))];
-}
-
-/** The host ports that a replica needs. */
-export interface PortNeeds {
-  readonly ports: readonly PortSpec[];
-  /**
-   * Set if the replica binds host ports itself or has direct ports, so each node can run only one replica.
-   * Otherwise a published port routes to any replica.
-   */
-  readonly holdsPorts?: true;
 }
 
 export function portNeedsOf(template: ReplicaTemplate): PortNeeds {

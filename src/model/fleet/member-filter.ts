@@ -4,7 +4,8 @@ import { isSameName, type MemberRecord } from "./member.ts";
 import { isInRange, type IdRange } from "./ring.ts";
 import { advertisedBy, lacksRuntime } from "../runtimes/advertised.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
-import { misfit, withOverlay, type Place } from "../scheduling/constraints.ts";
+import { misfit, withOverlay } from "../scheduling/constraints.ts";
+import type { Place } from "../scheduling/place.ts";
 
 interface Needs {
   readonly place?: Place | undefined;

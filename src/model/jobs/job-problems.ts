@@ -4,18 +4,8 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import type { JobView, Run } from "./job.ts";
-import type { DeploymentProblem } from "../problems/diagnosis.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-
-export type RunAtWork = Pick<Run, "number" | "begunMs" | "completed" | "completions" | "skipped">;
-
-export type RunSymptom =
-  | (Pick<Run, "number" | "result" | "reason" | "exitCode"> & { readonly kind: "run-failed" })
-  /** A scheduled time was missed, or the scheduled run was stopped early. */
-  | (Pick<Run, "number" | "result" | "reason" | "dueMs"> & { readonly kind: "run-missed" })
-  | { readonly kind: "try-failed"; readonly number: number; readonly reason: string }
-  /** `nowMs` is the time of the observation. */
-  | (RunAtWork & { readonly kind: "run-overdue"; readonly nowMs: number });
+import type { DeploymentProblem } from "../problems/deployment-problem.ts";
 
 export function hasFailed({ result }: Pick<Run, "result">): boolean {
   return result === "failed" || result === "lost";

@@ -1,6 +1,7 @@
 /** The host address and port of a published port. */
-import type { PortSpec, Protocol } from "../deployment/spec.ts";
+import type { PortSpec } from "../deployment/spec.ts";
 import { omitUndefined } from "../omit-undefined.ts";
+import type { Protocol } from "./protocol.ts";
 
 export interface HostPort {
   readonly port: number;

@@ -2,9 +2,9 @@
 import { helpsField, type Advice, type Advised } from "../problems/advice.ts";
 import type { DeploymentId, GroupId, NodeId } from "../ids.ts";
 import type { AliasMap, AllowedPorts, Caller } from "./reach.ts";
-import type { Protocol } from "../deployment/spec.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { NamespaceUse, Quota } from "../quota/quota.ts";
+import type { Protocol } from "./protocol.ts";
 
 /** A published port that is not routed to its deployment on a node. */
 export interface HeldPortView {

@@ -4,7 +4,7 @@
  */
 import type { DeploymentName } from "../ids.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import type { Protocol } from "../deployment/spec.ts";
+import type { Protocol } from "./protocol.ts";
 
 /** A deployment, such as `shop/web`, or all of a namespace: `shop/*`. */
 export type Caller = string;

@@ -2,11 +2,22 @@
  * API callers and their roles. The node that receives a request authorizes it, and other nodes trust that
  * node's decision.
  */
-import type { ProgramReplica } from "./program.ts";
+import type { DeploymentName } from "../ids.ts";
 
 /** Sorted by privilege. Each role includes the permissions of the previous one. */
 export const roles = ["viewer", "editor", "operator"] as const;
 export type Role = (typeof roles)[number];
+
+/** The values of the field `api`. `namespace` and `read` each include `self`, and `fleet` includes all. */
+export const apiScopes = ["self", "namespace", "read", "fleet"] as const;
+
+export type ApiScope = (typeof apiScopes)[number];
+
+export interface ProgramReplica {
+  readonly deployment: DeploymentName;
+  readonly replica: number;
+  readonly api: ApiScope;
+}
 
 export interface Caller {
   readonly name: string;

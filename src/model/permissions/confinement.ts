@@ -9,13 +9,14 @@
 import { causeText } from "../causes/cause.ts";
 import type { DeploymentName } from "../ids.ts";
 import { machineAccesses, machineAccessOf, type MachineAccess } from "./machine-access.ts";
-import { priorities, rankOf } from "../scheduling/constraints.ts";
+import { rankOf } from "../scheduling/constraints.ts";
 import { placeOf, formatHostPort, type HostPort } from "../network/host-port.ts";
 import type { Problem } from "../problems/problem.ts";
 import { anyPort, deploymentName, type DeploymentSpec } from "../deployment/spec.ts";
 import { portsOf } from "../deployment/template.ts";
 import type { OpenEnum } from "../open-enum.ts";
 import type { DeploymentView } from "../views.ts";
+import { priorities } from "../scheduling/place.ts";
 
 export interface Confinement {
   /** Set if the caller is not an operator. */

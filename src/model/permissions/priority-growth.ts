@@ -2,10 +2,11 @@
  * Limits how much an editor may grow a deployment whose priority is above `normal`. Each replica or CPU core
  * that such a deployment gains can evict other teams' replicas.
  */
-import { rankOf, type Place } from "../scheduling/constraints.ts";
+import { rankOf } from "../scheduling/constraints.ts";
 import type { Problem } from "../problems/problem.ts";
 import { isBounding, type Quota } from "../quota/quota.ts";
 import type { Resources } from "../deployment/spec.ts";
+import type { Place } from "../scheduling/place.ts";
 
 export interface Size {
   /** The most replicas at once. */

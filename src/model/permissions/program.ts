@@ -1,19 +1,8 @@
 /** Replicas as API callers. A replica is identified by the socket that it connects to. */
-import type { DeploymentName } from "../ids.ts";
-import type { Caller } from "./caller.ts";
-
-/** The values of the field `api`. `namespace` and `read` each include `self`, and `fleet` includes all. */
-export const apiScopes = ["self", "namespace", "read", "fleet"] as const;
-export type ApiScope = (typeof apiScopes)[number];
+import type { Caller, ProgramReplica } from "./caller.ts";
 
 export const socketDirectoryInside = "/run/muster";
 export const socketName = "muster.sock";
-
-export interface ProgramReplica {
-  readonly deployment: DeploymentName;
-  readonly replica: number;
-  readonly api: ApiScope;
-}
 
 /**
  * Returns the caller for a replica. The caller's role applies outside the replica's own deployment and store.

@@ -1,39 +1,12 @@
 /** The diagnosis of replicated volumes and their copies. */
 import { isCause } from "../causes/parse.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import type { CopiesView, VolumeWarning } from "../storage/replication.ts";
+import type { CopiesView } from "../storage/replication.ts";
 import type { DeploymentView } from "../views.ts";
-import type { DeploymentProblem, Help } from "./diagnosis.ts";
 import type { DeploymentName } from "../ids.ts";
-import type { DifferenceView } from "../storage/verification.ts";
+import type { DeploymentProblem, Help, CopyView } from "./deployment-problem.ts";
 
 export type ViewWithCopies = Pick<DeploymentView, "copies" | "desired" | "replicas">;
-export type CopyView = CopiesView["copies"][number];
-
-export interface OneCopySymptom {
-  readonly kind: "one-copy";
-  readonly replica: number;
-  /** The node of the only current copy that is up. */
-  readonly nodeName: string;
-  /** The copy that is most likely to become current next. */
-  readonly second?: CopyView;
-  readonly cause?: string;
-}
-
-interface OfPrimary {
-  readonly replica: number;
-  /** The primary's node. */
-  readonly nodeName: string;
-  readonly message: string;
-}
-
-export type CopiesSymptom =
-  | OneCopySymptom
-  | (OfPrimary & { readonly kind: "cannot-grow" | "verify-failed" })
-  | (OfPrimary & { readonly kind: "volume-warning"; readonly warning: VolumeWarning["kind"] })
-  /** Two copies are current, but the copy on `nodeName`, which should replace the second, does not sync. */
-  | { readonly kind: "new-copy"; readonly replica: number; readonly nodeName: string; readonly cause: string }
-  | { readonly kind: "copies-differ"; readonly replica: number; readonly difference: DifferenceView };
 
 /** Every start of a replica includes a resync, so a resync needs attention only after this time. */
 const resyncGraceMs = 60_000;

@@ -4,11 +4,10 @@
  * as text.
  */
 import { isCause } from "../causes/parse.ts";
-import type { Advice } from "./advice.ts";
 import type { DeploymentName } from "../ids.ts";
-import { openRunOf, type OpenRun } from "../jobs/open-run.ts";
-import { problemsOfRuns, type RunSymptom } from "../jobs/job-problems.ts";
-import { limitHitsOverMs, type LimitCounts } from "./limit-hits.ts";
+import { openRunOf } from "../jobs/open-run.ts";
+import { problemsOfRuns } from "../jobs/job-problems.ts";
+import { limitHitsOverMs } from "./limit-hits.ts";
 import type { NetworkView } from "../network/network-views.ts";
 import type { Obstacle } from "../scheduling/unschedulable.ts";
 import { cycleThrough } from "../deployment/start-order.ts";
@@ -16,98 +15,19 @@ import { networkProblems } from "./network-diagnosis.ts";
 import { outlineOf, type Outline } from "./template-outline.ts";
 import { deploymentName } from "../deployment/spec.ts";
 import { isPlannedEnd, isReadyOrDone } from "../cohort/promise.ts";
-import { problemsOfReports, type ReportedSymptom } from "./reported-problems.ts";
 import { portsOf } from "../deployment/template.ts";
 import type { ContainerView, DeploymentView, Freshness, ReplicaView } from "../views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-import { copiesProblems, type CopiesSymptom, outdatedNodes } from "./copies-diagnosis.ts";
-
-/**
- * The kind of response that a problem needs. `time`: work is in progress. `attention`: something is wrong, but may resolve itself.
- * `person`: a user must act.
- */
-export const needs = ["time", "attention", "person"] as const;
-export type Need = (typeof needs)[number];
-
-/** A suggested fix that is not a single command. */
-export type ManualStep =
-  | { readonly kind: "declare-anew" | "declare-working" | "make-room" | "raise-limit" | "raise-max" }
-  | { readonly kind: "apply-again" | "add-copy-node" | "apply-missing" | "verify-again" }
-  /** Finds the intact one of two differing copies. `swap` makes the replica read the other copy. */
-  | { readonly kind: "check-data"; readonly swap?: Advice }
-  /** The fix (`next`) that a program suggests for a problem that it reports. */
-  | { readonly kind: "follow-program"; readonly text: string }
-  | { readonly kind: "start-node" | "fit-node"; readonly nodeName: string }
-  | { readonly kind: "mend-awaited"; readonly names: readonly DeploymentName[] };
-
-export type Help = Advice | ManualStep;
-
-interface OfReplica {
-  readonly replica: number;
-  readonly nodeName: string;
-  readonly restarts: number;
-  /** The affected container, if the replica has several. */
-  readonly container?: string;
-  /** The node's human-readable message. */
-  readonly message?: string;
-  /** The replica did not become ready within `scale.wait`, so its clients get errors. */
-  readonly isTimedOut?: true;
-}
-
-interface OfPort {
-  readonly port: number;
-  readonly protocol: string;
-  readonly address?: string;
-}
-
-/** The deployment's traffic that a node's firewall blocks. */
-interface FirewallBlock {
-  readonly nodeName: string;
-  readonly chains: readonly string[];
-  /** Whether inbound traffic to the deployment's published ports is blocked. */
-  readonly stopsIn: boolean;
-  /** Whether outbound traffic from the deployment's replicas is blocked. */
-  readonly stopsOut: boolean;
-}
-
-/** The observed facts of a problem, by kind. */
-export type Symptom =
-  | RunSymptom
-  | OpenRun
-  | ReportedSymptom
-  | CopiesSymptom
-  | { readonly kind: "no-member" | "no-steward" | "deleting" | "changing" | "paused" }
-  | { readonly kind: "overloaded"; readonly max: number }
-  | { readonly kind: "circle"; readonly circle: readonly DeploymentName[] }
-  | { readonly kind: "awaits"; readonly reasons: readonly string[] }
-  | { readonly kind: "missing"; readonly missing: string; readonly isStopped: boolean }
-  | { readonly kind: "held"; readonly images: string; readonly reasons: readonly string[] }
-  | (Obstacle & { readonly volumes?: readonly string[]; readonly outdatedOn?: readonly string[] })
-  | { readonly kind: "updating"; readonly updated: number; readonly desired: number }
-  | {
-      readonly kind: "version-failed";
-      readonly version: number;
-      readonly templateHash: string;
-      readonly cause: string;
-      readonly isTakenBack: boolean;
-      /** The update continues once the version's replicas are ready. */
-      readonly isRetried?: true;
-      readonly wasHeld?: true;
-    }
-  | (OfReplica & { readonly kind: "lost" | "cannot-start" | "backoff" | "not-ready" })
-  | (OfReplica & { readonly kind: "misplaced"; readonly misfit: string; readonly move?: Advice })
-  | (OfReplica & { readonly kind: "moving" })
-  | (OfReplica & { readonly kind: "starting"; readonly pulls: readonly string[] })
-  | (OfReplica & { readonly kind: "failed"; readonly exitCode?: number })
-  | (OfReplica & { readonly kind: "restarted"; readonly agoMs: number })
-  | (OfReplica & LimitCounts & { readonly kind: "limited"; readonly agoMs: number })
-  | (OfPort & { readonly kind: "port-taken"; readonly nodeName: string; readonly holder: string })
-  | (FirewallBlock & { readonly kind: "firewall" })
-  | (OfPort & { readonly kind: "port-nowhere" })
-  | { readonly kind: "cut-off"; readonly nodeName: string; readonly from: readonly string[] };
-
-export type DeploymentProblem = Symptom & { readonly needs: Need; readonly helps: readonly Help[] };
+import { copiesProblems, outdatedNodes } from "./copies-diagnosis.ts";
+import {
+  needs,
+  type Need,
+  type Help,
+  type OfReplica,
+  type Symptom,
+  type DeploymentProblem,
+} from "./deployment-problem.ts";
 
 /**
  * A deployment with its problems, as the API returns it. The API omits network problems, which the CLI adds.
@@ -155,6 +75,40 @@ export function problemsOf(view: DeploymentView, around: DiagnosisContext): read
     { ...view, outline: outlineOf(template), ports: portsOf(template) },
     view.freshness.source,
     around,
+  );
+}
+
+/**
+ * Returns one problem for each id, oldest first. The text comes from the replica that reported the problem
+ * first.
+ */
+export function problemsOfReports(
+  deployment: DeploymentName,
+  replicas: readonly ReplicaView[],
+): readonly DeploymentProblem[] {
+  const reports = replicas
+    .flatMap(({ replica, problems = [] }) => problems.map((problem) => ({ replica, problem })))
+    .toSorted((a, b) => a.problem.sinceMs - b.problem.sinceMs);
+  return [...Map.groupBy(reports, ({ problem }) => problem.id).values()].flatMap(
+    (same): DeploymentProblem[] => {
+      const [first] = same;
+      if (first === undefined) return [];
+      const { problem, replica } = first;
+      return [
+        {
+          kind: "reported",
+          ...problem,
+          replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
+          // Never use `person` (user action required), because that would make `apply --wait` fail.
+          needs: "attention",
+          helps: [
+            problem.next === undefined
+              ? { kind: "read-logs", deployment, replica }
+              : { kind: "follow-program", text: problem.next },
+          ],
+        },
+      ];
+    },
   );
 }
 

@@ -3,8 +3,8 @@ import { anyPort, type PortSpec } from "../deployment/spec.ts";
 import { absentPlaces, placeOf } from "../network/host-port.ts";
 import type { NetworkView, NodeNetworkView } from "../network/network-views.ts";
 import type { WatchedDeployment } from "../watch/stream.ts";
-import type { DeploymentProblem } from "./diagnosis.ts";
 import type { Outline } from "./template-outline.ts";
+import type { DeploymentProblem } from "./deployment-problem.ts";
 
 export function networkProblems(
   {

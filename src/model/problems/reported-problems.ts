@@ -1,7 +1,4 @@
 /** Problems that a program reports about itself through its API socket. docs/guides/programs.md is the manual. */
-import type { DeploymentProblem } from "./diagnosis.ts";
-import type { DeploymentName } from "../ids.ts";
-import type { ReplicaView } from "../views.ts";
 
 export interface ProgramProblem {
   /**
@@ -52,39 +49,5 @@ export function areSameProblems(
       const same = other[at];
       return id === same?.id && message === same.message && next === same.next;
     })
-  );
-}
-
-/**
- * Returns one problem for each id, oldest first. The text comes from the replica that reported the problem
- * first.
- */
-export function problemsOfReports(
-  deployment: DeploymentName,
-  replicas: readonly ReplicaView[],
-): readonly DeploymentProblem[] {
-  const reports = replicas
-    .flatMap(({ replica, problems = [] }) => problems.map((problem) => ({ replica, problem })))
-    .toSorted((a, b) => a.problem.sinceMs - b.problem.sinceMs);
-  return [...Map.groupBy(reports, ({ problem }) => problem.id).values()].flatMap(
-    (same): DeploymentProblem[] => {
-      const [first] = same;
-      if (first === undefined) return [];
-      const { problem, replica } = first;
-      return [
-        {
-          kind: "reported",
-          ...problem,
-          replicas: [...new Set(same.map((one) => one.replica))].toSorted((a, b) => a - b),
-          // Never use `person` (user action required), because that would make `apply --wait` fail.
-          needs: "attention",
-          helps: [
-            problem.next === undefined
-              ? { kind: "read-logs", deployment, replica }
-              : { kind: "follow-program", text: problem.next },
-          ],
-        },
-      ];
-    },
   );
 }

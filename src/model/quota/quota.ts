@@ -3,12 +3,12 @@
  * because a container may use its whole limit even if it reserves less.
  */
 import { replicasAtOnce } from "../jobs/job.ts";
-import type { Place } from "../scheduling/constraints.ts";
 import type { ContainerResources, DeploymentSpec, ReplicaTemplate, Resources } from "../deployment/spec.ts";
 import { effectiveResources, reservationOf } from "../deployment/template.ts";
 import { isAutoscaled } from "../deployment/autoscaling.ts";
 import { omitUndefined } from "../omit-undefined.ts";
 import { memoryOverheadOf } from "../runtimes/vm.ts";
+import type { Place } from "../scheduling/place.ts";
 
 /** The resources on which a container can have a limit. */
 export const limitedResources = ["cpuMillis", "memoryBytes"] as const;

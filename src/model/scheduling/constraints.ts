@@ -8,39 +8,9 @@ import { isSameName } from "../fleet/member.ts";
 import { noOverlayTaint, type LabelsAndTaints } from "../fleet/labels-and-taints.ts";
 import { isVm, neededRuntime, type RuntimeLabel } from "../runtimes/advertised.ts";
 import type { RuntimeChoice, RuntimeKind } from "../runtimes/runtime-table.ts";
-
-/**
- * A condition on a node's labels: `disk=ssd`, `disk!=hdd`, `gpu`, `!gpu`. The built-in labels are `node`,
- * `zone`, `arch` and `runs`. `runs=shop/db` holds if a replica of that deployment is on the node.
- * For VMs, `kvm` is built in too. For other runtimes it is an ordinary label, which users may have set.
- */
-export type Constraint = string;
-
-/** Sorted from lowest to highest. */
-export const priorities = ["low", "normal", "high", "critical"] as const;
-export type Priority = (typeof priorities)[number];
+import { type Constraint, priorities, type Priority, type Place } from "./place.ts";
 
 export const strategies = ["spread", "pack"] as const;
-
-export interface Place {
-  /** Sorted constraints that must all hold. If undefined, any node qualifies. */
-  readonly on?: readonly Constraint[];
-  /** Preferences in descending order of importance. Later ones only break ties. */
-  readonly prefer?: readonly Constraint[];
-  /** Sorted list of tolerated taints. */
-  readonly tolerate?: readonly string[];
-  /** Maximum replicas per node. If undefined, only the node's capacity limits the count. */
-  readonly perNode?: number;
-  /**
-   * Runs one replica on every matching node, including nodes that join later. The replica count then follows
-   * the number of nodes.
-   */
-  readonly everywhere?: true;
-  /** If capacity is short, replicas with a lower priority are evicted. Defaults to `normal`. */
-  readonly priority?: Priority;
-  /** Prefers the fullest node that fits. If undefined, replicas are spread. */
-  readonly strategy?: "pack";
-}
 
 /** Maximum number of constraints in one list. */
 export const constraintsMax = 16;

@@ -2,14 +2,26 @@
 import { causeText, type Cause } from "../causes/cause.ts";
 import { commandName } from "../problems/advice-text.ts";
 import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
-import type { Place } from "./constraints.ts";
-import type { Resources } from "../deployment/spec.ts";
-import type { PortNeeds, SharedVolume } from "../deployment/template.ts";
+import type { Resources, PortSpec } from "../deployment/spec.ts";
 import type { RuntimeKind } from "../runtimes/runtime-table.ts";
 import type { StorageNeed } from "../storage/replication.ts";
 import type { GuestVolume } from "../storage/guest-volume.ts";
 import type { CsiNeed } from "../storage/csi.ts";
 import type { FloatingIp } from "../network/floating-ip.ts";
+import type { Place } from "./place.ts";
+
+/** A volume of a namespace, as `shop/data`. */
+export type SharedVolume = string;
+
+/** The host ports that a replica needs. */
+export interface PortNeeds {
+  readonly ports: readonly PortSpec[];
+  /**
+   * Set if the replica binds host ports itself or has direct ports, so each node can run only one replica.
+   * Otherwise a published port routes to any replica.
+   */
+  readonly holdsPorts?: true;
+}
 
 /** A request for offers for `count` replicas, each with these requirements. */
 export interface PlacementRequest extends PortNeeds {

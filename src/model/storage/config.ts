@@ -5,6 +5,7 @@
  */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
 import { csiSecretsOf } from "./csi.ts";
+import type { EmbeddedConfig, DeclinedVersion } from "./sources.ts";
 
 const configKinds = ["config", "secret"] as const;
 export type ConfigKind = (typeof configKinds)[number];
@@ -28,34 +29,6 @@ export const embeddedLengthMax = 512 * 1024;
 
 /** The value of `reload` that rewrites a file without signalling the container. */
 export const noSignal = "none";
-
-/** Takes an environment variable's value from a config. */
-export interface FromConfig {
-  readonly from: string;
-}
-
-export interface EmbeddedConfig {
-  readonly name: string;
-  readonly version: number;
-  /**
-   * The wall-clock time at which the version was set, always greater than the previous version's. Versions
-   * are ordered by `setMs`, because version numbers restart after a config is removed.
-   */
-  readonly setMs: number;
-  /** Sealed if this is a secret. */
-  readonly content: string;
-  /** The content is binary: base64, unless it is sealed. */
-  readonly binary?: true;
-  readonly secret?: true;
-  /** A newer version of the config that the deployment rolled back from and will not adopt again. */
-  readonly declined?: DeclinedVersion;
-}
-
-export interface DeclinedVersion {
-  readonly version: number;
-  readonly setMs: number;
-  readonly cause: string;
-}
 
 export function kindOf({ secret }: Pick<EmbeddedConfig, "secret">): ConfigKind {
   return secret === true ? "secret" : "config";

@@ -1,8 +1,9 @@
 /** The rules for the `csi` fields of a spec. The manifest and the API share them. */
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { allVolumeMountsOf, isLocalVolume, type VolumeMount } from "../deployment/template.ts";
-import { csiMountsOf, type CsiDefaults, type CsiMount } from "./csi.ts";
+import { csiMountsOf, type CsiMount } from "./csi.ts";
 import { runtimeKindOf, supports } from "../runtimes/runtime-table.ts";
+import type { CsiDefaults } from "./sources.ts";
 
 type Spec = Pick<DeploymentSpec, "template" | "replicas"> & {
   readonly place?: { readonly everywhere?: boolean | undefined } | undefined;

@@ -1,10 +1,8 @@
 /** CSI drivers and their volumes: the spec's fields and the stored records. See docs/internals/protocols/csi.md. */
 import type { NodeId } from "../ids.ts";
 import type { ContainerTemplate, Mount, ReplicaTemplate } from "../deployment/spec.ts";
-import type { EmbeddedConfig } from "./config.ts";
 import { omitUndefined } from "../omit-undefined.ts";
-
-export type CsiValues = Readonly<Record<string, string>>;
+import type { EmbeddedConfig, CsiValues, CsiSource } from "./sources.ts";
 
 /** The store that holds a namespace's `CsiRecord`s. */
 export const csiStoreName = "muster-csi";
@@ -12,32 +10,6 @@ export const csiStoreName = "muster-csi";
 export const csiKeyPrefix = "muster.csi.";
 
 export const csiParameterPattern = /^[A-Za-z0-9][\w./:-]{0,127}$/;
-
-/** Settings that a driver declares for all its volumes, and that a mount can override. */
-export interface CsiDefaults {
-  readonly parameters?: CsiValues;
-  /** The name of a secret in the declaring deployment's namespace. */
-  readonly secret?: string;
-  readonly fsType?: string;
-}
-
-/** Makes a deployment's replicas the CSI driver of their nodes. */
-export interface CsiDriverSpec extends CsiDefaults {
-  readonly name: string;
-  /** The operator vouches that ControllerUnpublishVolume stops the writes of a machine that still runs. */
-  readonly fences?: true;
-  /** The container that serves the controller service. By default, one socket serves all services. */
-  readonly controller?: string;
-}
-
-export interface CsiSource extends CsiDefaults {
-  readonly driver: string;
-  /** The driver's ID of an existing volume. `parameters` are then the volume's context. */
-  readonly id?: string;
-  readonly sizeBytes?: number;
-  /** By default, the volume is attached to one node at a time. */
-  readonly access?: "many";
-}
 
 export type CsiMount = Extract<Mount, { kind: "volume" }> & { readonly csi: CsiSource };
 

@@ -4,15 +4,7 @@
  */
 import type { ReplicaTemplate } from "../deployment/spec.ts";
 import { fixedConfigNames, isSameContent } from "./config.ts";
-
-export interface OwnConfig {
-  readonly name: string;
-  readonly content: string;
-  /** The content is binary: base64, unless it is sealed. */
-  readonly binary?: true;
-  /** The node seals the content before it stores the spec. */
-  readonly secret?: true;
-}
+import type { OwnConfig } from "./sources.ts";
 
 export const ownConfigsMax = 1_024;
 /**

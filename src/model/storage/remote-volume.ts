@@ -1,18 +1,9 @@
 /** Network volumes: NFS exports and SMB shares, in the notation of Docker's `local` volume driver. */
 import type { ContainerTemplate, ReplicaTemplate } from "../deployment/spec.ts";
-
-export const remoteTypes = ["nfs", "nfs4", "cifs"] as const;
+import type { RemoteSource } from "./sources.ts";
 
 /** mount(2) takes one page of options, to which the node adds a few. */
 export const remoteOptionsBytesMax = 2_048;
-
-export interface RemoteSource {
-  readonly type: (typeof remoteTypes)[number];
-  /** `[HOST]:/PATH` for NFS, and `//HOST/SHARE[/PATH]` for SMB. */
-  readonly device: string;
-  /** Mount options, separated by commas. A stored spec has them sealed, because they may hold a password. */
-  readonly options?: string;
-}
 
 export function remoteSourcesOf({ initContainers, containers }: ReplicaTemplate): readonly RemoteSource[] {
   const mounts = [...initContainers, ...containers].flatMap((container) => container.mounts);

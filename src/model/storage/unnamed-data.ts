@@ -8,11 +8,6 @@ import { deploymentName } from "../deployment/spec.ts";
 import type { PromiseView } from "../views.ts";
 import { shortList } from "../short-list.ts";
 
-export interface DiscardOption {
-  /** Proceeds even if replicas lose their unnamed data. */
-  readonly discardUnnamed?: boolean;
-}
-
 export type UnnamedDataHolder = Pick<PromiseView, "namespace" | "name" | "replica" | "unnamedData">;
 
 /** Maximum number of paths that are reported for one replica. */

@@ -1,8 +1,12 @@
 /** Types for moving volumes from one node to another (docs/internals/protocols/moving.md). */
 import type { DeploymentId, DeploymentName, NodeId } from "../ids.ts";
-import type { SharedVolume } from "../deployment/template.ts";
 import type { OpenEnum } from "../open-enum.ts";
-import type { DiscardOption } from "./unnamed-data.ts";
+import type { SharedVolume } from "../scheduling/offers.ts";
+
+export interface DiscardOption {
+  /** Proceeds even if replicas lose their unnamed data. */
+  readonly discardUnnamed?: boolean;
+}
 
 /** A user's request for a move. Either `name` or `volume` identifies the data. */
 export interface MoveRequest extends DiscardOption {

@@ -13,7 +13,6 @@ import {
   bestPreference,
   constraintsMax,
   isEverywhere,
-  type Place,
 } from "../../model/scheduling/constraints.ts";
 import type { OfferResponse, PlacementRequest } from "../../model/scheduling/offers.ts";
 import type { MemberFilter } from "../../model/fleet/member-filter.ts";
@@ -21,6 +20,7 @@ import type { Entropy } from "../../ports/entropy.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import type { Discovery, Rows } from "../fleet/discovery/discovery.ts";
 import { namespaceKeyOf } from "../../wire/encoding/digest.ts";
+import type { Place } from "../../model/scheduling/place.ts";
 
 export interface FindNodesPorts {
   readonly discovery: Discovery;

@@ -4,7 +4,6 @@ import {
   embeddedConfigOf,
   isReloaded,
   isSameContent,
-  type EmbeddedConfig,
   type NotifiedUser,
 } from "../../model/storage/config.ts";
 import { byField } from "../../model/cohort/event.ts";
@@ -15,6 +14,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { DeploymentRequests } from "../requests/deployments/deployment-requests.ts";
 import { configPollIntervalMs } from "./config-poller.ts";
+import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 
 export interface ConfigDeliveryPorts {
   readonly clock: Clock;

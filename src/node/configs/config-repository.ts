@@ -9,7 +9,6 @@ import {
   configNamePattern,
   configStoreName,
   configVersionsMax,
-  type EmbeddedConfig,
   type ConfigVersion,
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -17,6 +16,7 @@ import type { Problem } from "../../model/problems/problem.ts";
 import { countSchema, millisSchema } from "../../wire/schemas/scalars.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import type { ConfigValues } from "./config-values.ts";
+import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 
 type AsyncOutcome<T> = Promise<Outcome<T, Problem>>;
 

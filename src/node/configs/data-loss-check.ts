@@ -2,12 +2,7 @@
  * The data loss check before a config or secret changes. A new version replaces the replicas that use the
  * config. The replacement deletes their unnamed data: the files that they wrote outside named volumes.
  */
-import {
-  embeddedConfigOf,
-  isReloaded,
-  isSameContent,
-  type EmbeddedConfig,
-} from "../../model/storage/config.ts";
+import { embeddedConfigOf, isReloaded, isSameContent } from "../../model/storage/config.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import type { Problem } from "../../model/problems/problem.ts";
@@ -15,6 +10,7 @@ import { uncheckedDataProblem, unnamedDataProblem } from "../../model/storage/un
 import type { DeploymentView, ReplicaView } from "../../model/views.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
 import type { LivePromises } from "../promises/promise-gathering.ts";
+import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 
 export type PromisesOn = (nodes: ReadonlySet<NodeId>) => Promise<LivePromises>;
 

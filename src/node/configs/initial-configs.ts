@@ -12,12 +12,12 @@ import {
   embeddedConfigOf,
   variableFrom,
   withoutEmbeddedConfigs,
-  type EmbeddedConfig,
 } from "../../model/storage/config.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { embeddedConfigFrom, type ConfigRepository } from "./config-repository.ts";
+import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 
 export interface InitialConfigsPorts {
   readonly repository: ConfigRepository;

@@ -1,7 +1,6 @@
 /** Enters this node in a volume's record, which must precede the volume's creation and attachment (S2). */
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
-import type { EmbeddedConfig } from "../../model/storage/config.ts";
 import { csiNeedOf, type CsiAttachment, type CsiMount, type CsiRecord } from "../../model/storage/csi.ts";
 import type { Clock } from "../../ports/clock.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
@@ -10,6 +9,7 @@ import { isForgotten, requireDetachable, type AttachmentPorts } from "./attachme
 import type { LocalDriver } from "./drivers.ts";
 import { topologyProblem } from "./placement.ts";
 import { digestOf, recordKeyOfId, type CsiRecords, type RecordKey } from "./records.ts";
+import type { EmbeddedConfig } from "../../model/storage/sources.ts";
 
 export interface ClaimPorts extends AttachmentPorts {
   readonly records: CsiRecords;

@@ -2,11 +2,11 @@
 import * as v from "valibot";
 import type { InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
-import { embeddedConfigOf, type EmbeddedConfig } from "../../model/storage/config.ts";
-import type { CsiDefaults, CsiDriverSpec, CsiValues } from "../../model/storage/csi.ts";
+import { embeddedConfigOf } from "../../model/storage/config.ts";
 import { CsiError, type CsiDriver, type CsiDriverInfo, type CsiHost } from "../../ports/csi.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { resolveEmbeddedConfig } from "../promises/spec/config-files.ts";
+import type { EmbeddedConfig, CsiDefaults, CsiDriverSpec, CsiValues } from "../../model/storage/sources.ts";
 
 export interface DriverPorts {
   readonly csi: CsiHost;

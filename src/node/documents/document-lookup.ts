@@ -9,11 +9,11 @@ import type { BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { nodeNameOf, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
-import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { FileSeal } from "../identity/file-seal.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf } from "../requests/deployments/look-up.ts";
 import { unknownDocument } from "./document-messages.ts";
 import type { PendingWrites } from "../cohorts/routing/write-deadline.ts";
+import type { Witnessed } from "../fleet/directory/read-result.ts";
 
 export interface DocumentsPorts extends BootstrapPorts {
   readonly writes: PendingWrites;

@@ -27,7 +27,7 @@ import type { Store } from "../../ports/store.ts";
 import { decodeAs } from "../../wire/encoding/codec.ts";
 import { endpointsMessageSchema } from "../../wire/network/endpoint-updates.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
-import type { Directory, Witnessed } from "../fleet/directory/directory.ts";
+import type { Directory } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Peers } from "../peers/peers.ts";
 import { MachineLane } from "../turn/machine-lane.ts";
@@ -35,6 +35,7 @@ import { Turn, type Work } from "../turn/turn.ts";
 import { AwaitedDeployments } from "./awaited-deployments.ts";
 import { EndpointListeners, type EndpointsListener } from "./endpoint-listeners.ts";
 import { IndexWriter } from "./index-writer.ts";
+import type { Witnessed } from "../fleet/directory/read-result.ts";
 
 export type { Followed };
 

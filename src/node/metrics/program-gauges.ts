@@ -2,10 +2,10 @@
  * Custom gauges that programs on this node have reported through the API. They are kept in memory, and expire
  * unless they are reported again.
  */
-import type { ProgramReplica } from "../../model/permissions/program.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { gaugePrefix, gaugeTtlMs, type Gauge } from "../../model/usage/program-gauge.ts";
 import type { Clock } from "../../ports/clock.ts";
+import type { ProgramReplica } from "../../model/permissions/caller.ts";
 
 export class ProgramGauges {
   readonly #clock: Pick<Clock, "now">;

@@ -6,7 +6,7 @@
  * The server resolves short names itself, because C libraries differ in when they append search domains. For
  * example, musl never appends them to a name with a dot.
  */
-import { protocols, type Protocol } from "../../model/deployment/spec.ts";
+import { protocols, type Protocol } from "../../model/network/protocol.ts";
 
 export const fleetZone = "muster.internal";
 export const kubernetesZone = "svc.cluster.local";

@@ -1,16 +1,15 @@
 /** The dependencies and options of `PromiseTableDriver`. */
 import type { SupervisorOptions } from "../../core/supervisor/options.ts";
-import type { NodeId } from "../../model/ids.ts";
+import type { NodeId, DeploymentId } from "../../model/ids.ts";
 import type { LabelsAndTaints } from "../../model/fleet/labels-and-taints.ts";
 import type { NodePolicy } from "../../model/fleet/node-policy.ts";
-import type { CohortRef, InstanceReport } from "../../model/cohort/promise.ts";
-import type { Resources } from "../../model/deployment/spec.ts";
+import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
+import type { Resources, PortSpec } from "../../model/deployment/spec.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { Prober } from "../../ports/prober.ts";
 import type { VolumeStore } from "../../ports/volume-store.ts";
 import type { CrashOutputPorts } from "./output/crash-output.ts";
 import type { InstanceLeasePorts } from "./leases/instance-leases.ts";
-import type { AwardPorts } from "./admission/awards.ts";
 import type { Turn } from "../turn/turn.ts";
 import type { ProblemLeasePorts } from "./leases/problem-leases.ts";
 import type { OwnRuntimes } from "../fleet/node-settings/own-runtimes.ts";
@@ -18,6 +17,24 @@ import type { CsiHost } from "../../ports/csi.ts";
 import type { ScratchStore } from "../../ports/scratch-store.ts";
 import type { LoadResolver } from "../images/loaded/load-resolver.ts";
 import type { OwnOutagesPorts } from "./own-outages.ts";
+import type { TakenPort } from "../../core/placement/promise-table.ts";
+import type { Refusal } from "../../model/scheduling/offers.ts";
+import type { Clock } from "../../ports/clock.ts";
+import type { Fabric } from "../../ports/fabric.ts";
+import type { VolumeLocations } from "../fleet/directory/volume-locations.ts";
+
+export interface AwardPorts {
+  readonly clock: Clock;
+  readonly fabric: Fabric;
+  readonly volumeLocations: Pick<VolumeLocations, "claim">;
+  /** Returns a refusal with the new location if the replica's data has moved away from this node. */
+  readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
+  readonly csiRefusal: (terms: PromiseTerms) => Promise<Refusal | undefined>;
+  /** Returns a refusal for a job attempt whose volumes are being moved. */
+  readonly postponed: (terms: PromiseTerms) => Refusal | undefined;
+  /** Returns the published ports that other deployments own on this node through the overlay network. */
+  readonly portsOfOthers: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
+}
 
 export interface PromiseTableDriverPorts
   extends

@@ -17,7 +17,6 @@ import { watchBeatMs, type WatchLine } from "../../model/watch/stream.ts";
 import { pause, type Clock } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { idOfName } from "../../wire/encoding/digest.ts";
-import type { Witnessed } from "../fleet/directory/directory.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
 import type { Membership } from "../fleet/membership/membership.ts";
 import { ClientWaits } from "../endpoints/client-waits.ts";
@@ -28,6 +27,7 @@ import { Notifier } from "./notifier.ts";
 import { digestOf } from "./cohort-status.ts";
 import { unannouncedDeployments, type LeaderlessPorts } from "./leaderless.ts";
 import { isUp } from "../../model/fleet/member.ts";
+import type { Witnessed } from "../fleet/directory/read-result.ts";
 
 /** Time after startup within which a node can expect endpoint updates from all live leaders. */
 const startupGraceMs = 3_000;

@@ -2,8 +2,7 @@
 import * as v from "valibot";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { problemLimits, problemTtlMs } from "../../model/problems/reported-problems.ts";
-import type { Caller } from "../../model/permissions/caller.ts";
-import type { ProgramReplica } from "../../model/permissions/program.ts";
+import type { Caller, ProgramReplica } from "../../model/permissions/caller.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import {
   gaugeLimits,

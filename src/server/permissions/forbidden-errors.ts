@@ -15,8 +15,9 @@ import {
   type Caller,
   type Need,
   type Role,
+  type ApiScope,
 } from "../../model/permissions/caller.ts";
-import { isSelfOnly, type ApiScope } from "../../model/permissions/program.ts";
+import { isSelfOnly } from "../../model/permissions/program.ts";
 import { ProblemError, type Problem } from "../../model/problems/problem.ts";
 
 const rules: Readonly<Record<Need, string>> = {

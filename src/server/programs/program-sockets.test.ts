@@ -9,13 +9,13 @@ import { createMemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { defined } from "../../model/assert.ts";
 import { policyRefusal } from "../../model/fleet/node-policy.ts";
-import { apiScopes } from "../../model/permissions/program.ts";
 import { needsOf, singleContainer } from "../../model/deployment/template.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { runAgainst } from "../../cli/testing/cli-harness.ts";
 import { connectionsMax } from "../users/user-socket.ts";
 import { createApi } from "../server.ts";
 import { watchesMax } from "./replica-socket.ts";
+import { apiScopes } from "../../model/permissions/caller.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-sockets-"));
 const quiet = (): void => {};

@@ -8,11 +8,12 @@
 import { chmodSync, closeSync, mkdirSync, openSync, readdirSync, renameSync, rmSync } from "node:fs";
 import { join, resolve } from "node:path";
 import type { AccessApi } from "../../api/access.ts";
-import { programCaller, socketName, type ProgramReplica } from "../../model/permissions/program.ts";
+import { programCaller, socketName } from "../../model/permissions/program.ts";
 import type { SocketServer } from "../../node/promises/instances/api-sockets.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { privateName } from "../../api/socket-names.ts";
 import { ReplicaSocket, type ReplicaSocketParts } from "./replica-socket.ts";
+import type { ProgramReplica } from "../../model/permissions/caller.ts";
 
 export interface ProgramsOptions {
   readonly directory: string;

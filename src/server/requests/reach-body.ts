@@ -10,10 +10,10 @@ import { choice, expected, listOf } from "../../manifest/schemas/text-schemas.ts
 import { closedObject } from "../../manifest/validation/check.ts";
 import { parseAlias, parseCaller } from "../../manifest/values/alias-and-allow.ts";
 import { parseName } from "../../manifest/values/fields.ts";
-import { protocols } from "../../model/deployment/spec.ts";
 import { aliasesMax, callersMax, entryPortsMax } from "../../model/network/reach.ts";
 import { integerInRange } from "./body-values.ts";
 import { parsed } from "./template-body.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 const port = integerInRange(1, 65_535);
 const protocol = choice(protocols);

@@ -9,10 +9,10 @@ import {
 } from "../../model/deployment/start-order.ts";
 import { canonicalGuarantee, guarantees } from "../../model/cohort/lease.ts";
 import { tagsPerRequestMax } from "../../model/images/pin.ts";
-import { constraintsMax, priorities, strategies } from "../../model/scheduling/constraints.ts";
+import { constraintsMax, strategies } from "../../model/scheduling/constraints.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Demand, Intent } from "../../model/quota/quota.ts";
-import { protocols, pullPolicies, replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { pullPolicies, replicasMax, type DeploymentSpec } from "../../model/deployment/spec.ts";
 import { failureActions, updateOrders } from "../../model/deployment/update-policy.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
@@ -52,6 +52,8 @@ import {
   verifyEveryMsMin,
   verifyOff,
 } from "../../model/storage/verification.ts";
+import { protocols } from "../../model/network/protocol.ts";
+import { priorities } from "../../model/scheduling/place.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;

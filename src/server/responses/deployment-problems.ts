@@ -3,8 +3,8 @@
  * schema specifies only the fields that all kinds share.
  */
 import * as v from "valibot";
-import { needs, type DeploymentProblem } from "../../model/problems/diagnosis.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
+import { needs, type DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 
 const shape = v.objectWithRest(
   {

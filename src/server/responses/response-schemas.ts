@@ -20,13 +20,11 @@ import type { ReplicaLogLine } from "../../api/containers.ts";
 import type { FleetApi, MarkedNode, ForgottenView, NodeAvailability } from "../../api/fleet.ts";
 import type { WriteResponse } from "../../api/writes.ts";
 import { runsViewOf } from "../../wire/schemas/job.ts";
-import { apiScopes } from "../../model/permissions/program.ts";
-import { roles, type SelfView } from "../../model/permissions/caller.ts";
+import { roles, type SelfView, apiScopes } from "../../model/permissions/caller.ts";
 import { historyKinds, type HistoryEvent } from "../../model/cohort/event.ts";
 import { availabilities } from "../../model/fleet/member.ts";
 import type { NamespaceChange, NamespaceView, NetworkView } from "../../model/network/network-views.ts";
 import { problemCodes, type Problem } from "../../model/problems/problem.ts";
-import { protocols } from "../../model/deployment/spec.ts";
 import type { DiagnosedDeployment } from "../../model/problems/diagnosis.ts";
 import type { UsageView } from "../../model/usage/usage.ts";
 import type { InvitesView, NodeView, StatusView } from "../../model/views.ts";
@@ -34,12 +32,7 @@ import { adviceOf } from "../../wire/schemas/advice.ts";
 import { nameViewOf, nodeNetworkViewOf, traceViewOf } from "../../wire/views/network.ts";
 import { pastUsageOf } from "../../wire/views/past-usage.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
-import {
-  cohortViewOf,
-  deploymentFieldsOf,
-  promiseViewOf,
-  type ViewRules,
-} from "../../wire/views/deployments.ts";
+import { cohortViewOf, deploymentFieldsOf, promiseViewOf } from "../../wire/views/deployments.ts";
 import { nodeUsageViewOf } from "../../wire/views/usage.ts";
 import { watchedDeploymentOf } from "../../wire/views/watch.ts";
 import { dependenciesSchema, specSchema } from "../requests/request-schemas.ts";
@@ -56,6 +49,8 @@ import { documentResponses } from "./documents.ts";
 import { imageResponses } from "./images.ts";
 import { verification } from "./verification.ts";
 import { pageEntries } from "../../wire/views/page.ts";
+import { protocols } from "../../model/network/protocol.ts";
+import type { ViewRules } from "../../wire/views/view-rules.ts";
 
 /** Checks at compile time that the schema produces values of type `T`. */
 function of<T>(schema: Checked<T>): Checked<T> {

@@ -3,9 +3,10 @@ import { array, boolean, exactOptional, literal, number, strictObject, string } 
 import type { VolumesView } from "../../model/views.ts";
 import { moveViewOf, oldCopyViewOf } from "../../wire/rpc/volume-moves.ts";
 import type { Checked } from "../../wire/schemas/template.ts";
-import { volumeViewOf, type ViewRules } from "../../wire/views/deployments.ts";
+import { volumeViewOf } from "../../wire/views/deployments.ts";
 import { pageEntries } from "../../wire/views/page.ts";
 import type { KeptCopyView, VerifyResponse } from "../../api/volumes.ts";
+import type { ViewRules } from "../../wire/views/view-rules.ts";
 
 export function volumeResponsesOf(rules: ViewRules) {
   const volumes = array(volumeViewOf(rules));

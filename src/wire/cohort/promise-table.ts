@@ -13,8 +13,8 @@ import {
 } from "../schemas/domain.ts";
 import { countSchema, millisSchema, promiseIdSchema, causeSchema } from "../schemas/scalars.ts";
 import { portsSchema, probeSchema } from "../schemas/template.ts";
-import { protocols } from "../../model/deployment/spec.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 const containerEntrySchema = v.object({
   attempt: countSchema,

@@ -1,10 +1,10 @@
 /** Hash-based identifiers, and the canonical JSON form in which values are hashed. */
 import { assert } from "../../model/assert.ts";
 import type { DeploymentId, NodeId } from "../../model/ids.ts";
-import type { SharedVolume } from "../../model/deployment/template.ts";
 import { documentPrefix } from "../../model/storage/document.ts";
 import { hashedOwnConfigs } from "../../model/storage/own-config.ts";
 import type { ReplicaTemplate } from "../../model/deployment/spec.ts";
+import type { SharedVolume } from "../../model/scheduling/offers.ts";
 
 const idHexDigits = 32;
 

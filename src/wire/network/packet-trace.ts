@@ -1,9 +1,9 @@
 /** Schemas of the packet trace RPC between nodes. Replicas are identified by their IPv6 addresses. */
 import * as v from "valibot";
 import { packetPlaces } from "../../model/network/network-views.ts";
-import { protocols } from "../../model/deployment/spec.ts";
 import { helpsSchema } from "../schemas/advice.ts";
 import { countSchema, idSchema, nameSchema, textSchema, openEnumSchema } from "../schemas/scalars.ts";
+import { protocols } from "../../model/network/protocol.ts";
 
 const addressSchema = v.pipe(v.string(), v.ip());
 const targetSchema = v.object({

@@ -5,7 +5,8 @@ import { bySchema } from "../cohort/log-entries.ts";
 import { problemSchema, sharedVolumeSchema } from "../schemas/domain.ts";
 import { countSchema, idSchema, textSchema } from "../schemas/scalars.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import { peerViewRules, type ViewRules } from "../views/deployments.ts";
+import { peerViewRules } from "../views/deployments.ts";
+import type { ViewRules } from "../views/view-rules.ts";
 
 const optional = v.exactOptional;
 const moveIdSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{16}$/));

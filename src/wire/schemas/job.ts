@@ -19,7 +19,7 @@ import {
 import type { JobState, Task } from "../../model/jobs/job-state.ts";
 import { countSchema, millisSchema, promiseIdSchema, openEnumSchema } from "./scalars.ts";
 import type { Checked, FieldsOf } from "./template.ts";
-import type { ViewRules } from "../views/deployments.ts";
+import type { ViewRules } from "../views/view-rules.ts";
 
 const optional = v.exactOptional;
 const text = v.string();

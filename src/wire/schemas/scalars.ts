@@ -8,10 +8,10 @@
 import * as v from "valibot";
 import { asCause } from "../../model/causes/cause.ts";
 import { dependencyConditions, dependenciesMax } from "../../model/deployment/start-order.ts";
-import { priorities } from "../../model/scheduling/constraints.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import { storePrefix } from "../../model/storage/store.ts";
-import { protocols } from "../../model/deployment/spec.ts";
+import { protocols } from "../../model/network/protocol.ts";
+import { priorities } from "../../model/scheduling/place.ts";
 
 export const idSchema = v.pipe(v.string(), v.regex(/^[0-9a-f]{32}$/, "expected 32 hex digits"));
 export const groupIdSchema = v.pipe(

@@ -10,7 +10,6 @@ import {
   networkModes,
   ofMachine,
   propagations,
-  protocols,
   pullPolicies,
   restartPolicies,
   type ContainerTemplate,
@@ -22,18 +21,19 @@ import {
   type Unikernel,
   vmMachines,
 } from "../../model/deployment/spec.ts";
-import { apiScopes } from "../../model/permissions/program.ts";
 import { countSchema, millisSchema, textSchema } from "./scalars.ts";
-import {
-  configNamePattern,
-  configNameRule,
-  embeddedConfigsMax,
-  type EmbeddedConfig,
-} from "../../model/storage/config.ts";
-import { remoteTypes } from "../../model/storage/remote-volume.ts";
+import { configNamePattern, configNameRule, embeddedConfigsMax } from "../../model/storage/config.ts";
 import { volumeOwnerPattern, volumeOwnerRule } from "../../model/storage/guest-volume.ts";
-import type { CsiDriverSpec, CsiSource } from "../../model/storage/csi.ts";
-import { ownConfigsMax, type OwnConfig } from "../../model/storage/own-config.ts";
+import { ownConfigsMax } from "../../model/storage/own-config.ts";
+import { apiScopes } from "../../model/permissions/caller.ts";
+import { protocols } from "../../model/network/protocol.ts";
+import {
+  type EmbeddedConfig,
+  type OwnConfig,
+  remoteTypes,
+  type CsiDriverSpec,
+  type CsiSource,
+} from "../../model/storage/sources.ts";
 
 /** A schema that accepts unknown input and produces a `T`. */
 export type Checked<T> = v.GenericSchema<unknown, T>;

@@ -3,7 +3,7 @@ import * as v from "valibot";
 import type { CopiesView } from "../../model/storage/replication.ts";
 import type { VolumeCopyView } from "../../model/storage/volume-copy.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import type { ViewRules } from "./deployments.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 const text = v.string();
 const nodeNames = v.strictTuple([text, text]);

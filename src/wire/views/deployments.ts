@@ -4,13 +4,10 @@
  * API's strict rules document exactly what this release sends.
  */
 import * as v from "valibot";
-import type { Advice } from "../../model/problems/advice.ts";
 import { machineAccesses } from "../../model/permissions/machine-access.ts";
 import { memberStatuses } from "../../model/fleet/member.ts";
 import { pinOrigins, type Pin } from "../../model/images/pin.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
-import type { Dependencies } from "../../model/deployment/start-order.ts";
-import type { DeploymentSpec, PortSpec } from "../../model/deployment/spec.ts";
 import type { OpenEnum } from "../../model/open-enum.ts";
 import {
   rolloutStatuses,
@@ -32,22 +29,12 @@ import { jobViewOf } from "../schemas/job.ts";
 import { dependenciesSchema, openEnumSchema } from "../schemas/scalars.ts";
 import { specSchema } from "../schemas/domain.ts";
 import { limitFieldsOf } from "../schemas/quota.ts";
-import { peerRules, portOf, type Checked, type FieldsOf, type TemplateRules } from "../schemas/template.ts";
+import { peerRules, portOf, type Checked, type FieldsOf } from "../schemas/template.ts";
 import { sleepStatuses, type SleepStatus } from "../../model/deployment/sleep.ts";
 import { accelerations } from "../../model/runtimes/vm.ts";
 import { copiesViewOf, volumeCopyViewOf } from "./copies.ts";
 import { obstacleOf, schedulingReasonOf } from "./obstacles.ts";
-
-export interface ViewRules {
-  readonly object: TemplateRules["object"];
-  word<const Values extends readonly string[]>(values: Values): Checked<OpenEnum<Values[number]>>;
-  /** A non-negative count. */
-  readonly count: Checked<number>;
-  readonly spec: Checked<DeploymentSpec>;
-  readonly dependencies: Checked<Dependencies>;
-  readonly port: Checked<PortSpec>;
-  readonly helps: Checked<readonly Advice[]>;
-}
+import type { ViewRules } from "./view-rules.ts";
 
 const optional = v.exactOptional;
 const text = v.string();

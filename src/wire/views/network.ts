@@ -9,10 +9,11 @@ import {
   type NodeNetworkView,
   type TraceView,
 } from "../../model/network/network-views.ts";
-import { protocols } from "../../model/deployment/spec.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { peerViewRules } from "./deployments.ts";
 import { aliasMapSchema, reachEntries } from "../schemas/scalars.ts";
+import { protocols } from "../../model/network/protocol.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 const text = v.string();
 

@@ -8,7 +8,7 @@ import {
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { outagesFields } from "../schemas/outages.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import type { ViewRules } from "./deployments.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 const optional = v.exactOptional;
 const text = v.string();

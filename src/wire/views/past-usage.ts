@@ -11,8 +11,9 @@ import {
 } from "../../model/usage/past-usage.ts";
 import { countSchema } from "../schemas/scalars.ts";
 import type { Checked } from "../schemas/template.ts";
-import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { peerViewRules } from "./deployments.ts";
 import { pageEntries } from "./page.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 const text = v.string();
 

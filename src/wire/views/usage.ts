@@ -2,8 +2,9 @@
 import * as v from "valibot";
 import type { NodeUsageView } from "../../model/usage/usage.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import { peerViewRules, type ViewRules } from "./deployments.ts";
+import { peerViewRules } from "./deployments.ts";
 import { sleepStatuses } from "../../model/deployment/sleep.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 const text = v.string();
 const number = v.number();

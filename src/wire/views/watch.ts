@@ -10,8 +10,9 @@ import type { WatchedDeployment } from "../../model/watch/stream.ts";
 import { historyEventSchema } from "../cohort/log-entries.ts";
 import { countSchema, groupIdSchema } from "../schemas/scalars.ts";
 import type { Checked, FieldsOf } from "../schemas/template.ts";
-import { deploymentFieldsOf, peerViewRules, type ViewRules } from "./deployments.ts";
+import { deploymentFieldsOf, peerViewRules } from "./deployments.ts";
 import { documentViewEntries } from "./documents.ts";
+import type { ViewRules } from "./view-rules.ts";
 
 export const statusUpdatesMethod = "node.bulletins";
 

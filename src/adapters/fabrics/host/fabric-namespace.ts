@@ -16,8 +16,7 @@ import { NeighbourMisses, type NeighbourMiss } from "./kernel/neighbour-misses.t
 import { NetlinkSocket, netlinkFamily } from "../../../linux/network/netlink.ts";
 import type { NetworkNamespaces } from "./kernel/network-namespace.ts";
 import { runNft } from "./nft-table.ts";
-import { ManagedTable } from "./services/managed-table.ts";
-import type { FabricSide } from "./tunnel/tunnel.ts";
+import { ManagedTable, type NetfilterAccess } from "./services/managed-table.ts";
 
 export interface FabricNamespacePorts {
   readonly clock: Clock;
@@ -70,6 +69,14 @@ interface Inside {
   readonly routing: NetlinkSocket;
   readonly changes: NetlinkSocket;
   readonly table: ManagedTable;
+}
+
+/** The network namespace of the fabric. */
+export interface FabricSide extends NetfilterAccess {
+  /** Path of the namespace file. */
+  readonly path: string;
+  /** Calls `open` in the fabric namespace. Sockets that `open` creates stay in that namespace. */
+  within<T>(open: () => T): T;
 }
 
 export class FabricNamespace implements FabricSide {

@@ -27,7 +27,6 @@ import { join } from "node:path";
 import { assert } from "../../../model/assert.ts";
 import type { AddressFamily } from "../../../model/network/endpoints.ts";
 import type { HostPort } from "../../../model/network/host-port.ts";
-import type { Protocol } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Endpoint, EndpointSpec, Fabric, Listener } from "../../../ports/fabric.ts";
 import type { Holds } from "../../../ports/holds.ts";
@@ -43,6 +42,7 @@ import { Ipv4Pool } from "./endpoints/ipv4-pool.ts";
 import { ManagedFabric, type FabricDns } from "./managed-fabric.ts";
 import { runNft } from "./nft-table.ts";
 import { hostNetworkRules } from "./host-network-mode.ts";
+import type { Protocol } from "../../../model/network/protocol.ts";
 
 export interface HostFabricPorts {
   readonly clock: Clock;

@@ -3,7 +3,6 @@
  * tables.
  */
 import { join } from "node:path";
-import type { Protocol } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { Listener } from "../../../ports/fabric.ts";
@@ -23,6 +22,7 @@ import { interfaceGroup, interfacePrefix, tableName } from "./kernel-names.ts";
 import { PacketFilter } from "./kernel/packet-filter.ts";
 import { PortClaims } from "./endpoints/port-claims.ts";
 import type { NetfilterAccess } from "./services/managed-table.ts";
+import type { Protocol } from "../../../model/network/protocol.ts";
 
 export interface KernelHandlesPorts {
   readonly clock: Clock;

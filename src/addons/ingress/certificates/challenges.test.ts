@@ -1,7 +1,8 @@
 import { expect, test } from "bun:test";
 import { readSites } from "../../../model/ingress/site.ts";
 import type { Json } from "../../../model/deployment/programs.ts";
-import { hostsForwardingChallenges, hostsNeedingCertificates, type Certified } from "./challenges.ts";
+import { hostsForwardingChallenges, hostsNeedingCertificates } from "./challenges.ts";
+import type { Certified } from "./served.ts";
 
 const host = "mail.example.org";
 const web = { host, port: 80 };

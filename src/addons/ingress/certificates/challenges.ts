@@ -4,16 +4,9 @@
  */
 import { anyHost } from "../../../model/ingress/site-values.ts";
 import { httpsPort, type Site } from "../../../model/ingress/site.ts";
-import { namesCovering } from "./served.ts";
+import { namesCovering, type Certified } from "./served.ts";
 
 export const challengePath = "/.well-known/acme-challenge/";
-
-/** Host names, including wildcards, that already have a certificate. */
-export interface Certified {
-  readonly uploaded: readonly string[];
-  /** Hosts whose certificate is from the configured CA and is not yet due for renewal. */
-  readonly current: readonly string[];
-}
 
 export const nothingCertified: Certified = { uploaded: [], current: [] };
 

@@ -8,12 +8,8 @@
 import { generateKeyPairSync } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client, Order } from "acme-client";
-import type { Holding } from "../../../model/storage/lock.ts";
-import { AuthorityError, loadAcme, type Authority } from "./acme-client.ts";
+import { AuthorityError, loadAcme } from "./acme-client.ts";
 import { renewalMs, type Method } from "./decide.ts";
-import type { Dns } from "./dns.ts";
-import type { Mirror } from "./store-cache.ts";
-import type { Settings } from "./parameters.ts";
 import { readPair } from "./pem.ts";
 import { certificateId, earliestRenewalMs } from "./renewal-info.ts";
 import type { Stored } from "./stored.ts";
@@ -24,16 +20,8 @@ import {
   startValidation,
   timeSliceMs,
   type Validation,
+  type OrderDependencies,
 } from "./validation.ts";
-
-export interface OrderDependencies {
-  readonly settings: Settings;
-  readonly authority: Authority;
-  readonly mirror: Mirror;
-  readonly dns: Dns;
-  readonly held: Holding & { readonly signal: AbortSignal };
-  readonly log: (line: string) => void;
-}
 
 type Attempt = Stored["attempt"];
 type Pending = NonNullable<Attempt["pending"]>;

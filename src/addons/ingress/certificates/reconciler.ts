@@ -18,12 +18,12 @@ import { Dns } from "./dns.ts";
 import { selfCheck, type Machine } from "./self-check.ts";
 import { Mirror } from "./store-cache.ts";
 import { Notes } from "./notes.ts";
-import { newKey, order, type OrderDependencies } from "./order.ts";
+import { newKey, order } from "./order.ts";
 import { settingsOf } from "./parameters.ts";
 import { fetchRenewalInfo, isPollDue, withRenewalInfo } from "./renewal-info.ts";
 import { dayMs, namesCovering } from "./served.ts";
 import { kinds, orderLock, thumbprintOf, type Stored } from "./stored.ts";
-import { recordOf, removeRecord } from "./validation.ts";
+import { recordOf, removeRecord, type OrderDependencies } from "./validation.ts";
 import { ingressKey } from "../../../model/ingress/status.ts";
 
 export interface ManagerOptions {

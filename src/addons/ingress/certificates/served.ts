@@ -1,7 +1,6 @@
 /** Selects the certificate to serve for each host, and describes its status. */
 import type { CertificateObstacle, CertificateStatus, StoreFault } from "../../../model/ingress/status.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { Certified } from "./challenges.ts";
 import type { Stored } from "./stored.ts";
 
 export interface Pair {
@@ -18,6 +17,13 @@ export interface Note extends CertificateObstacle {
    * an order.
    */
   readonly isProblem?: boolean;
+}
+
+/** Host names, including wildcards, that already have a certificate. */
+export interface Certified {
+  readonly uploaded: readonly string[];
+  /** Hosts whose certificate is from the configured CA and is not yet due for renewal. */
+  readonly current: readonly string[];
 }
 
 export interface Served {

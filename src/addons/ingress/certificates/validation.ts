@@ -4,11 +4,13 @@
  */
 import { setTimeout as delay } from "node:timers/promises";
 import type { Authorization, Client, Order } from "acme-client";
-import { AuthorityError, problemOf } from "./acme-client.ts";
+import { AuthorityError, problemOf, type Authority } from "./acme-client.ts";
 import type { Dns } from "./dns.ts";
 import { callDnsHook } from "./dns-hook.ts";
-import type { OrderDependencies } from "./order.ts";
 import type { ChallengeType, Stored } from "./stored.ts";
+import type { Holding } from "../../../model/storage/lock.ts";
+import type { Mirror } from "./store-cache.ts";
+import type { Settings } from "./parameters.ts";
 
 /**
  * Maximum time to wait for one order. A slower order is suspended so that other hosts can proceed, and
@@ -51,6 +53,15 @@ export interface Validation {
  */
 const propagationMs = 15 * 60_000;
 const checkHook = "check the dns-hook parameter and the log of the hook's server";
+
+export interface OrderDependencies {
+  readonly settings: Settings;
+  readonly authority: Authority;
+  readonly mirror: Mirror;
+  readonly dns: Dns;
+  readonly held: Holding & { readonly signal: AbortSignal };
+  readonly log: (line: string) => void;
+}
 
 /** Prepares the challenge and requests its validation, unless validation has already begun. */
 export async function startValidation(

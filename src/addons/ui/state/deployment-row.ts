@@ -14,13 +14,7 @@ import {
 } from "../../../format/deployment-status.ts";
 import { joined } from "../../../format/counting.ts";
 import type { DeploymentName, NodeId, PromiseId } from "../../../model/ids.ts";
-import {
-  needs,
-  problemsOfWatched,
-  type DiagnosisContext,
-  type Need,
-  type DeploymentProblem,
-} from "../../../model/problems/diagnosis.ts";
+import { problemsOfWatched, type DiagnosisContext } from "../../../model/problems/diagnosis.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { ContainerRate } from "../../../model/usage/usage-rates.ts";
 import type { NodeView, ReplicaView } from "../../../model/views.ts";
@@ -32,6 +26,7 @@ import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { displayedCopies, formatCopies } from "../../../format/copies-status.ts";
+import { needs, type Need, type DeploymentProblem } from "../../../model/problems/deployment-problem.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {

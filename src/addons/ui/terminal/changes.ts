@@ -6,8 +6,7 @@ import { counted } from "../../../format/counting.ts";
 import { returnedValueNotes } from "../../../format/rollback-notes.ts";
 import type { DeploymentView } from "../../../model/views.ts";
 import { managementNotes } from "../server/deployment-details.ts";
-import type { Change, Notice } from "./state.ts";
-import type { Undo } from "./undo.ts";
+import type { Change, Notice, Undo } from "./state.ts";
 
 /** Resolves with the message to show. */
 export async function sendChange(client: MusterClient, change: Change): Promise<Notice> {

@@ -1,16 +1,7 @@
 /** The namespace prompt, and the switch to another namespace. */
 import { byName } from "../state/deployment-row.ts";
 import { dim, span, widthOf, type Line } from "./line.ts";
-import type { State, Stepped } from "./state.ts";
-
-export interface NamespacePrompt {
-  readonly kind: "namespace";
-  readonly text: string;
-  /** The namespaces that the user can choose from. Undefined while they are being listed. */
-  readonly names: readonly string[] | undefined;
-  /** The index of the selected choice. */
-  readonly at: number;
-}
+import type { State, Stepped, NamespacePrompt } from "./state.ts";
 
 /** The choice of all namespaces. No namespace can have parentheses in its name. */
 const all = "(all)";

@@ -7,10 +7,9 @@ import type { Applications } from "../state/dashboard-state.ts";
 import type { FleetViewModel } from "../state/view-model.ts";
 import { patternOf } from "./logs/log.ts";
 import type { PagerState } from "./logs/pager.ts";
-import type { NamespacePrompt } from "./namespaces.ts";
 import { sorted, type Sort } from "./sorting.ts";
-import type { Undo } from "./undo.ts";
 import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
+import type { DeploymentView } from "../../../model/views.ts";
 
 type Key = DeploymentRow["key"];
 
@@ -95,6 +94,16 @@ export interface Logs extends PagerState {
   readonly problem: string | undefined;
 }
 
+export interface Undo extends Target {
+  readonly kind: "undo";
+  /** The deployment when the prompt opened. */
+  readonly view: DeploymentView;
+  /** The version to restore. The current version's number cancels a held update. */
+  readonly to: number;
+  /** A warning that GitOps or Helm can revert the rollback. */
+  readonly revertWarning: string | undefined;
+}
+
 /**
  * A change that awaits confirmation. All parameters are fixed when the prompt opens, so the user confirms
  * exactly what was shown even if the fleet changes meanwhile.
@@ -114,6 +123,15 @@ export type Change =
 export interface Load extends Target, Pick<Manifest, "specTag"> {
   readonly kind: "load";
   readonly purpose: "manifest" | "undo";
+}
+
+export interface NamespacePrompt {
+  readonly kind: "namespace";
+  readonly text: string;
+  /** The namespaces that the user can choose from. Undefined while they are being listed. */
+  readonly names: readonly string[] | undefined;
+  /** The index of the selected choice. */
+  readonly at: number;
 }
 
 export type Prompt = { readonly kind: "find" | "search" } | NamespacePrompt | Load | Change;

@@ -6,17 +6,7 @@ import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { DeploymentView, FormerVersionView } from "../../../model/views.ts";
 import { bad, bold, dim, span, type Line } from "./line.ts";
-import type { Target } from "./state.ts";
-
-export interface Undo extends Target {
-  readonly kind: "undo";
-  /** The deployment when the prompt opened. */
-  readonly view: DeploymentView;
-  /** The version to restore. The current version's number cancels a held update. */
-  readonly to: number;
-  /** A warning that GitOps or Helm can revert the rollback. */
-  readonly revertWarning: string | undefined;
-}
+import type { Target, Undo } from "./state.ts";
 
 /** Returns the prompt, with the last working version selected, or the reason why there is nothing to undo. */
 export function undoOf(

@@ -5,9 +5,9 @@
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { sharedVolumesOf } from "../../../model/deployment/template.ts";
-import type { Key } from "../../kind.ts";
 import type { Note } from "../../note.ts";
 import type { ExistingSpecs } from "../existing-specs.ts";
+import type { Key } from "../../declared.ts";
 
 /**
  * Returns notes by deployment name. Each group of co-located deployments is reported once, under the one that

@@ -1,10 +1,11 @@
 /** Builds the notes on a deployment's CSI volumes. */
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf } from "../../../model/deployment/template.ts";
-import { csiVolumesOf, type CsiDriverSpec, type CsiMount } from "../../../model/storage/csi.ts";
+import { csiVolumesOf, type CsiMount } from "../../../model/storage/csi.ts";
 import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import type { Note } from "../../note.ts";
+import type { CsiDriverSpec } from "../../../model/storage/sources.ts";
 
 type Cause = Extract<Note, { kind: "csi" }>["cause"];
 

@@ -4,8 +4,8 @@ import { deploymentName, type DeploymentSpec } from "../../../model/deployment/s
 import { allVolumeMountsOf, dataVolumesOf } from "../../../model/deployment/template.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { guestVolumesOf, type GuestVolume } from "../../../model/storage/guest-volume.ts";
-import type { Key } from "../../kind.ts";
 import type { Note } from "../../note.ts";
+import type { Key } from "../../declared.ts";
 
 type Cause = Extract<Note, { kind: "guest-volume" }>["cause"];
 

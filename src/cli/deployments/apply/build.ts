@@ -5,7 +5,6 @@ import { join } from "node:path";
 import type { Declared } from "../../../applying/declared.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { loadedImagesOf } from "../../../client/queries/loaded-images.ts";
-import type { ImageBuild } from "../../../manifest/compose/services/build.ts";
 import { deploymentsIn } from "../../../model/deployment/declaration.ts";
 import { canonicalReference } from "../../../model/images/image-name.ts";
 import { taggedOf } from "../../../model/images/pin.ts";
@@ -15,6 +14,7 @@ import { loadArchive, printLoadWarnings } from "../../images/image-archive.ts";
 import { formatImage } from "../../images/image-pull.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
+import type { ImageBuild } from "../../../manifest/compose/services/service-context.ts";
 
 /** Returns the digest to pin for each canonical image name. Loads nothing unless every build succeeds. */
 export async function buildImages(

@@ -1,11 +1,11 @@
 /** Shows the warnings and notes about Kubernetes files. */
-import type { Key } from "../../../applying/kind.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatMessage } from "../../../applying/resolved.ts";
 import type { FileMessage } from "../../../kubernetes/files/file-object.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { sanitize } from "../../../model/sanitize.ts";
 import type { CliContext } from "../../terminal/console.ts";
+import type { Key } from "../../../applying/declared.ts";
 
 type Entry = (Key | { readonly key: Key }) & { readonly notes?: readonly Note[] };
 

@@ -1,14 +1,14 @@
 /** Formats the notes of `apply` and `plan` for the command line. */
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { stopsFirstWarning } from "../../../model/deployment/stop-first.ts";
-import type { Key } from "../../../applying/kind.ts";
-import type { DeploymentWrite } from "../../../applying/deployments/writes.ts";
 import type { Note } from "../../../applying/note.ts";
 import { formatBlock } from "../../../client/ingress/blocked-names.ts";
 import { formatSymptom, formatProblem } from "../../../format/deployment-status.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import { formatBytes } from "../../../format/bytes.ts";
+import type { Key } from "../../../applying/declared.ts";
+import type { DeploymentWrite } from "../../../applying/changes.ts";
 
 /** Creates the formatter on use. At module level, it would load ICU data into every process. */
 const formatList = (items: readonly string[]): string => new Intl.ListFormat("en-GB").format(items);

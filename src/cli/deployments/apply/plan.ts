@@ -1,5 +1,4 @@
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import type { Change } from "../../../applying/kind.ts";
 import { kindOf } from "../../../applying/kinds.ts";
 import { plan } from "../../../applying/plan.ts";
 import type { Difference } from "../../../manifest/differences.ts";
@@ -20,6 +19,7 @@ import {
 } from "./file-flags.ts";
 import { formatNote, printOrphanNotes } from "./notes.ts";
 import { messageOutput } from "./file-messages.ts";
+import type { Change } from "../../../applying/changes.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program

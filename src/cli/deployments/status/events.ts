@@ -16,7 +16,6 @@ import { EventsOfAll, type FleetEvent } from "../../../client/streams/events-of-
 import { followEventsOfOne } from "../../../client/streams/events-of-one.ts";
 import { eventsOneByOne } from "../../../client/streams/events-one-by-one.ts";
 import type { NodeEvent } from "../../../client/streams/node-events.ts";
-import type { Resuming } from "../../../client/streams/resumed.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { flag, parseCount } from "../../terminal/flags.ts";
 import { formatIncident, timelineOf } from "./timeline.ts";
@@ -26,6 +25,7 @@ import { deploymentTarget } from "../../terminal/target.ts";
 import { formatCause, formatKind, formatReason } from "../../../format/event-cause.ts";
 import { verifyEvents } from "../verify/verify-events.ts";
 import { parseCheckpoint } from "../../../model/history/chain.ts";
+import type { Resuming } from "../../../client/connection/failover.ts";
 
 export function registerEvents(program: Program, context: CliContext): void {
   program

@@ -10,10 +10,11 @@ import { usageFailure } from "../../terminal/failure.ts";
 import { connect, dataDirectoryOf, show, type AgentFlags, type Program } from "../../root.ts";
 import { isShuttingDown } from "../systemd/halt-unit.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
-import { unnamedDataProblem, type DiscardOption } from "../../../model/storage/unnamed-data.ts";
+import { unnamedDataProblem } from "../../../model/storage/unnamed-data.ts";
 import { announceLoss } from "../../terminal/confirm.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
+import type { DiscardOption } from "../../../model/storage/volume-move.ts";
 
 export function registerDown(program: Program, context: CliContext): void {
   program

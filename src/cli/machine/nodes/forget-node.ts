@@ -6,8 +6,8 @@ import { connect, show } from "../../root.ts";
 import { storesNeeding, formatStores } from "../../../client/queries/store-quorum.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
-import type { NodeCommand } from "./node.ts";
 import { nodeDataLoss } from "../../../client/queries/node-data-loss.ts";
+import type { NodeCommand } from "./node-command.ts";
 
 export function registerForget(node: NodeCommand, context: CliContext): void {
   node

@@ -21,11 +21,9 @@ import { flag, flags as several } from "../../terminal/flags.ts";
 import { formatLabels } from "./nodes.ts";
 import { formatMoved, Mover, parseWithin, withinHelp } from "../../volumes/volume-move.ts";
 import { usageFailure } from "../../terminal/failure.ts";
+import { nodeCommand } from "./node-command.ts";
 
 const drainTimeoutMs = 5 * 60_000;
-
-const nodeCommand = (program: Program) => program.command("node").helpCommand(false);
-export type NodeCommand = ReturnType<typeof nodeCommand>;
 
 export function registerNode(program: Program, context: CliContext): void {
   const node = nodeCommand(program);

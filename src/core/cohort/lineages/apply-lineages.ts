@@ -2,18 +2,16 @@
  * Applies the log entries that merge a losing lineage's spec changes and running replicas into this lineage.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import type { JobState } from "../../../model/jobs/job-state.ts";
 import { commandOf } from "../../../model/problems/advice-text.ts";
 import type { Advice } from "../../../model/problems/advice.ts";
 import type { Ancestor } from "../../../model/cohort/cohort-record.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { Pin } from "../../../model/images/pin.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
-import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import { otherFieldChanges } from "../../../model/deployment/spec-changes.ts";
 import { isSameVersion } from "../../../model/deployment/spec-version.ts";
 import { formatImages, keepsData } from "../../../model/deployment/template.ts";
-import type { UserChange } from "../log/commands.ts";
+import type { UserChange, OtherDeclaration } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import { mergeJob } from "../jobs/recovery.ts";
 import { applyEverywhereSlots } from "../scheduling/everywhere.ts";
@@ -29,15 +27,6 @@ import { workloadOf } from "../../../model/deployment/workload.ts";
 import { isReplicatedSlot } from "../storage/forget-copies.ts";
 
 type Change<Kind extends UserChange["kind"]> = Extract<UserChange, { readonly kind: Kind }>;
-
-/** The spec according to a Raft member of another lineage. */
-export interface OtherDeclaration {
-  readonly spec: DeploymentSpec;
-  readonly templateHash: string;
-  readonly pins?: readonly Pin[];
-  readonly isDeleted: boolean;
-  readonly job?: JobState;
-}
 
 export function applyLineageMerge(
   draft: Draft,

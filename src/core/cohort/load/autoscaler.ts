@@ -4,11 +4,12 @@
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { pastStepMs, type ContainerPast } from "../../../model/usage/past-usage.ts";
-import { isAutoscaled, reservedCpuOf, type Scale } from "../../../model/deployment/autoscaling.ts";
+import { isAutoscaled, reservedCpuOf } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
 import { isRunning, isServing, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { decide, type Recommendations } from "./decide.ts";
+import type { Scale } from "../../../model/deployment/spec.ts";
 
 /** Number of samples in one minute. */
 const steps = 6;

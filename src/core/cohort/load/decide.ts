@@ -3,8 +3,9 @@
  * replicas, which does not depend on the replica count. Samples from before a scaling step therefore
  * recommend the same count again, and never cause a second step.
  */
-import { withinRange, type Scale } from "../../../model/deployment/autoscaling.ts";
+import { withinRange } from "../../../model/deployment/autoscaling.ts";
 import type { Instant } from "../../machine.ts";
+import type { Scale } from "../../../model/deployment/spec.ts";
 
 /** A load within this percentage of the target changes nothing. */
 const tolerancePercent = 10;

@@ -18,17 +18,11 @@ import { note, type Draft } from "./draft.ts";
 import { applyRunChange } from "../jobs/apply-job.ts";
 import { applyEpochRaise, applyLineageMerge } from "../lineages/apply-lineages.ts";
 import { beginDeletion, changeSpec, type SpecChange } from "./spec-change.ts";
-import { isOccupying, isServing, type RequestOutcome, type WriteReceipt } from "../state.ts";
+import { isOccupying, isServing, type RequestOutcome, type WriteReceipt, type HeldUpdate } from "../state.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
 import { addPins, pinnedVersion } from "../versions/pins.ts";
 import { waitForVersions, isWaiting, versionsOfDependencies } from "../dependencies.ts";
-import {
-  dropUpdate,
-  holdUpdate,
-  cancelUpdate,
-  waitingUpdate,
-  type HeldUpdate,
-} from "../versions/held-update.ts";
+import { dropUpdate, holdUpdate, cancelUpdate, waitingUpdate } from "../versions/held-update.ts";
 import {
   isAutoscaled,
   formatAutoscaled,
@@ -40,7 +34,7 @@ import { applyMove } from "../scheduling/data-moves.ts";
 import { storeKeyOf } from "../../../model/storage/store.ts";
 import { changeStore } from "../store/change.ts";
 import { emptyStore, type StoreChange } from "../store/state.ts";
-import { hasDeclined, withEmbeddedConfigs, type EmbeddedConfig } from "../../../model/storage/config.ts";
+import { hasDeclined, withEmbeddedConfigs } from "../../../model/storage/config.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
@@ -52,6 +46,7 @@ import { applyPrimaryMove } from "../storage/apply-roles.ts";
 import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 import { documentDigestOf } from "../../../model/deployment/template-document.ts";
 import { applyKeepCopy, applyVerifyCopies } from "../storage/apply-verification.ts";
+import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {

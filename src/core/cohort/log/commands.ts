@@ -20,16 +20,16 @@ import { copyChecksSince, oldestProtocol, protocolOfSpec } from "../../../model/
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { SpecVersion } from "../../../model/deployment/spec-version.ts";
 import type { Branch, HeldInstance } from "../../../model/cohort/ancestry.ts";
-import type { OtherDeclaration } from "../lineages/apply-lineages.ts";
 import type { AwaitedVersions, DeclaredOrder } from "../../../model/deployment/update-order.ts";
 import type { DataMove } from "../scheduling/data-moves.ts";
 import type { StoreChange } from "../store/state.ts";
-import type { EmbeddedConfig } from "../../../model/storage/config.ts";
 import type { StorageChange } from "../storage/slot-storage.ts";
 import type { PrimaryMove, SecondaryChange } from "../storage/apply-roles.ts";
 import type { CopyFallback } from "../storage/forget-copies.ts";
 import type { Checkpoint } from "../../../model/history/chain.ts";
 import type { KeepCopy, VerifyCopies } from "../storage/apply-verification.ts";
+import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
+import type { JobState } from "../../../model/jobs/job-state.ts";
 
 /** Fields that every command has. */
 export interface CommandStamp {
@@ -46,6 +46,15 @@ export interface CommandStamp {
 
 /** A change that a user may request of an existing deployment. */
 export type UserChange = RequestedChange & Confinement;
+
+/** The spec according to a Raft member of another lineage. */
+export interface OtherDeclaration {
+  readonly spec: DeploymentSpec;
+  readonly templateHash: string;
+  readonly pins?: readonly Pin[];
+  readonly isDeleted: boolean;
+  readonly job?: JobState;
+}
 
 type RequestedChange =
   | RunChange

@@ -14,13 +14,13 @@ import {
   newerConfigsFor,
   reloadedConfigs,
   withEmbeddedConfigs,
-  type EmbeddedConfig,
 } from "../../../model/storage/config.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { hasUnknownEnd, isServing, type PromiseRecord } from "../state.ts";
+import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 
 const causeMax = 1_000;
 

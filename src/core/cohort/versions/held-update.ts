@@ -5,34 +5,16 @@
  */
 import { causeText, joinCauses, type Cause } from "../../../model/causes/cause.ts";
 import type { DeploymentName } from "../../../model/ids.ts";
-import type { Pin } from "../../../model/images/pin.ts";
 import { formatReached, formatWaiting, type Dependencies } from "../../../model/deployment/start-order.ts";
-import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { formatImages } from "../../../model/deployment/template.ts";
 import { isSameAwaited, type AwaitedVersions } from "../../../model/deployment/update-order.ts";
 import type { LeaderChange } from "../log/commands.ts";
 import { note, type Draft } from "../log/draft.ts";
 import { firstRollout } from "../log/spec-change.ts";
-import type { CohortState } from "../state.ts";
+import type { CohortState, HeldUpdate } from "../state.ts";
 import { formatVersion } from "./apply-rollout.ts";
 import { addPins } from "./pins.ts";
 import { boundedVersions, type FormerVersion } from "./versions.ts";
-
-export interface HeldUpdate {
-  readonly spec: DeploymentSpec;
-  readonly templateHash: string;
-  readonly pins: readonly Pin[];
-  /** Wall clock when the update was requested. */
-  readonly declaredMs: number;
-  readonly isConfined?: true;
-  /** Readable reasons for the wait. */
-  readonly reasons: readonly Cause[];
-  /**
-   * Set if the update was cancelled. The `HeldUpdate` is then kept only to report the failure, until the next
-   * spec is applied.
-   */
-  readonly failure?: { readonly version: number; readonly cause: Cause };
-}
 
 type Holding = Pick<CohortState, "heldUpdate" | "awaitedVersions">;
 

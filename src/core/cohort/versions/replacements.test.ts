@@ -2,11 +2,11 @@ import { expect, test } from "bun:test";
 import { asCause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import type { UpdatePolicy } from "../../../model/deployment/update-policy.ts";
-import type { Place } from "../../../model/scheduling/constraints.ts";
 import { canOverlap, singleContainer } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, running, specOf } from "../testing/harness.ts";
+import type { Place } from "../../../model/scheduling/place.ts";
 
 const whole = ["g/1 0@b promised", "g/2 1@c promised"];
 

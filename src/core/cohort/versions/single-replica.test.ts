@@ -1,7 +1,6 @@
 /** Updates of a deployment with one replica that stops first: new secrets, early rollbacks, unknown exit codes and old entries. */
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { EmbeddedConfig } from "../../../model/storage/config.ts";
 import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { singleContainer } from "../../../model/deployment/template.ts";
@@ -10,6 +9,7 @@ import { applyCommand } from "../log/apply.ts";
 import type { UserChange } from "../log/commands.ts";
 import { defaultCohortOptions as options } from "../options.ts";
 import { Harness, specOf } from "../testing/harness.ts";
+import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
 
 const secret = (version: number): EmbeddedConfig => ({
   name: "pw",

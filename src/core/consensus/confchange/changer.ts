@@ -1,8 +1,8 @@
 import { assert } from "../../../model/assert.ts";
-import type { MemberId } from "../entry.ts";
+import type { MemberId, ConfChange, MemberChange } from "../entry.ts";
 import { Progress, type FlowLimits } from "../tracker/progress.ts";
 import type { GroupConfig } from "../tracker/tracker.ts";
-import { type ConfChange, type MemberChange, procedureOf } from "./conf-change.ts";
+import { procedureOf } from "./conf-change.ts";
 
 /** A configuration and the replication progress of each of its members. */
 export interface Membership {

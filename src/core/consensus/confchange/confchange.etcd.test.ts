@@ -1,6 +1,6 @@
 import { expect, test } from "bun:test";
 import { defined } from "../../../model/assert.ts";
-import type { MemberId } from "../entry.ts";
+import type { MemberId, MemberChange } from "../entry.ts";
 import { readEtcdFolder } from "../../../../test/datadriven/etcd-data.ts";
 import { describeProgress } from "../testing/replay-format.ts";
 import { emptyGroupConfig } from "../tracker/tracker.ts";
@@ -13,7 +13,6 @@ import {
   leaveJoint,
   type Membership,
 } from "./changer.ts";
-import type { MemberChange } from "./conf-change.ts";
 import { restoreMembership } from "./restore.ts";
 
 const texts: Record<ChangeError, string> = {

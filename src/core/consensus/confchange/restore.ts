@@ -1,5 +1,5 @@
 import { assert } from "../../../model/assert.ts";
-import type { ConfState } from "../entry.ts";
+import type { ConfState, MemberChange } from "../entry.ts";
 import { emptyGroupConfig } from "../tracker/tracker.ts";
 import {
   type ChangeContext,
@@ -8,7 +8,6 @@ import {
   enterJoint,
   type Membership,
 } from "./changer.ts";
-import type { MemberChange } from "./conf-change.ts";
 
 /**
  * Rebuilds the membership from a snapshot's configuration. A joint configuration is replayed in its original

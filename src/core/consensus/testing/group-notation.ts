@@ -2,8 +2,7 @@
  * Parsing and formatting for scripted Raft tests. In a script, `7@2` is the entry at index 7 of term 2, and
  * `a>b` is a message from a to b.
  */
-import type { ConfChange, MemberChange } from "../confchange/conf-change.ts";
-import type { ConfState, Entry, MemberId, Snapshot } from "../entry.ts";
+import type { ConfState, Entry, MemberId, Snapshot, ConfChange, MemberChange } from "../entry.ts";
 import type { ConsensusEvent } from "../event.ts";
 import type { Message } from "../message.ts";
 import type { RaftStatus } from "../raw-node.ts";

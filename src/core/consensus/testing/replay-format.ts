@@ -1,5 +1,4 @@
-import type { ConfState, Entry, MemberId, Snapshot } from "../entry.ts";
-import type { MemberChange } from "../confchange/conf-change.ts";
+import type { ConfState, Entry, MemberId, Snapshot, MemberChange } from "../entry.ts";
 import type { Role } from "../event.ts";
 import type { Message } from "../message.ts";
 import type { Progress, ProgressMode } from "../tracker/progress.ts";

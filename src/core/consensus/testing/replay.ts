@@ -1,7 +1,14 @@
 import { assert, defined } from "../../../model/assert.ts";
 import { createRng } from "../../rng.ts";
-import type { ConfChange, MemberChange } from "../confchange/conf-change.ts";
-import { type ConfState, emptyConfState, emptyProposal, type MemberId, type Snapshot } from "../entry.ts";
+import {
+  type ConfState,
+  emptyConfState,
+  emptyProposal,
+  type MemberId,
+  type Snapshot,
+  type ConfChange,
+  type MemberChange,
+} from "../entry.ts";
 import type { Message } from "../message.ts";
 import { type Ready, RawNode } from "../raw-node.ts";
 import type { RaftOptions } from "../raft-state.ts";

@@ -1,10 +1,10 @@
 /** The directory record kind that names the node with a shared volume's data, keyed by volume ID. */
 import * as v from "valibot";
 import type { NodeId } from "../../../model/ids.ts";
-import type { SharedVolume } from "../../../model/deployment/template.ts";
 import { sharedVolumeSchema } from "../../../wire/schemas/domain.ts";
 import { countSchema, idSchema } from "../../../wire/schemas/scalars.ts";
 import { compareText, type Kind } from "./kind.ts";
+import type { SharedVolume } from "../../../model/scheduling/offers.ts";
 
 export interface VolumeLocation {
   readonly volume: SharedVolume;

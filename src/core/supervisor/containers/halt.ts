@@ -9,10 +9,9 @@
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "./exits.ts";
-import type { Instance } from "../promises/instance.ts";
+import { type Instance, isUnmounted } from "../promises/instance.ts";
 import { mayRun } from "../reconcile/next-step.ts";
 import { startsBefore } from "./part.ts";
-import { isUnmounted } from "../mounts/state.ts";
 
 /** Stops the next container. Containers stop one at a time, in reverse start order. */
 export function haltNext({ entry, parts }: Instance, cause: Cause, now: Instant): void {

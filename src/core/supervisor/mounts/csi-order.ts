@@ -1,8 +1,7 @@
 /** The stop order of a CSI driver and the replicas that use it. */
 import { csiMountsOf } from "../../../model/storage/csi.ts";
-import type { Instance } from "../promises/instance.ts";
+import { type Instance, isUnmounted } from "../promises/instance.ts";
 import type { PromiseTable } from "../promises/promise-table.ts";
-import { isUnmounted } from "./state.ts";
 
 /**
  * Returns true if a driver must postpone its stop, because other stopping replicas have yet to unmount its

@@ -5,7 +5,6 @@
 import type { Cause } from "../../../model/causes/cause.ts";
 import { allVolumeMountsOf } from "../../../model/deployment/template.ts";
 import type { Instant } from "../../machine.ts";
-import type { Instance } from "../promises/instance.ts";
 import type { PromiseEntry } from "../protocol.ts";
 import type { MountStepName } from "./protocol.ts";
 
@@ -44,13 +43,4 @@ export function createMounts({ terms }: PromiseEntry): Mounts | undefined {
     failure: undefined,
     stall: undefined,
   };
-}
-
-/** Returns true if containers may be created and started. */
-export function areVolumesReady({ mounts }: Instance): boolean {
-  return mounts === undefined || (mounts.state === "ready" && !mounts.isClosing);
-}
-
-export function isUnmounted({ mounts }: Instance): boolean {
-  return mounts === undefined || mounts.state === "none";
 }

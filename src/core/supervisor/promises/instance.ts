@@ -9,11 +9,56 @@ import type { ProblemReport } from "../../../model/problems/reported-problems.ts
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Instant } from "../../machine.ts";
 import type { PromiseEntry, ContainerEntry, ObservedEndpoint } from "../protocol.ts";
-import type { Lease } from "./lease.ts";
 import { isSidecar, partsOf, type Lane, type Part, type StepInFlight } from "../containers/part.ts";
-import type { Sleep } from "../sleep/state.ts";
 import { isAsleepOrWaking } from "../../../model/deployment/sleep.ts";
-import { createMounts, isUnmounted, type Mounts } from "../mounts/state.ts";
+import { createMounts, type Mounts } from "../mounts/state.ts";
+import type { ListeningPort, SleepStepName } from "../sleep/protocol.ts";
+
+export interface Lease {
+  /** The expiry of the lease granted to this agent process. Undefined before the first grant. */
+  readonly until: Instant | undefined;
+  /**
+   * The time until which running containers may continue. After an agent restart, the initial value is one
+   * full lease duration away, because the previous agent process may have been granted a lease just before
+   * exiting.
+   */
+  readonly endsAt: Instant;
+  readonly requestAt: Instant;
+  /** The time of the first request since the last grant. */
+  readonly requestingSince: Instant | undefined;
+  /** Why the node could not use the last grant. */
+  readonly failure?: Cause;
+}
+
+/**
+ * - `starting`: the containers start for a reason other than a wake, such as a new promise or a crash.
+ * - `asleep`: the hold is closed, and the containers are frozen or stopped, or about to be.
+ * - `timed-out`: `starting` or `waking` has lasted longer than the policy's `waitMs`.
+ */
+export type SleepStage = "starting" | "awake" | "asleep" | "waking" | "timed-out";
+
+export interface Sleep {
+  stage: SleepStage;
+  /** The time at which the stage began. Undefined while the replica is halted or has no network. */
+  since: Instant | undefined;
+  hold: "none" | "open" | "closed" | "unknown";
+  freezer: "thawed" | "frozen" | "reclaimed" | "unknown";
+  inFlight: SleepStepName | undefined;
+  /** The last failed step, until the same step succeeds. Other steps do not wait for `retryAt`. */
+  failure:
+    | {
+        readonly step: SleepStepName;
+        readonly count: number;
+        readonly message: string;
+        readonly retryAt: Instant;
+      }
+    | undefined;
+  /** The last time at which the replica is known to have been in use. */
+  usedAt: Instant;
+  cpu: { readonly at: Instant; readonly micros: number } | undefined;
+  /** The last list of the replica's listening ports. Undefined if a container has stopped since. */
+  listening: { readonly at: Instant; readonly ports: readonly ListeningPort[] } | undefined;
+}
 
 export interface Instance {
   /** The deadline of a job attempt's time limit. Set once a container runs. */
@@ -241,6 +286,15 @@ export function setExit(
   if (isSidecar(part) || (part.isInit && end.exitCode === 0)) return;
   const { exitCode: _, ...rest } = instance.entry;
   instance.entry = end.exitCode === undefined ? rest : { ...rest, exitCode: end.exitCode };
+}
+
+/** Returns true if containers may be created and started. */
+export function areVolumesReady({ mounts }: Instance): boolean {
+  return mounts === undefined || (mounts.state === "ready" && !mounts.isClosing);
+}
+
+export function isUnmounted({ mounts }: Instance): boolean {
+  return mounts === undefined || mounts.state === "none";
 }
 
 /** Returns true if the promise has no container, network endpoint, mount or pending operation left. */

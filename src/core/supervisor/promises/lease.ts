@@ -7,24 +7,8 @@ import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { leaseMs } from "../../../model/cohort/lease.ts";
 import type { Instant } from "../../machine.ts";
 import { beginStop } from "../containers/exits.ts";
-import { isCompleted, setMessage, type Instance } from "./instance.ts";
+import { isCompleted, setMessage, type Instance, type Lease } from "./instance.ts";
 import type { SupervisorOptions } from "../options.ts";
-
-export interface Lease {
-  /** The expiry of the lease granted to this agent process. Undefined before the first grant. */
-  readonly until: Instant | undefined;
-  /**
-   * The time until which running containers may continue. After an agent restart, the initial value is one
-   * full lease duration away, because the previous agent process may have been granted a lease just before
-   * exiting.
-   */
-  readonly endsAt: Instant;
-  readonly requestAt: Instant;
-  /** The time of the first request since the last grant. */
-  readonly requestingSince: Instant | undefined;
-  /** Why the node could not use the last grant. */
-  readonly failure?: Cause;
-}
 
 /**
  * Returns the lease state of a newly admitted instance, or of one found after an agent restart, before any

@@ -4,12 +4,11 @@
  */
 import { runtimeOf } from "../../../model/runtimes/runtime-table.ts";
 import type { Instant } from "../../machine.ts";
-import { entryOf, isCompleted, type Instance } from "../promises/instance.ts";
+import { entryOf, isCompleted, type Instance, areVolumesReady, isUnmounted } from "../promises/instance.ts";
 import type { StepName } from "../protocol.ts";
 import { startsBefore, type Lane, type Part } from "../containers/part.ts";
 import { awaitsClient } from "../containers/attach-wait.ts";
 import { blocksContainers, isStoppingForSleep } from "../sleep/state.ts";
-import { areVolumesReady, isUnmounted } from "../mounts/state.ts";
 
 export type Move =
   | { readonly kind: "step"; readonly step: StepName }

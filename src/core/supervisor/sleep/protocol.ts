@@ -1,7 +1,7 @@
 /** The supervisor's inputs and effects for replicas that may sleep. */
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { PromiseId } from "../../../model/ids.ts";
-import type { Protocol } from "../../../model/deployment/spec.ts";
+import type { Protocol } from "../../../model/network/protocol.ts";
 
 export interface ListeningPort {
   readonly port: number;

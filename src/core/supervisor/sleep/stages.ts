@@ -10,17 +10,12 @@ import {
   updateContainerEntry,
   updateEntry,
   type Instance,
+  type Sleep,
+  type SleepStage,
 } from "../promises/instance.ts";
 import { expectedPorts, isListening, serverPorts } from "./listening.ts";
 import type { ListeningPort } from "./protocol.ts";
-import {
-  activeParts,
-  createSleep,
-  isStoppingForSleep,
-  sleepPolicyOf,
-  type Sleep,
-  type SleepStage,
-} from "./state.ts";
+import { activeParts, createSleep, isStoppingForSleep, sleepPolicyOf } from "./state.ts";
 
 /** A faster wake is not reported, because a report's disk write would delay the waiting clients. */
 export const wakingReportDelayMs = 1_000;

@@ -1,43 +1,12 @@
 /**
- * The supervisor's in-memory state of a replica that may sleep, and the predicates with which the rest of the
- * supervisor respects that state. See "Sleep" in docs/internals/protocols/supervisor.md.
+ * Creates the `Sleep` state of a replica, and reads it for the rest of the supervisor. See "Sleep" in
+ * docs/internals/protocols/supervisor.md.
  */
 import { sleepConflicts } from "../../../model/deployment/sleep-conflicts.ts";
 import type { SleepPolicy } from "../../../model/deployment/sleep.ts";
 import type { Instant } from "../../machine.ts";
 import type { Part } from "../containers/part.ts";
-import { entryOf, type Instance } from "../promises/instance.ts";
-import type { ListeningPort, SleepStepName } from "./protocol.ts";
-
-/**
- * - `starting`: the containers start for a reason other than a wake, such as a new promise or a crash.
- * - `asleep`: the hold is closed, and the containers are frozen or stopped, or about to be.
- * - `timed-out`: `starting` or `waking` has lasted longer than the policy's `waitMs`.
- */
-export type SleepStage = "starting" | "awake" | "asleep" | "waking" | "timed-out";
-
-export interface Sleep {
-  stage: SleepStage;
-  /** The time at which the stage began. Undefined while the replica is halted or has no network. */
-  since: Instant | undefined;
-  hold: "none" | "open" | "closed" | "unknown";
-  freezer: "thawed" | "frozen" | "reclaimed" | "unknown";
-  inFlight: SleepStepName | undefined;
-  /** The last failed step, until the same step succeeds. Other steps do not wait for `retryAt`. */
-  failure:
-    | {
-        readonly step: SleepStepName;
-        readonly count: number;
-        readonly message: string;
-        readonly retryAt: Instant;
-      }
-    | undefined;
-  /** The last time at which the replica is known to have been in use. */
-  usedAt: Instant;
-  cpu: { readonly at: Instant; readonly micros: number } | undefined;
-  /** The last list of the replica's listening ports. Undefined if a container has stopped since. */
-  listening: { readonly at: Instant; readonly ports: readonly ListeningPort[] } | undefined;
-}
+import { entryOf, type Instance, type SleepStage, type Sleep } from "../promises/instance.ts";
 
 export function createSleep(stage: SleepStage, now: Instant): Sleep {
   return {

@@ -1,9 +1,9 @@
 /** The part of a replica's status report that describes its sleep. */
 import type { SleepStatus } from "../../../model/deployment/sleep.ts";
 import type { Instant } from "../../machine.ts";
-import type { Instance } from "../promises/instance.ts";
+import type { Instance, Sleep } from "../promises/instance.ts";
 import { wakingReportDelayMs } from "./stages.ts";
-import { isStoppingForSleep, sleepPolicyOf, type Sleep } from "./state.ts";
+import { isStoppingForSleep, sleepPolicyOf } from "./state.ts";
 
 /** Sets the sleep status for the next report, and drops the sleep state once a removed policy is undone. */
 export function updateSleepStatus(instance: Instance, now: Instant, wallMs: number): void {

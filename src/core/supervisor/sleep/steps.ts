@@ -5,10 +5,10 @@
 import type { Instant } from "../../machine.ts";
 import { failureDelayMs } from "../containers/restart-policy.ts";
 import type { SupervisorOptions } from "../options.ts";
-import { phaseOf, runIdOf, type Instance } from "../promises/instance.ts";
+import { phaseOf, runIdOf, type Instance, type Sleep } from "../promises/instance.ts";
 import type { SleepInput, SleepStepEffect, SleepStepName, SleepStepResult } from "./protocol.ts";
 import { areContainersReady, fallAsleep, isIdle, noteUse } from "./stages.ts";
-import { activeParts, sleepPolicyOf, wakePollMs, type Sleep } from "./state.ts";
+import { activeParts, sleepPolicyOf, wakePollMs } from "./state.ts";
 
 /** A replica that uses at least this share of one core is not idle. */
 const busyCpuShare = 0.01;

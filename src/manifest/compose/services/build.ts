@@ -5,20 +5,7 @@ import { expectFlag, expectList, expectMap, expectNamed, expectText, expectTexts
 import type { Report } from "../files/report.ts";
 import { memberOf, writtenText, type MapTree, type TextTree, type Tree } from "../files/tree.ts";
 import { architectureOf } from "./platform.ts";
-import type { ServiceContext } from "./service-context.ts";
-
-export interface ImageBuild {
-  readonly image: string;
-  /** An absolute directory, or a URL that the builder fetches. */
-  readonly context: string;
-  readonly inlineDockerfile: string | undefined;
-  readonly architectures: readonly string[];
-  readonly pullsBase: boolean;
-  /** Each flag is one word, such as `--target=app`, so that no value is taken for a flag. */
-  readonly flags: readonly string[];
-  /** The contents of the build secrets, by ID. */
-  readonly secrets: ReadonlyMap<string, string | Uint8Array>;
-}
+import type { ServiceContext, ImageBuild } from "./service-context.ts";
 
 const textFlags = { target: "--target", network: "--network", shm_size: "--shm-size" };
 const ignoredKeys = ["cache_from", "cache_to", "isolation", "provenance", "sbom", "tags"];

@@ -1,9 +1,21 @@
 /** The inputs and collectors that all the functions that translate a Compose service share. */
 import type { MissingPath } from "../volumes/inline-files.ts";
-import type { ImageBuild } from "./build.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import type { ComposeHost } from "../files/compose-host.ts";
+
+export interface ImageBuild {
+  readonly image: string;
+  /** An absolute directory, or a URL that the builder fetches. */
+  readonly context: string;
+  readonly inlineDockerfile: string | undefined;
+  readonly architectures: readonly string[];
+  readonly pullsBase: boolean;
+  /** Each flag is one word, such as `--target=app`, so that no value is taken for a flag. */
+  readonly flags: readonly string[];
+  /** The contents of the build secrets, by ID. */
+  readonly secrets: ReadonlyMap<string, string | Uint8Array>;
+}
 
 export interface ServiceContext {
   readonly project: Project;

@@ -2,7 +2,6 @@
 import { expectNamed } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, type MapTree, type Tree } from "../files/tree.ts";
-import type { Options } from "./options.ts";
 
 export interface Label {
   /**
@@ -110,6 +109,13 @@ export function traefikLabelsOf(service: MapTree, report: Report): TraefikLabels
 }
 
 const lineOf = ({ key, value }: Label): string => `${key}=${value}`.toLowerCase();
+
+export interface Options {
+  /** Options that are converted, or that make no difference to a client. */
+  readonly converted?: RegExp;
+  /** The first pattern that matches gives the consequence of ignoring an option. */
+  readonly ignored?: readonly (readonly [pattern: RegExp, consequence: string])[];
+}
 
 /**
  * Returns a reason to skip the router if a label is not covered by `options`, or if a label matches `vital`

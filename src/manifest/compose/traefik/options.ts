@@ -3,13 +3,7 @@
  * option may restrict access, so its router is skipped. The patterns match `key=value` in lower case.
  */
 import { convertedHeaders } from "./headers.ts";
-
-export interface Options {
-  /** Options that are converted, or that make no difference to a client. */
-  readonly converted?: RegExp;
-  /** The first pattern that matches gives the consequence of ignoring an option. */
-  readonly ignored?: readonly (readonly [pattern: RegExp, consequence: string])[];
-}
+import type { Options } from "./labels.ts";
 
 const any = /^/;
 const ignoredAll = (consequence: string): Options => ({ ignored: [[any, consequence]] });

@@ -6,10 +6,10 @@ import { somePort, formatSiteError, httpsPort, readSites } from "../../../model/
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import { passwordHint } from "../../schemas/hosts-schema.ts";
 import type { EntryPoint, Traefik } from "./entry-points.ts";
-import { differencesIn, isFalse, isTrue, itemsOf, ownName, unknownIn } from "./labels.ts";
+import { differencesIn, isFalse, isTrue, itemsOf, ownName, unknownIn, type Options } from "./labels.ts";
 import type { Difference, SkipReason, Part, TraefikLabels } from "./labels.ts";
 import { convertMiddlewares, isGuard, middlewaresOf, type Conversion, type Fields } from "./middlewares.ts";
-import { serviceOptions, type Options } from "./options.ts";
+import { serviceOptions } from "./options.ts";
 import { readRule, type Match } from "./rule.ts";
 
 export interface Router {

@@ -19,7 +19,7 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import { hasCopies } from "./replicated-volumes.ts";
 import { remoteSourceOf } from "./remote-volumes.ts";
 import { sourceProblem } from "../../schemas/remote-schema.ts";
-import type { RemoteSource } from "../../../model/storage/remote-volume.ts";
+import type { RemoteSource } from "../../../model/storage/sources.ts";
 
 const mountKeys = [
   "type",

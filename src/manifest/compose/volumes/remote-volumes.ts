@@ -1,10 +1,10 @@
 /** Translates the `driver_opts` of a Compose volume on an NFS or SMB server. */
-import { remoteTypes, type RemoteSource } from "../../../model/storage/remote-volume.ts";
 import { sourceProblem } from "../../schemas/remote-schema.ts";
 import { expectMap, expectText } from "../files/expect.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
 import { boundFolderOf } from "./bound-volumes.ts";
+import { remoteTypes, type RemoteSource } from "../../../model/storage/sources.ts";
 
 /** Returns the source of a network volume, which may be invalid, or undefined for another kind of volume. */
 export function remoteSourceOf(volume: Tree | undefined): RemoteSource | undefined {

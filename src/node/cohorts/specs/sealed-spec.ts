@@ -15,7 +15,8 @@ import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { withRemoteOptions } from "../../../model/storage/remote-volume.ts";
 import { unhashedDigestOf } from "../../../model/deployment/template-document.ts";
-import { byName, type OwnConfig } from "../../../model/storage/own-config.ts";
+import { byName } from "../../../model/storage/own-config.ts";
+import type { OwnConfig } from "../../../model/storage/sources.ts";
 
 /** A deployment's current spec, as last read by this node. */
 export type CurrentSpec = Pick<DeploymentView, "spec" | "templateHash">;

@@ -2,13 +2,13 @@
  * The driver of the directory state machine. The directory is the fleet's distributed hash table: each record
  * is stored on the directory nodes of its key.
  */
-import type { ClaimOutcome } from "../../../core/directory/claims.ts";
 import { DirectoryMachine } from "../../../core/directory/machine.ts";
 import {
   directoryDefaults,
   type Copy,
   type DirectoryEffect,
   type DirectoryInput,
+  type ClaimOutcome,
 } from "../../../core/directory/protocol.ts";
 import type { IndexEntry } from "../../../core/directory/kinds/deployment-index.ts";
 import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
@@ -57,9 +57,7 @@ import { MachineLane } from "../../turn/machine-lane.ts";
 import { readableRecords } from "../../turn/stored-records.ts";
 import type { Turn, Work } from "../../turn/turn.ts";
 import { withTimeout } from "../../turn/with-timeout.ts";
-
-/** Throws if too few nodes have responded to the read of an index. */
-export type IndexCheck = (key: string, read: Witnessed) => void;
+import type { IndexCheck, Witnessed, Found } from "./read-result.ts";
 
 export const directoryChannel = "directory";
 export const directoryMessageSchema = directoryMessageSchemaOf(recordKinds, recordSchema);
@@ -79,21 +77,6 @@ export interface DirectoryPorts extends ForwarderPorts {
 const responseTimeoutMs = 2_000;
 const stuckTimeoutMs = 1_000;
 const subscribeDelayMs = 50;
-
-/** The nodes behind a read, which decide whether an empty result proves that there is no record. */
-export interface Witnessed {
-  readonly respondents: readonly NodeId[];
-  /** With a partial view, the nodes that would store the record if all machines were up. */
-  readonly witnesses?: readonly MemberRecord[] | undefined;
-}
-
-/** The result of reading a record from its directory nodes. */
-export interface Found<Entry> extends Witnessed {
-  /** Includes tombstones. Empty if no responding directory node has the record. */
-  readonly entries: readonly Entry[];
-  /** True if all directory nodes responded. */
-  readonly isComplete: boolean;
-}
 
 export interface LookedUp extends Witnessed {
   readonly record: CohortRecord | undefined;

@@ -4,7 +4,6 @@
  */
 import type * as v from "valibot";
 import { recordKinds } from "../../../core/directory/kinds/table.ts";
-import type { ClaimOutcome } from "../../../core/directory/claims.ts";
 import {
   creationOf,
   mergeRecords,
@@ -12,14 +11,18 @@ import {
   type DirectoryRecord,
   type RecordRef,
 } from "../../../core/directory/record.ts";
-import { directoryDefaults, type Copy, type DirectoryEffect } from "../../../core/directory/protocol.ts";
+import {
+  directoryDefaults,
+  type Copy,
+  type DirectoryEffect,
+  type ClaimOutcome,
+} from "../../../core/directory/protocol.ts";
 import { isUp, type MemberRecord } from "../../../model/fleet/member.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { forwardMethodsOf } from "../../../wire/cohort/directory.ts";
 import type { Frozen, Method, Peers } from "../../peers/peers.ts";
-import type { Directory } from "./directory.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import { recordSchema } from "../../../core/directory/kinds/record-schema.ts";
 
@@ -113,7 +116,7 @@ interface LocalRequests {
 
 export function serveForwarded(
   peers: Peers,
-  directory: Pick<Directory, "directoryNodesOf" | "isFull">,
+  directory: { directoryNodesOf(key: string): readonly NodeId[]; isFull(namespace: string): boolean },
   local: LocalRequests,
 ): void {
   const checked = <Ref extends RecordRef>(ref: Ref): Ref => {

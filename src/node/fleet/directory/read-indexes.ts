@@ -5,8 +5,8 @@ import type { RecordRef } from "../../../core/directory/record.ts";
 import { ProblemError, type Problem } from "../../../model/problems/problem.ts";
 import type { Discovery } from "../discovery/discovery.ts";
 import { idsIn, namespacesRef, type indexRefOf } from "./cohort-records.ts";
-import type { Directory, IndexCheck } from "./directory.ts";
 import { inBatches } from "./forwarder.ts";
+import type { Found, IndexCheck } from "./read-result.ts";
 
 /** With a partial view, the maximum length of a list that spans all namespaces. */
 const listedMax = 25_000;
@@ -18,7 +18,7 @@ const listTooLong: Problem = {
 };
 
 export async function readIndexes(
-  directory: Pick<Directory, "get">,
+  directory: { get<K extends RecordKind>(ref: RecordRef<K>): Promise<Found<Entries[K]>> },
   discovery: Discovery,
   namespace: string | undefined,
   refOf: typeof indexRefOf,

@@ -8,9 +8,10 @@ import type { Instant } from "../../../core/machine.ts";
 import type { DeploymentId, DeploymentName } from "../../../model/ids.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import { includesPort, isCaller, portsAllowedTo } from "../../../model/network/reach.ts";
-import { deploymentName, protocols } from "../../../model/deployment/spec.ts";
+import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
 import { addressOfReverse, isReverseIn, reverseNameOf } from "../../names/reverse-names.ts";
+import { protocols } from "../../../model/network/protocol.ts";
 
 export interface ResolverAccessPorts {
   readonly clock: Pick<Clock, "now">;

@@ -5,30 +5,14 @@
 import { causeText } from "../../../model/causes/cause.ts";
 import type { SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTableSummary, TakenPort } from "../../../core/placement/promise-table.ts";
-import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
+import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
-import type { PortSpec } from "../../../model/deployment/spec.ts";
 import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
-import type { Clock } from "../../../ports/clock.ts";
-import type { Fabric } from "../../../ports/fabric.ts";
-import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
 import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
 import { takenPorts } from "./offers.ts";
-
-export interface AwardPorts {
-  readonly clock: Clock;
-  readonly fabric: Fabric;
-  readonly volumeLocations: Pick<VolumeLocations, "claim">;
-  /** Returns a refusal with the new location if the replica's data has moved away from this node. */
-  readonly forwarded: (terms: PromiseTerms) => Promise<Refusal | undefined>;
-  readonly csiRefusal: (terms: PromiseTerms) => Promise<Refusal | undefined>;
-  /** Returns a refusal for a job attempt whose volumes are being moved. */
-  readonly postponed: (terms: PromiseTerms) => Refusal | undefined;
-  /** Returns the published ports that other deployments own on this node through the overlay network. */
-  readonly portsOfOthers: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
-}
+import type { AwardPorts } from "../promise-table-ports.ts";
 
 /** The part of the promise table that awards need. */
 export interface AwardedTable {

@@ -7,12 +7,16 @@ import { quote } from "../../../core/placement/quote.ts";
 import type { DeploymentId, DeploymentName, PromiseId } from "../../../model/ids.ts";
 import { ownImage } from "../../../model/images/own-image.ts";
 import type { Pin } from "../../../model/images/pin.ts";
-import type { Place } from "../../../model/scheduling/constraints.ts";
-import type { OfferResponse, PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
+import type {
+  OfferResponse,
+  PlacementRequest,
+  Refusal,
+  SharedVolume,
+} from "../../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { boundPathsOf, needsOf, type SharedVolume } from "../../../model/deployment/template.ts";
+import { boundPathsOf, needsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
@@ -30,6 +34,7 @@ import { ownsVolume } from "../../../model/storage/guest.ts";
 import { csiNeedsOf } from "../../../model/storage/csi.ts";
 import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
 import type { Store } from "../../../ports/store.ts";
+import type { Place } from "../../../model/scheduling/place.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {

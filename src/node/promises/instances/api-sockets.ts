@@ -6,14 +6,11 @@
 import { endpointIdOf } from "../../../core/supervisor/containers/container-ids.ts";
 import type { PromiseId } from "../../../model/ids.ts";
 import type { InstanceReport, PromiseTerms } from "../../../model/cohort/promise.ts";
-import {
-  socketDirectoryInside,
-  socketName,
-  type ProgramReplica,
-} from "../../../model/permissions/program.ts";
+import { socketDirectoryInside, socketName } from "../../../model/permissions/program.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { needsImages } from "../../../model/deployment/template.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
+import type { ProgramReplica } from "../../../model/permissions/caller.ts";
 
 export interface SocketServer {
   /**

@@ -15,7 +15,6 @@ import {
   noSignal,
   reloadedConfigs,
   withEmbeddedConfigs,
-  type EmbeddedConfig,
 } from "../../../model/storage/config.ts";
 import { signalNumberOf } from "../../../model/container/signal.ts";
 import type { PromiseId } from "../../../model/ids.ts";
@@ -27,13 +26,9 @@ import type { ContainerRuntime } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { resolveFile } from "../spec/config-files.ts";
-import {
-  changedOwnConfigs,
-  reloadedOwnConfigs,
-  withOwnConfigs,
-  type OwnConfig,
-} from "../../../model/storage/own-config.ts";
+import { changedOwnConfigs, reloadedOwnConfigs, withOwnConfigs } from "../../../model/storage/own-config.ts";
 import { isOutdated } from "../../../core/supervisor/promises/promise-table.ts";
+import type { EmbeddedConfig, OwnConfig } from "../../../model/storage/sources.ts";
 
 /** A container without probes is assumed to have installed its signal handlers after this time. */
 const unprobedStartMs = 10_000;

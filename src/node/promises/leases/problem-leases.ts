@@ -12,9 +12,9 @@ import {
   type ProblemReceipt,
   type ProblemReport,
 } from "../../../model/problems/reported-problems.ts";
-import type { ProgramReplica } from "../../../model/permissions/program.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { Clock } from "../../../ports/clock.ts";
+import type { ProgramReplica } from "../../../model/permissions/caller.ts";
 
 export interface ProblemLeasePorts {
   readonly clock: Clock;

@@ -2,12 +2,13 @@
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { VolumeMount } from "../../../model/deployment/template.ts";
 import { errorMessage } from "../../../model/error-message.ts";
-import { remoteSourcesOf, type RemoteSource } from "../../../model/storage/remote-volume.ts";
+import { remoteSourcesOf } from "../../../model/storage/remote-volume.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import type { RemoteMountId, RemoteVolumes } from "../../../ports/remote-volumes.ts";
 import { canonicalJson, sha256Hex } from "../../../wire/encoding/digest.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import { MachineMountError, type VolumeMounter } from "./volume-mounter.ts";
+import type { RemoteSource } from "../../../model/storage/sources.ts";
 
 export interface RemoteMounterPorts {
   readonly remoteVolumes: RemoteVolumes;

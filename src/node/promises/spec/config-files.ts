@@ -3,17 +3,12 @@
  * runtime needs. An `EmbeddedConfig` is the content of a config, embedded in the replica's template.
  */
 import { causeText } from "../../../model/causes/cause.ts";
-import {
-  bareLine,
-  embeddedConfigOf,
-  kindOf,
-  type EmbeddedConfig,
-  type FromConfig,
-} from "../../../model/storage/config.ts";
+import { bareLine, embeddedConfigOf, kindOf } from "../../../model/storage/config.ts";
 import { contentIn, contentOfBytes } from "../../../model/container/file-content.ts";
 import type { ContainerTemplate, FileSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { ExpansionValue } from "../../../model/container/expansion.ts";
+import type { EmbeddedConfig, FromConfig } from "../../../model/storage/sources.ts";
 
 type Sources = Pick<ReplicaTemplate, "configs" | "ownConfigs">;
 

@@ -1,7 +1,7 @@
 /** Gives the containers of a CSI driver their socket, their node's name and the directory for mounts. */
-import type { CsiDriverSpec } from "../../../model/storage/csi.ts";
 import type { ContainerSpec } from "../../../ports/container-runtime.ts";
 import { csiSockets, type CsiHost } from "../../../ports/csi.ts";
+import type { CsiDriverSpec } from "../../../model/storage/sources.ts";
 
 const socketDirectory = "/csi";
 

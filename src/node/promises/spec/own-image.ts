@@ -1,34 +1,7 @@
-/** Keeps replicas that run the agent's built-in image (`ownImage`) on the same release as the agent. */
-import { causeText } from "../../../model/causes/cause.ts";
+/** The mounts of a container that runs the agent's built-in image (`ownImage`). */
 import { isWithin } from "../../../model/container/tree-path.ts";
 import type { Image } from "../../../model/images/image.ts";
-import { ownImage } from "../../../model/images/own-image.ts";
 import { RuntimeError, type ContainerSpec } from "../../../ports/container-runtime.ts";
-import type { ImageStore } from "../../../ports/image-store.ts";
-import type { PromiseTableDriver } from "../promise-table-driver.ts";
-
-/**
- * Restarts, in place, the containers that run an earlier agent's image. Containers whose restart policy is
- * not `always` are left to finish.
- */
-export async function renewOwnImages(
-  promiseTable: Pick<PromiseTableDriver, "entries" | "restart">,
-  images: ImageStore,
-): Promise<void> {
-  const running = promiseTable.entries().flatMap(({ terms: { id, template }, containers }) =>
-    template.containers.flatMap(({ name, image }, at) => {
-      const digest = containers[template.initContainers.length + at]?.imageDigest;
-      const follows = image === ownImage && template.restart === "always" && digest !== undefined;
-      return follows ? [{ id, name, digest }] : [];
-    }),
-  );
-  if (running.length === 0) return;
-  // If the new image cannot be built, the containers keep running the old image.
-  const image = await images.find(ownImage).catch(() => undefined);
-  for (const { id, name, digest } of running)
-    if (image !== undefined && digest !== image.digest)
-      promiseTable.restart(id, name, causeText("other-build"));
-}
 
 /**
  * Mounts the files of the agent's installation that the built-in image needs. Throws RuntimeError if the

@@ -1,10 +1,10 @@
 /** Directory reads for a list that must fail rather than omit an entry. */
-import type { IndexCheck } from "../../fleet/directory/directory.ts";
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { lookUp, missingDirectoryNodes, witnessesOf, type LookUpPorts } from "./look-up.ts";
 import { advise, brieflyForEach } from "../../../model/problems/advice-text.ts";
+import type { IndexCheck } from "../../fleet/directory/read-result.ts";
 
 /** Returns a check that throws unless a node that normally stores an index has responded. */
 export function indexCheck({ discovery }: LookUpPorts): IndexCheck {

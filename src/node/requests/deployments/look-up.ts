@@ -12,11 +12,12 @@ import type { DeploymentId } from "../../../model/ids.ts";
 import { ok, refused, type Outcome } from "../../../model/outcome.ts";
 import type { Problem } from "../../../model/problems/problem.ts";
 import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
-import type { Directory, LookedUp, Witnessed } from "../../fleet/directory/directory.ts";
+import type { Directory, LookedUp } from "../../fleet/directory/directory.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { CohortMember } from "../../cohorts/cohort-member.ts";
 import type { CohortMembers } from "../../cohorts/cohort-members.ts";
 import type { MemberRecord } from "../../../model/fleet/member.ts";
+import type { Witnessed } from "../../fleet/directory/read-result.ts";
 
 export interface LookUpPorts {
   readonly cohortMembers: Pick<CohortMembers, "of" | "createdOf">;

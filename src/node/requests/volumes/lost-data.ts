@@ -14,7 +14,6 @@ import {
   keepsData,
   keepsOwnData,
   sharedVolumesOf,
-  type SharedVolume,
 } from "../../../model/deployment/template.ts";
 import type { VolumeView } from "../../../model/views.ts";
 import type { Advised } from "../../../model/problems/advice.ts";
@@ -26,6 +25,7 @@ import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts"
 import type { Peers } from "../../peers/peers.ts";
 import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { membersNamed } from "../../fleet/node-settings/run-on-node.ts";
+import type { SharedVolume } from "../../../model/scheduling/offers.ts";
 
 export type NamedVolume = Pick<VolumeView, "namespace" | "name" | "volume">;
 

@@ -5,11 +5,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { DeploymentId } from "../../../model/ids.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
-import {
-  localVolumeMountsOf,
-  type SharedVolume,
-  type VolumeMount,
-} from "../../../model/deployment/template.ts";
+import { localVolumeMountsOf, type VolumeMount } from "../../../model/deployment/template.ts";
 import type { VolumesView, VolumeView } from "../../../model/views.ts";
 import type { VolumeCopier } from "../../../ports/volume-copier.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -28,6 +24,7 @@ import type { NodeSelection } from "../../../model/fleet/listing.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
+import type { SharedVolume } from "../../../model/scheduling/offers.ts";
 
 export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly volumes: VolumeStore;

@@ -1,10 +1,10 @@
 /** Lists and destroys sockets through sock_diag(7), which avoids having the kernel format the tables in /proc. */
 import type { AddressFamily } from "../../../../model/network/endpoints.ts";
 import type { HostPort } from "../../../../model/network/host-port.ts";
-import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Listener } from "../../../../ports/fabric.ts";
 import { addressBytes } from "../../../../linux/network/addresses.ts";
 import { findAttribute, type NetlinkRequest, type NetlinkSocket } from "../../../../linux/network/netlink.ts";
+import type { Protocol } from "../../../../model/network/protocol.ts";
 
 /** Netlink family NETLINK_SOCK_DIAG. */
 export const sockDiagFamily = 4;

@@ -2,12 +2,13 @@
  * Conversion of services to nftables set elements. Each service has numbered backend slots, each with one
  * replica's address. Addresses are hexadecimal strings of their bytes, so eight digits mean IPv4.
  */
-import type { PortSpec, Protocol } from "../../../../model/deployment/spec.ts";
+import type { PortSpec } from "../../../../model/deployment/spec.ts";
 import type { OverlayReplica } from "../../../../ports/overlay.ts";
 import { addressBytes, ipv4Bytes, ipv6Bytes } from "../../../../linux/network/addresses.ts";
 import { portBytes } from "../nft-table.ts";
 import type { ElementChange } from "./managed-elements.ts";
 import { fabricSets, machineSets } from "./service-tables.ts";
+import type { Protocol } from "../../../../model/network/protocol.ts";
 
 interface AddressPair {
   readonly ipv4: string;

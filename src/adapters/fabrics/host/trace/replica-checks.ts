@@ -4,7 +4,6 @@
  */
 import { advise } from "../../../../model/problems/advice-text.ts";
 import { stepAdvice, type PacketPort } from "../../../../model/network/network-views.ts";
-import type { Protocol } from "../../../../model/deployment/spec.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Endpoint, Listener } from "../../../../ports/fabric.ts";
 import type { PacketStep } from "../../../../ports/overlay.ts";
@@ -17,6 +16,7 @@ import { netlinkFamily, type NetlinkSocket } from "../../../../linux/network/net
 import { heldAddresses } from "../../../../linux/network/routing.ts";
 import { isLinkUp, linkTowards } from "./route-lookup.ts";
 import { ping, inMilliseconds } from "./probes.ts";
+import type { Protocol } from "../../../../model/network/protocol.ts";
 
 const linkInside = "eth0";
 const restartHint = stepAdvice(

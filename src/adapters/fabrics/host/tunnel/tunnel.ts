@@ -46,6 +46,7 @@ import {
 } from "./tunnel-entries.ts";
 
 import { parseAdvertisedKey } from "../wireguard/wireguard-key.ts";
+import type { FabricSide } from "../fabric-namespace.ts";
 
 export interface TunnelPorts {
   readonly clock: Clock;
@@ -62,14 +63,6 @@ export interface MachineSide extends NetfilterAccess {
    * namespace.
    */
   within?<T>(start: () => T): T;
-}
-
-/** The network namespace of the fabric. */
-export interface FabricSide extends NetfilterAccess {
-  /** Path of the namespace file. */
-  readonly path: string;
-  /** Calls `open` in the fabric namespace. Sockets that `open` creates stay in that namespace. */
-  within<T>(open: () => T): T;
 }
 
 export interface TunnelOptions {

@@ -5,9 +5,9 @@ import { justify, bad, bold, dim, paragraph, span, styled, widthOf, type Line } 
 import { logPage } from "../logs/log-page.ts";
 import type { Frame, Size } from "../screen.ts";
 import { namespacePromptLines } from "../namespaces.ts";
-import { undoQuestion, type Undo } from "../undo.ts";
+import { undoQuestion } from "../undo.ts";
 import { manifestSheet } from "./manifest.ts";
-import { isChange, selectedRow, type Change, type State } from "../state.ts";
+import { isChange, selectedRow, type Change, type State, type Undo } from "../state.ts";
 import { deploymentBrief, deploymentInFull } from "./deployment.ts";
 import { fleetTable } from "./fleet-table.ts";
 import { ingressSheet, keysSheet, machinesSheet, promisesSheet, type Sheet } from "./sheets.ts";

@@ -2,7 +2,7 @@
 import { ok } from "../../../../model/outcome.ts";
 import type { CliContext } from "../../../terminal/console.ts";
 import { flags } from "../../../terminal/flags.ts";
-import type { NodeCommand } from "../node.ts";
+import type { NodeCommand } from "../node-command.ts";
 
 export function registerAdd(node: NodeCommand, context: CliContext): void {
   node
