@@ -301,6 +301,7 @@ export class Modules {
     return new CohortMembers(
       {
         ...ports,
+        peers,
         send: (group, messages) => this.requests.raftTransport.send(group, messages),
         pendingCall: (member, pendingCall) =>
           void runPendingCall({ peers, logger, settled }, member, pendingCall),

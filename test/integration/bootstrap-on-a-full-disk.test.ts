@@ -42,6 +42,7 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
       policy: createSpreadPolicy(createRng(1)),
       fleet: () => ({ alive: [], suspect: [], dead: [] }),
       send: () => {},
+      peers: { call: () => Promise.reject(new Error("no network")) },
       pendingCall: () => {},
       publishRecord: () => {},
       retire: () => {},

@@ -85,6 +85,7 @@ function started(
       logger,
       policy: createSpreadPolicy(createRng(1)),
       send: (_group, messages) => sent.push(...messages),
+      peers: { call: () => Promise.reject(new Error("no network")) },
       pendingCall: () => {},
       publishRecord: () => {},
       retire: () => {},
@@ -242,7 +243,13 @@ describe("data written by a newer release", () => {
     const cohortMembers = new CohortMembers(
       {
         ...{ turn, clock, logger, store: disk, policy: createSpreadPolicy(createRng(1)) },
-        ...{ send: () => {}, pendingCall: () => {}, publishRecord: () => {}, retire: () => {} },
+        ...{
+          send: () => {},
+          peers: { call: () => Promise.reject(new Error("no network")) },
+          pendingCall: () => {},
+          publishRecord: () => {},
+          retire: () => {},
+        },
         overruled: () => undefined,
         stepped: () => {},
         confirm: async () => true,

@@ -45,6 +45,7 @@ import { MachineLane } from "../turn/machine-lane.ts";
 import type { Turn, Work } from "../turn/turn.ts";
 import { groupStatusOf, type GroupStatus } from "./raft/group-status.ts";
 import { LeaseRequests } from "./leader/lease-requests.ts";
+import { SoleVoterCheck, type SoleVoterCheckPorts } from "./raft/sole-voter-check.ts";
 import { Snapshots } from "./raft/snapshots.ts";
 import { WaitingRequests } from "./leader/waiting-requests.ts";
 import { Confirmations } from "./leader/confirmations.ts";
@@ -61,6 +62,7 @@ export interface CohortMemberPorts {
   readonly turn: Turn;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly peers: SoleVoterCheckPorts["peers"];
   readonly send: (group: GroupId, messages: readonly Message[]) => void;
   readonly pendingCall: (member: CohortMember, pendingCall: PendingCall) => void;
   readonly publishRecord: (record: CohortRecord) => void;
@@ -99,6 +101,9 @@ export class CohortMember {
   readonly #role: MemberRole;
   readonly #snapshots: Snapshots;
   readonly peers: GroupPeers;
+  #isSoleVoter = false;
+  /** Set from a restart until the member receives a message while the group has other voters. */
+  #soleVoterCheck: SoleVoterCheck | undefined;
   /** The newest fleet state, if the cohort has not received it yet. */
   #deferredFleet: Members | undefined;
 
@@ -215,7 +220,7 @@ export class CohortMember {
    * member processes no message that would tell it so.
    */
   get isStalledLeader(): boolean {
-    return this.isLeader && this.#ports.turn.failure !== undefined && this.status().voters.length > 1;
+    return this.isLeader && this.#ports.turn.failure !== undefined && !this.#isSoleVoter;
   }
 
   /** True if this member may respond to a read as the leader. */
@@ -254,10 +259,26 @@ export class CohortMember {
     this.feed({ kind: "members", ...this.#options.fleet });
     this.#configChanged(this.#consensus.status().conf);
     this.#consensusLane.feed({ kind: "timeout" });
-    const { voters } = this.status();
+    if (this.#isResumed) this.#soleVoterCheck = this.#createSoleVoterCheck();
     // A sole voter campaigns immediately, except during bootstrap, when it waits for the bootstrap node.
-    const isAlone = voters.length === 1 && voters[0] === this.#options.self;
-    if (isAlone && !this.#options.isBootstrapping) this.#consensusLane.feed({ kind: "campaign" });
+    if (this.#isSoleVoter && !this.#options.isBootstrapping) this.#consensusLane.feed({ kind: "campaign" });
+  }
+
+  #createSoleVoterCheck(): SoleVoterCheck {
+    const lastIndex = this.#consensus.dumpLog().index;
+    const outdated = (acknowledged: number): void => {
+      // The replay of the log may have added voters since the check began.
+      if (this.#isSoleVoter && this.#soleVoterCheck !== undefined && !this.isClosed)
+        this.#handleEvent({ kind: "self-forgot", acknowledged, lastIndex });
+    };
+    return new SoleVoterCheck(
+      { ...this.#ports, outdated },
+      { self: this.#options.self, group: this.id, lastIndex },
+    );
+  }
+
+  #mayExchangeWith(node: NodeId): boolean {
+    return !this.#isSoleVoter || (this.#soleVoterCheck?.allows(node) ?? true);
   }
 
   close(): void {
@@ -270,10 +291,17 @@ export class CohortMember {
 
   /** Stops the member and notifies its peers, which may be quiescent and would not notice otherwise. */
   #stop(): void {
-    this.#ports.send(this.id, this.#consensus.shutdownMessages());
+    this.#send(this.#consensus.shutdownMessages());
     this.#role.end();
     this.#consensusLane.close();
     this.#cohortLane.close();
+  }
+
+  #send(messages: readonly Message[]): void {
+    this.#ports.send(
+      this.id,
+      messages.filter(({ to }) => this.#mayExchangeWith(to)),
+    );
   }
 
   /**
@@ -282,6 +310,8 @@ export class CohortMember {
    * long-absent node a majority in an outdated configuration.
    */
   receive(from: NodeId, messages: readonly Message[]): void {
+    if (!this.#mayExchangeWith(from)) return;
+    if (!this.#isSoleVoter) this.#soleVoterCheck = undefined;
     for (const message of messages) {
       if (isFromLeader(message)) {
         this.peers.recordLeaderContact();
@@ -378,7 +408,7 @@ export class CohortMember {
   #runConsensusEffect(effect: Exclude<ConsensusEffect, { kind: "persist" }>): void {
     switch (effect.kind) {
       case "send":
-        this.#ports.send(this.id, effect.messages);
+        this.#send(effect.messages);
         this.#snapshots.sent(effect.messages);
         return;
       case "apply":
@@ -426,6 +456,8 @@ export class CohortMember {
   }
 
   #configChanged(conf: ConfState): void {
+    const voters = new Set([...conf.voters, ...conf.votersOutgoing]);
+    this.#isSoleVoter = voters.size === 1 && voters.has(this.#options.self);
     this.peers.changed(conf);
     this.feed({
       kind: "config",

@@ -1,0 +1,40 @@
+/** A machine is restored from a snapshot that was taken while its node was the only voter of a small fleet. */
+import { afterEach, expect, test } from "bun:test";
+import { defined } from "../../src/model/assert.ts";
+import { deploy, keyOf, resultOf } from "../scheduling/harness.ts";
+import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
+
+afterEach(closeWorld);
+
+test.each([
+  { before: 1, after: 3, offMs: 60_000 },
+  { before: 1, after: 7, offMs: 60_000 },
+  { before: 2, after: 3, offMs: 0 },
+  { before: 2, after: 4, offMs: 60_000 },
+])(
+  "a former sole voter overwrites no entry ($before nodes, then $after, off for $offMs ms)",
+  async ({ before, after, offMs }) => {
+    await bootWorld({ seed: 1, nodes: before });
+    await deploy("web", 1);
+    await world.run(2_000);
+    const voter = defined(
+      world.live.find((node) => agentOf(node).cohorts()[0]?.isLeader),
+      "the voter",
+    );
+    const image = voter.disk.image();
+    while (world.nodes.length < after) await world.startAgent(world.addNode());
+    await world.run(10_000);
+    await resultOf(agent().deployments.scale(keyOf("web"), 3, { requestId: "later" }));
+    await world.run(1_000);
+
+    world.powerOff(voter);
+    voter.disk.restore(image);
+    await world.run(offMs);
+    await world.startAgent(voter);
+    await world.run(30_000);
+    const members = world.live.flatMap((node) => agentOf(node).cohorts());
+    expect(members.filter(({ isLeader }) => isLeader)).toHaveLength(1);
+    expect(members.map(({ state }) => state?.requests.has("later"))).toEqual(members.map(() => true));
+    expect(world.running()).toHaveLength(3);
+  },
+);

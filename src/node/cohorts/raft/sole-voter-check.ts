@@ -1,0 +1,72 @@
+/**
+ * A member that restarts as the only voter elects itself, so no election reveals that its disk was rolled back.
+ * If the group has gained voters since that disk state, the member would overwrite their committed entries.
+ * It therefore compares logs with each node before it exchanges Raft messages with that node (invariant C15 in
+ * docs/internals/protocols/consensus.md).
+ */
+import { deploymentOf, type GroupId, type NodeId } from "../../../model/ids.ts";
+import { pause, type Clock } from "../../../ports/clock.ts";
+import { methods } from "../../../wire/rpc/methods.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { stateIn } from "./log-encoding.ts";
+
+/** The timeout grows with each attempt, because a store's state can take long to arrive on a slow link. */
+const timeoutStepMs = 1_500;
+const timeoutMsMax = 30_000;
+const retryMs = 250;
+
+export interface SoleVoterCheckPorts {
+  readonly clock: Clock;
+  readonly peers: Pick<Peers, "call">;
+  /** Called if other voters have committed entries that the local disk lacks. */
+  readonly outdated: (commitIndex: number) => void;
+}
+
+interface RestartedMember {
+  readonly self: NodeId;
+  readonly group: GroupId;
+  /** The end of the log on disk when the agent started. */
+  readonly lastIndex: number;
+}
+
+export class SoleVoterCheck {
+  readonly #ports: SoleVoterCheckPorts;
+  readonly #member: RestartedMember;
+  readonly #passed = new Set<NodeId>();
+  readonly #pending = new Set<NodeId>();
+  #attempts = 0;
+
+  constructor(ports: SoleVoterCheckPorts, member: RestartedMember) {
+    this.#ports = ports;
+    this.#member = member;
+  }
+
+  /** Returns whether messages may pass to and from the node. If not, starts the check; Raft sends them again. */
+  allows(node: NodeId): boolean {
+    if (this.#passed.has(node)) return true;
+    if (!this.#pending.has(node)) void this.#check(node);
+    return false;
+  }
+
+  async #check(node: NodeId): Promise<void> {
+    const { clock, peers, outdated } = this.#ports;
+    const { self, group, lastIndex } = this.#member;
+    const timeoutMs = Math.min(++this.#attempts * timeoutStepMs, timeoutMsMax);
+    this.#pending.add(node);
+    try {
+      const { newest } = await peers.call(
+        node,
+        methods.remains,
+        { deployment: deploymentOf(group) },
+        timeoutMs,
+      );
+      const commitIndex = newest?.decided ?? 0;
+      const isAhead = newest?.group === group && commitIndex > lastIndex;
+      if (isAhead && stateIn(newest.state).voters.some((voter) => voter !== self)) outdated(commitIndex);
+      else this.#passed.add(node);
+    } catch {
+      await pause(clock, retryMs);
+    }
+    this.#pending.delete(node);
+  }
+}
