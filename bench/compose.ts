@@ -135,7 +135,7 @@ function readWithRequiredInputs(
   for (;;) {
     const disk = diskHost(variables);
     const missing = new Set<string>();
-    const surroundings: ComposeHost = {
+    const composeHost: ComposeHost = {
       ...disk,
       folder: dirname(name),
       read(path) {
@@ -150,7 +150,7 @@ function readWithRequiredInputs(
         return { isFile: false, mode: 0o660 };
       },
     };
-    const read = readCompose([{ name: basename(name), text }], {}, surroundings);
+    const read = readCompose([{ name: basename(name), text }], {}, composeHost);
     const given = Object.keys(variables).length + files.size;
     if (read.ok) return { read, isDemanding: given > 0 || usesDockerSocket };
     for (const { message, path = "" } of read.error) {

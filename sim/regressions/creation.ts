@@ -25,7 +25,7 @@ export const creation: readonly Regression[] = [
     patches: [
       {
         file: "core/bootstrap/machine.ts",
-        original: "if (claim?.charter.group === record.group) {",
+        original: "if (claim?.record.group === record.group) {",
         replacement: "if (claim !== undefined) {",
       },
     ],

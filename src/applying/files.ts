@@ -40,14 +40,14 @@ export interface Content {
 
 /** Returns the default Compose files, which may be none. */
 export function defaultComposeFiles(options: ReadOptions): readonly string[] {
-  return findFiles(observedSurroundings(options));
+  return findFiles(observedComposeHost(options));
 }
 
 /**
  * Returns the file system and environment for the Compose parser. Each file that the parser reads is appended
  * to `read`.
  */
-export function observedSurroundings(options: ReadOptions, read: string[] = []): ComposeHost {
+export function observedComposeHost(options: ReadOptions, read: string[] = []): ComposeHost {
   const { env = {}, folder, within, onAccess } = options;
   const disk = diskHost(env, folder, within);
   const accessed = (path: string): string => {
@@ -95,7 +95,7 @@ export async function readDeclarations(sources: readonly Source[], options: Read
       named.push({ file, isNamed: true, text: await readBounded(source.open(), called, options) });
     }
   }
-  const host = observedSurroundings(options, read);
+  const host = observedComposeHost(options, read);
   const problems: Problem[] = [];
   let declared: Declared = { declarations: [], coverage };
   for (const [format, files] of groupByFormat([...named, ...found])) {

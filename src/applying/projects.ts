@@ -14,7 +14,7 @@ import type { ComposeHost } from "../manifest/compose/files/compose-host.ts";
 import { formatPlace } from "../manifest/manifest.ts";
 import type { Declared, Key, Coverage } from "./declared.ts";
 import { usageError } from "./failures.ts";
-import { observedSurroundings, readDeclarations } from "./files.ts";
+import { observedComposeHost, readDeclarations } from "./files.ts";
 import type { ReadOptions } from "./formats/format.ts";
 
 export interface Projects {
@@ -64,14 +64,14 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
 
 /** Returns the sources of each Compose project, and all manifests as one more group. */
 function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly (readonly string[])[] {
-  const surroundings = observedSurroundings(options);
+  const composeHost = observedComposeHost(options);
   const projects: string[][] = [];
   const manifests: string[] = [];
   for (const path of paths) {
     const at = resolve(options.folder, path);
-    const text = surroundings.read(at);
-    const found = text.ok ? [] : findFiles({ ...surroundings, folder: at }, { searchesParents: false });
-    if (found.length > 0) refuseBrokenLinks(path, at, surroundings);
+    const text = composeHost.read(at);
+    const found = text.ok ? [] : findFiles({ ...composeHost, folder: at }, { searchesParents: false });
+    if (found.length > 0) refuseBrokenLinks(path, at, composeHost);
     const last = projects.at(-1);
     if (found.length > 0) projects.push(found.map((name) => join(path, name)));
     else if (!text.ok || !isComposeText(text.value, last !== undefined)) manifests.push(path);
@@ -85,10 +85,10 @@ function groupsOf(paths: readonly string[], options: CheckoutOptions): readonly 
  * Throws if a default Compose file name in `folder` is a broken symlink. Compose would treat the link as a
  * missing file, and apply the project without that file.
  */
-function refuseBrokenLinks(path: string, folder: string, surroundings: ComposeHost): void {
+function refuseBrokenLinks(path: string, folder: string, composeHost: ComposeHost): void {
   for (const name of [...composeNames, ...overrideNames]) {
     const file = join(folder, name);
-    if (surroundings.stat(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
+    if (composeHost.stat(file) === undefined && lstatSync(file, { throwIfNoEntry: false }) !== undefined)
       throw usageError(
         `${join(path, name)} is a link that does not point to a file in the repository`,
         "correct or remove the link",

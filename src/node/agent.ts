@@ -69,7 +69,7 @@ export class Agent implements NodeApi {
       conditionChanged: () => this.#conditionChanged(),
       promiseTableChanged: () => this.#promisesChanged(),
       scheduleFleetChanged: () => this.#scheduleFleetChanged(),
-      isCopy: (original) => void this.#stopAsClone(original),
+      cloneDetected: (original) => void this.#stopAsClone(original),
       down: async (how) => this.#down(how),
     });
     this.#modules = modules;

@@ -72,7 +72,7 @@ export interface ModuleEvents {
   readonly promiseTableChanged: () => void;
   readonly scheduleFleetChanged: () => void;
   /** Called when another machine has this node's identity and had it first. */
-  readonly isCopy: (original: Address) => void;
+  readonly cloneDetected: (original: Address) => void;
   readonly down: FleetApi["down"];
 }
 
@@ -418,7 +418,7 @@ export class Modules {
       {
         ...this.ports,
         transport: this.transport,
-        isCopy: this.#agent.isCopy,
+        cloneDetected: this.#agent.cloneDetected,
         isOriginal: () => this.promiseTable.renumberReports(),
       },
       this.#options,

@@ -26,7 +26,7 @@ const declared = {
 class Harness {
   readonly machine: BootstrapMachine;
   now = 1_000;
-  charter: CohortRecord | undefined;
+  record: CohortRecord | undefined;
 
   constructor(self = a) {
     this.machine = new BootstrapMachine(self);
@@ -53,16 +53,16 @@ class Harness {
   claimed(own = true, more: { isCertain?: boolean; alive?: string[]; suspect?: string[] } = {}) {
     const { isCertain = true, alive = [a, b, c], suspect = [] } = more;
     const record = own ? this.known() : { ...this.known(), group: `${deployment}.1.00000000` };
-    return this.feed({ kind: "claimed", claim: { charter: record, isCertain }, alive, suspect });
+    return this.feed({ kind: "claimed", claim: { record, isCertain }, alive, suspect });
   }
 
   known(): CohortRecord {
-    if (this.charter === undefined) throw new Error("nothing was claimed");
-    return this.charter;
+    if (this.record === undefined) throw new Error("nothing was claimed");
+    return this.record;
   }
 
   #output(effect: BootstrapEffect): string {
-    if (effect.kind === "claim") this.charter = effect.charter;
+    if (effect.kind === "claim") this.record = effect.record;
     if (effect.kind === "found") return `found ${effect.nodes.map((node) => node[0]).join("")}`;
     if (effect.kind === "lead") return `lead ${effect.node[0]}`;
     return effect.kind === "refuse" ? `refuse ${effect.obstacle.kind}` : effect.kind;
@@ -76,8 +76,8 @@ test("the bootstrap node claims the name, then contacts the other voters, then w
   const bootstrapNode = new Harness();
   expect(bootstrapNode.feed(declared)).toEqual(["search"]);
   expect(bootstrapNode.feed({ kind: "fleet-met" })).toEqual(["call"]);
-  const volunteers = { kind: "volunteers", nodes: [c, a, b], votersMax: 3, isPlaceable: true } as const;
-  expect(bootstrapNode.feed(volunteers)).toEqual(["admit"]);
+  const offerResults = { kind: "volunteers", nodes: [c, a, b], votersMax: 3, isPlaceable: true } as const;
+  expect(bootstrapNode.feed(offerResults)).toEqual(["admit"]);
   expect(bootstrapNode.feed({ kind: "admitted" })).toEqual(["claim", "found bc"]);
   expect(bootstrapNode.machine.deadline()).toBe(bootstrapNode.now);
   expect(bootstrapNode.wait()).toEqual(["found a"]);
@@ -113,7 +113,7 @@ test("F1: a create request is not accepted until the directory responds, and is 
   beaten.feed(durable(a), durable(b));
   expect(beaten.claimed(true, { isCertain: false })).toEqual(["publish"]);
   const winner = { ...beaten.known(), group: `${deployment}.1.00000000` };
-  expect(beaten.feed({ kind: "charter-seen", charter: winner })).toEqual(["abandon", "refuse rival"]);
+  expect(beaten.feed({ kind: "record-seen", record: winner })).toEqual(["abandon", "refuse rival"]);
 });
 
 test("F2: the response precedes publishing only if every node is a voter and all directory nodes agree", () => {
@@ -132,7 +132,7 @@ test("F2: the response precedes publishing only if every node is a voter and all
   for (const more of [{ isCertain: false }, { alive: [a, b, c, d] }, { suspect: [c] }]) {
     const careful = outcomeOf(more);
     expect(careful.effects).toEqual(["publish"]);
-    const seen = { kind: "charter-seen", charter: careful.sponsor.known() } as const;
+    const seen = { kind: "record-seen", record: careful.sponsor.known() } as const;
     expect(careful.sponsor.feed(seen)).toEqual(["award", "lead a", "accept"]);
   }
 });
@@ -165,8 +165,8 @@ test("F4: the bootstrap node repeats the request for offers once if no node resp
 test("F4: an unschedulable deployment claims nothing, and a bootstrap without a majority is rolled back", () => {
   const withoutDataNode = new Harness();
   withoutDataNode.feed(declared, { kind: "fleet-met" });
-  const volunteers = { kind: "volunteers", nodes: [a], votersMax: 1, isPlaceable: false } as const;
-  expect(withoutDataNode.feed(volunteers)).toEqual(["refuse unplaceable"]);
+  const offerResults = { kind: "volunteers", nodes: [a], votersMax: 1, isPlaceable: false } as const;
+  expect(withoutDataNode.feed(offerResults)).toEqual(["refuse unplaceable"]);
   expect(withoutDataNode.feed({ kind: "admitted" })).toEqual([]);
 
   const bootstrapNode = new Harness();
@@ -191,7 +191,7 @@ test("F4: an unanswered claim is rolled back, and an unconfirmed publish is left
   unsure.wait();
   unsure.feed(durable(a), durable(b));
   unsure.claimed(true, { isCertain: false });
-  expect(unsure.feed({ kind: "charter-seen", charter: undefined })).toEqual(["refuse unanswered"]);
+  expect(unsure.feed({ kind: "record-seen", record: undefined })).toEqual(["refuse unanswered"]);
 });
 
 test("F6: an elected leader claims and publishes before it leads, and retries until the directory responds", () => {
@@ -199,26 +199,27 @@ test("F6: an elected leader claims and publishes before it leads, and retries un
   bootstrapNode.establish();
   const record = bootstrapNode.known();
   const leader = new Harness();
-  expect(
-    leader.feed({ kind: "elected", charter: record, isExclusive: false }, { kind: "fleet-met" }),
-  ).toEqual(["search", "claim"]);
+  expect(leader.feed({ kind: "elected", record, isExclusive: false }, { kind: "fleet-met" })).toEqual([
+    "search",
+    "claim",
+  ]);
   const silence = { kind: "claimed", claim: undefined, alive: [a], suspect: [] } as const;
   expect(leader.feed(silence)).toEqual([]);
   const requestedAt = leader.now;
   expect(leader.wait()).toEqual(["claim"]);
   expect(leader.now - requestedAt).toBe(bootstrapDefaults.retryDelayMs);
   expect(leader.claimed()).toEqual(["publish"]);
-  expect(leader.feed({ kind: "charter-seen", charter: undefined })).toEqual([]);
+  expect(leader.feed({ kind: "record-seen", record: undefined })).toEqual([]);
   expect(leader.wait()).toEqual(["claim"]);
   leader.claimed();
-  expect(leader.feed({ kind: "charter-seen", charter: record })).toEqual(["lead a", "accept"]);
+  expect(leader.feed({ kind: "record-seen", record })).toEqual(["lead a", "accept"]);
 });
 
 test("F6: an elected leader abandons its cohort if another cohort was first", () => {
   const bootstrapNode = new Harness(b);
   bootstrapNode.establish();
   const leader = new Harness();
-  leader.feed({ kind: "elected", charter: bootstrapNode.known(), isExclusive: false }, { kind: "fleet-met" });
+  leader.feed({ kind: "elected", record: bootstrapNode.known(), isExclusive: false }, { kind: "fleet-met" });
   expect(leader.claimed(false)).toEqual(["abandon", "refuse rival"]);
 });
 
@@ -233,7 +234,7 @@ test("F7: before contact with the fleet, the bootstrap node times out and an ele
   const leader = new Harness();
   const other = new Harness(b);
   other.establish();
-  expect(leader.feed({ kind: "elected", charter: other.known(), isExclusive: false })).toEqual(["search"]);
+  expect(leader.feed({ kind: "elected", record: other.known(), isExclusive: false })).toEqual(["search"]);
   expect(leader.machine.deadline()).toBeUndefined();
 });
 
@@ -242,16 +243,16 @@ test("F7: before contact with the fleet, the bootstrap node times out and an ele
  * knows that cohort.
  */
 function witnessed(...args: readonly string[]): BootstrapInput {
-  const testimonies = args.map((word, at): WitnessResponse => {
+  const responses = args.map((word, at): WitnessResponse => {
     const node = String(at);
     return word === "silent" || word === "new" || word === "none"
       ? { node, kind: word }
       : { node, kind: "cohort", group: word };
   });
-  return { kind: "witnessed", testimonies };
+  return { kind: "witnessed", responses };
 }
 
-const volunteers = { kind: "volunteers", nodes: [a, b, c], votersMax: 3, isPlaceable: true } as const;
+const offerResults = { kind: "volunteers", nodes: [a, b, c], votersMax: 3, isPlaceable: true } as const;
 const rival = `${deployment}.1.0000000a`;
 
 test.each([
@@ -264,7 +265,7 @@ test.each([
 ])("F10: for an exclusive deployment, witness responses %j lead to %s", (args, next) => {
   const bootstrapNode = new Harness();
   bootstrapNode.feed({ ...declared, isExclusive: true }, { kind: "fleet-met" });
-  expect(bootstrapNode.feed(volunteers)).toEqual(["ask-witnesses"]);
+  expect(bootstrapNode.feed(offerResults)).toEqual(["ask-witnesses"]);
   expect(bootstrapNode.feed(witnessed(...args))).toEqual([next]);
 });
 
@@ -272,7 +273,7 @@ test("F10: a recovery after quorum loss needs no witnesses", () => {
   const bootstrapNode = new Harness();
   const ancestry = { line: [{ group: rival, specVersion: 1 }] };
   bootstrapNode.feed({ ...declared, isExclusive: true, ancestry }, { kind: "fleet-met" });
-  expect(bootstrapNode.feed(volunteers)).toEqual(["admit"]);
+  expect(bootstrapNode.feed(offerResults)).toEqual(["admit"]);
 });
 
 test("F10: an elected leader waits for its witnesses, and abandons its cohort if they know another one", () => {
@@ -281,7 +282,7 @@ test("F10: an elected leader waits for its witnesses, and abandons its cohort if
   const record = bootstrapNode.known();
   const elected = (epoch = 1): Harness => {
     const leader = new Harness();
-    expect(leader.feed({ kind: "elected", charter: { ...record, epoch }, isExclusive: true })).toEqual([
+    expect(leader.feed({ kind: "elected", record: { ...record, epoch }, isExclusive: true })).toEqual([
       "ask-witnesses",
     ]);
     return leader;
@@ -301,7 +302,7 @@ test("F10: a cohort of an earlier epoch does not excuse an unresponsive witness,
   bootstrapNode.establish();
   const hears = (record: CohortRecord): readonly string[] => {
     const leader = new Harness();
-    leader.feed({ kind: "elected", charter: record, isExclusive: true });
+    leader.feed({ kind: "elected", record, isExclusive: true });
     return leader.feed(witnessed(rival, "silent", "silent"));
   };
   // One node has missed a deletion. On the other side of the partition, the deployment may have been created

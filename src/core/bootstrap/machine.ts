@@ -27,7 +27,7 @@ type InputOf<Kind extends BootstrapInput["kind"]> = Extract<BootstrapInput, { re
 
 /** A planned cohort that has not been persisted yet. */
 interface Draft {
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   readonly lead: NodeId;
 }
 
@@ -37,7 +37,7 @@ interface Draft {
  */
 interface Establishing {
   readonly kind: "establishing";
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   readonly lead: NodeId;
   readonly durable: Set<NodeId>;
   readonly failures: string[];
@@ -60,10 +60,10 @@ type Stage =
    */
   | {
       readonly kind: "hearing" | "claiming";
-      readonly charter: CohortRecord;
+      readonly record: CohortRecord;
       readonly againAt: Instant | undefined;
     }
-  | { readonly kind: "publishing"; readonly charter: CohortRecord; readonly lead: NodeId }
+  | { readonly kind: "publishing"; readonly record: CohortRecord; readonly lead: NodeId }
   /**
    * The client gets its response in this step. The cohort starts in the next step, so that the response is
    * sent first.
@@ -112,8 +112,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
         return this.#search(now + this.#options.searchMs);
       case "elected":
         assert(stage.kind === "idle", "a bootstrap machine is used only once");
-        this.#elected = input.charter;
-        return input.isExclusive ? this.#queryWitnesses(input.charter) : this.#search(undefined);
+        this.#elected = input.record;
+        return input.isExclusive ? this.#queryWitnesses(input.record) : this.#search(undefined);
       case "fleet-met":
         if (stage.kind === "searching") this.#onFleetReached();
         return;
@@ -123,8 +123,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
         // work, or if this node stalled.
         return input.nodes.length === 0 && !stage.isAgain ? this.#requestOffers(true) : this.#choose(input);
       case "witnessed":
-        if (stage.kind === "witnessing") this.#onWitnesses(stage, input.testimonies);
-        else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.charter, input.testimonies, now);
+        if (stage.kind === "witnessing") this.#onWitnesses(stage, input.responses);
+        else if (stage.kind === "hearing") this.#onWitnessesAsLeader(stage.record, input.responses, now);
         return;
       case "admitted":
         if (stage.kind === "admitting") this.#establish(stage, now);
@@ -138,8 +138,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
         return;
       case "claimed":
         return this.#claimed(input, now);
-      case "charter-seen":
-        if (stage.kind === "publishing") this.#published(stage, input.charter, now);
+      case "record-seen":
+        if (stage.kind === "publishing") this.#published(stage, input.record, now);
         return;
       case "timeout":
         return this.#tick(now);
@@ -152,15 +152,15 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const stage = this.#stage;
     if (now < (this.deadline() ?? Infinity)) return;
     if (stage.kind === "searching") this.#refuse({ kind: "no-fleet" });
-    else if (stage.kind === "hearing") this.#queryWitnesses(stage.charter);
-    else if (stage.kind === "claiming") this.#claim(stage.charter);
+    else if (stage.kind === "hearing") this.#queryWitnesses(stage.record);
+    else if (stage.kind === "claiming") this.#claim(stage.record);
     else if (stage.kind === "accepted") {
       this.#stage = { kind: "over" };
       this.#begin(stage.lead);
     } else if (stage.kind === "establishing") {
-      const { charter: record, lead } = stage;
+      const { record, lead } = stage;
       stage.ownAt = undefined;
-      this.#effects.push({ kind: "found", charter: record, lead, nodes: [this.#self] });
+      this.#effects.push({ kind: "found", record, lead, nodes: [this.#self] });
       this.#decide(stage, now);
     }
   }
@@ -195,8 +195,8 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     const { isExclusive, ancestry, deployment } = defined(this.#declared, "a declaration");
     // A recovery after quorum loss (`ancestry` is set) skips the witness check. The witnesses may be among
     // the lost nodes, and only a user can start the recovery of an exclusive deployment.
-    if (!isExclusive || ancestry !== undefined) return this.#admit({ charter: record, lead });
-    this.#stage = { kind: "witnessing", charter: record, lead };
+    if (!isExclusive || ancestry !== undefined) return this.#admit({ record, lead });
+    this.#stage = { kind: "witnessing", record, lead };
     this.#effects.push({ kind: "ask-witnesses", deployment });
   }
 
@@ -204,20 +204,20 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * Refuses an exclusive deployment if a node knows a cohort for it, or if no majority of the witnesses
    * responded (rule F10).
    */
-  #onWitnesses(draft: Draft, testimonies: readonly WitnessResponse[]): void {
-    if (knownCohorts(testimonies).length > 0) return this.#refuse({ kind: "exists" });
-    const silent = missingWitnesses(testimonies, this.#options.witnesses);
+  #onWitnesses(draft: Draft, responses: readonly WitnessResponse[]): void {
+    if (knownCohorts(responses).length > 0) return this.#refuse({ kind: "exists" });
+    const silent = missingWitnesses(responses, this.#options.witnesses);
     if (silent.length > 0) this.#refuse({ kind: "unwitnessed", silent });
     else this.#admit(draft);
   }
 
-  #admit({ charter: record, lead }: Draft): void {
-    this.#stage = { kind: "admitting", charter: record, lead };
+  #admit({ record, lead }: Draft): void {
+    this.#stage = { kind: "admitting", record, lead };
     this.#effects.push({ kind: "admit" });
   }
 
   #queryWitnesses(record: CohortRecord): void {
-    this.#stage = { kind: "hearing", charter: record, againAt: undefined };
+    this.#stage = { kind: "hearing", record, againAt: undefined };
     this.#effects.push({ kind: "ask-witnesses", deployment: record.deployment });
   }
 
@@ -225,10 +225,10 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * Runs the witness check (rule F10) on an elected leader. The leader needs the same majority of witnesses
    * as the bootstrap node did, because the cohort has not started any replica yet.
    */
-  #onWitnessesAsLeader(record: CohortRecord, testimonies: readonly WitnessResponse[], now: Instant): void {
-    if (hasEarlierRival(record, knownCohorts(testimonies))) return this.#rollBack(record, { kind: "rival" });
-    if (record.ancestry === undefined && missingWitnesses(testimonies, this.#options.witnesses).length > 0)
-      this.#stage = { kind: "hearing", charter: record, againAt: now + this.#options.retryDelayMs };
+  #onWitnessesAsLeader(record: CohortRecord, responses: readonly WitnessResponse[], now: Instant): void {
+    if (hasEarlierRival(record, knownCohorts(responses))) return this.#rollBack(record, { kind: "rival" });
+    if (record.ancestry === undefined && missingWitnesses(responses, this.#options.witnesses).length > 0)
+      this.#stage = { kind: "hearing", record, againAt: now + this.#options.retryDelayMs };
     else this.#search(undefined);
   }
 
@@ -266,21 +266,21 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * The claim is sent first, because the requests to the voters take longer. This node writes to its own disk
    * last, because a node receives no messages during its fsync.
    */
-  #establish({ charter: record, lead }: Draft, now: Instant): void {
+  #establish({ record, lead }: Draft, now: Instant): void {
     const others = record.voters.filter((node) => node !== this.#self);
     const isVoter = others.length < record.voters.length;
     const nodes = others.length > 0 ? others : record.voters;
     const ownAt = isVoter && others.length > 0 ? now : undefined;
     this.#stage = {
       kind: "establishing",
-      charter: record,
+      record,
       lead,
       durable: new Set(),
       failures: [],
       ownAt,
       claimed: undefined,
     };
-    this.#effects.push({ kind: "claim", charter: record }, { kind: "found", charter: record, lead, nodes });
+    this.#effects.push({ kind: "claim", record }, { kind: "found", record, lead, nodes });
   }
 
   #count(stage: Establishing, input: InputOf<"durable" | "not-durable">, now: Instant): void {
@@ -294,7 +294,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     if (stage.kind === "establishing") {
       stage.claimed = input;
       this.#decide(stage, now);
-    } else if (stage.kind === "claiming") this.#onClaimResult(stage.charter, this.#self, input.claim, now);
+    } else if (stage.kind === "claiming") this.#onClaimResult(stage.record, this.#self, input.claim, now);
   }
 
   /**
@@ -302,7 +302,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
    * the cohort or all have responded.
    */
   #decide(stage: Establishing, now: Instant): void {
-    const { charter: record, lead, claimed, durable, failures, ownAt } = stage;
+    const { record, lead, claimed, durable, failures, ownAt } = stage;
     const voters = record.voters.length;
     const isMajority = durable.size > voters / 2;
     if (claimed === undefined || ownAt !== undefined) return;
@@ -313,35 +313,35 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
       return this.#rollBack(record, { kind: "no-quorum", durable: durable.size, voters, reason });
     }
     const { claim, alive, suspect } = claimed;
-    const isFirst = claim?.charter.group === record.group;
+    const isFirst = claim?.record.group === record.group;
     const isKnownToAll = suspect.length === 0 && alive.every((node) => record.voters.includes(node));
     if (!isFirst || !claim.isCertain || !isKnownToAll) return this.#onClaimResult(record, lead, claim, now);
     // Every directory node granted the claim, so no other record can win. Every live node is a voter, so none
     // needs the directory to find this cohort. The leader can therefore publish the record later (rule F2).
     this.#stage = { kind: "accepted", lead, at: now };
-    this.#effects.push({ kind: "accept", charter: record });
+    this.#effects.push({ kind: "accept", record });
   }
 
   /**
    * F6: an elected leader repeats the bootstrap node's claim, because it does not know how far that node got.
    */
   #claim(record: CohortRecord): void {
-    this.#stage = { kind: "claiming", charter: record, againAt: undefined };
-    this.#effects.push({ kind: "claim", charter: record });
+    this.#stage = { kind: "claiming", record, againAt: undefined };
+    this.#effects.push({ kind: "claim", record });
   }
 
   /** Publishes, rolls back or retries, depending on the result of the claim. */
   #onClaimResult(record: CohortRecord, lead: NodeId, claim: Claim | undefined, now: Instant): void {
-    if (claim?.charter.group === record.group) {
-      this.#stage = { kind: "publishing", charter: record, lead };
-      this.#effects.push({ kind: "publish", charter: record });
+    if (claim?.record.group === record.group) {
+      this.#stage = { kind: "publishing", record, lead };
+      this.#effects.push({ kind: "publish", record });
     } else if (claim !== undefined) this.#rollBack(record, { kind: "rival" });
     else if (this.#elected === undefined) this.#rollBack(record, { kind: "unanswered" });
     else this.#scheduleRetry(record, now);
   }
 
   #published(
-    { charter: record, lead }: Extract<Stage, { readonly kind: "publishing" }>,
+    { record, lead }: Extract<Stage, { readonly kind: "publishing" }>,
     seen: CohortRecord | undefined,
     now: Instant,
   ): void {
@@ -353,12 +353,12 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
     } else if (seen.group === record.group) {
       this.#stage = { kind: "over" };
       this.#begin(lead);
-      this.#effects.push({ kind: "accept", charter: record });
+      this.#effects.push({ kind: "accept", record });
     } else this.#rollBack(record, { kind: "rival" });
   }
 
   #scheduleRetry(record: CohortRecord, now: Instant): void {
-    this.#stage = { kind: "claiming", charter: record, againAt: now + this.#options.retryDelayMs };
+    this.#stage = { kind: "claiming", record, againAt: now + this.#options.retryDelayMs };
   }
 
   /**
@@ -371,7 +371,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   #rollBack(record: CohortRecord, obstacle: BootstrapFailure): void {
-    this.#effects.push({ kind: "abandon", charter: record });
+    this.#effects.push({ kind: "abandon", record });
     this.#refuse(obstacle);
   }
 

@@ -28,7 +28,7 @@ export interface Declared {
 
 /** The directory's response to a claim: the record that may be published. */
 export interface Claim {
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   /** True if every directory node agreed. */
   readonly isCertain: boolean;
 }
@@ -37,7 +37,7 @@ export type BootstrapInput =
   /** This node is the deployment's bootstrap node. */
   | ({ readonly kind: "declared" } & Declared)
   /** The voters elected this node while its log held only the initial snapshot. */
-  | { readonly kind: "elected"; readonly charter: CohortRecord; readonly isExclusive: boolean }
+  | { readonly kind: "elected"; readonly record: CohortRecord; readonly isExclusive: boolean }
   /** The response to `search`. */
   | { readonly kind: "fleet-met" }
   /** The response to `call`. */
@@ -50,7 +50,7 @@ export type BootstrapInput =
       readonly isPlaceable: boolean;
     }
   /** The response to `ask-witnesses`, nearest node first. */
-  | { readonly kind: "witnessed"; readonly testimonies: readonly WitnessResponse[] }
+  | { readonly kind: "witnessed"; readonly responses: readonly WitnessResponse[] }
   /** The response to `admit`. */
   | { readonly kind: "admitted" }
   /** The driver has found a reason to refuse the deployment. */
@@ -69,7 +69,7 @@ export type BootstrapInput =
       readonly suspect: readonly NodeId[];
     }
   /** The response to `publish`: the directory's current record, or undefined if that is unknown. */
-  | { readonly kind: "charter-seen"; readonly charter: CohortRecord | undefined }
+  | { readonly kind: "record-seen"; readonly record: CohortRecord | undefined }
   | { readonly kind: "timeout" };
 
 /** The reason why a bootstrap failed. */
@@ -109,24 +109,24 @@ export type BootstrapEffect =
    * passes.
    */
   | { readonly kind: "admit" }
-  | { readonly kind: "claim"; readonly charter: CohortRecord }
+  | { readonly kind: "claim"; readonly record: CohortRecord }
   /** Ask the voters in `nodes` to persist the initial snapshot, together with their vote for `lead`. */
   | {
       readonly kind: "found";
-      readonly charter: CohortRecord;
+      readonly record: CohortRecord;
       readonly lead: NodeId;
       readonly nodes: readonly NodeId[];
     }
-  | { readonly kind: "publish"; readonly charter: CohortRecord }
+  | { readonly kind: "publish"; readonly record: CohortRecord }
   /** Send the awards for the first replicas to their nodes. */
   | { readonly kind: "award" }
   /** A majority has persisted the cohort, so `node` may start to lead. */
   | { readonly kind: "lead"; readonly node: NodeId }
   /** Report success. The deployment survives the loss of any single node from this point. */
-  | { readonly kind: "accept"; readonly charter: CohortRecord }
+  | { readonly kind: "accept"; readonly record: CohortRecord }
   | { readonly kind: "refuse"; readonly obstacle: BootstrapFailure }
   /** Ask the voters to delete the cohort, and the directory nodes to drop the claim. */
-  | { readonly kind: "abandon"; readonly charter: CohortRecord };
+  | { readonly kind: "abandon"; readonly record: CohortRecord };
 
 export interface BootstrapOptions {
   /** Time within which a newly started node reaches its fleet, if any other node is up. */

@@ -53,10 +53,10 @@ test("F8: a rollback before the member is created deletes the state immediately 
 });
 
 test("F8: a voter accepts a rollback from the bootstrap node until it has voted, then only from its leader", () => {
-  const member = { isUntouched: true, hasVoted: false, steward: undefined };
+  const member = { isUntouched: true, hasVoted: false, leader: undefined };
   expect(acceptsRollback(member, "sponsor")).toBe(true);
   expect(acceptsRollback({ ...member, hasVoted: true }, "sponsor")).toBe(false);
-  expect(acceptsRollback({ ...member, hasVoted: true, steward: "steward" }, "sponsor")).toBe(false);
-  expect(acceptsRollback({ ...member, hasVoted: true, steward: "steward" }, "steward")).toBe(true);
+  expect(acceptsRollback({ ...member, hasVoted: true, leader: "leader" }, "sponsor")).toBe(false);
+  expect(acceptsRollback({ ...member, hasVoted: true, leader: "leader" }, "leader")).toBe(true);
   expect(acceptsRollback({ ...member, isUntouched: false }, "sponsor")).toBe(false);
 });

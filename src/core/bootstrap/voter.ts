@@ -85,16 +85,13 @@ export interface BootstrappedMember {
   readonly isUntouched: boolean;
   /** True if the member has voted in an election, which may have produced a leader. */
   readonly hasVoted: boolean;
-  readonly steward: NodeId | undefined;
+  readonly leader: NodeId | undefined;
 }
 
 /**
  * F8: returns true if the member accepts a rollback from node `by`. After a vote, only the elected leader may
  * roll back, because that leader relies on this voter.
  */
-export function acceptsRollback(
-  { isUntouched, hasVoted, steward: leader }: BootstrappedMember,
-  by: NodeId,
-): boolean {
+export function acceptsRollback({ isUntouched, hasVoted, leader }: BootstrappedMember, by: NodeId): boolean {
   return isUntouched && (!hasVoted || leader === by);
 }

@@ -18,16 +18,16 @@ export type WitnessResponse =
   /** The node knows this active cohort. */
   | { readonly node: NodeId; readonly kind: "cohort"; readonly group: GroupId };
 
-export function knownCohorts(testimonies: readonly WitnessResponse[]): readonly GroupId[] {
-  return testimonies.flatMap((response) => (response.kind === "cohort" ? [response.group] : []));
+export function knownCohorts(responses: readonly WitnessResponse[]): readonly GroupId[] {
+  return responses.flatMap((response) => (response.kind === "cohort" ? [response.group] : []));
 }
 
 /**
  * Returns the unresponsive witnesses, or none if a majority has responded. `testimonies` is sorted nearest
  * node first.
  */
-export function missingWitnesses(testimonies: readonly WitnessResponse[], count: number): readonly NodeId[] {
-  const witnesses = testimonies.filter(({ kind }) => kind !== "new").slice(0, count);
+export function missingWitnesses(responses: readonly WitnessResponse[], count: number): readonly NodeId[] {
+  const witnesses = responses.filter(({ kind }) => kind !== "new").slice(0, count);
   const silent = witnesses.filter(({ kind }) => kind === "silent").map(({ node }) => node);
   return 2 * silent.length < witnesses.length ? [] : silent;
 }

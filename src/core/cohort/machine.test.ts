@@ -362,7 +362,7 @@ describe("requests", () => {
 
   test("only the leader accepts requests, and followers name the leader", () => {
     const harness = new Harness(["a", "b"], specOf(1));
-    harness.feed({ kind: "role", role: "follower", steward: "b", term: 1 });
+    harness.feed({ kind: "role", role: "follower", leader: "b", term: 1 });
     harness.feed({ kind: "request", requestId: "r", change: scale(2) });
     expect(harness.takeEffects("reply")).toMatchObject([
       {

@@ -191,8 +191,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
   #takeRole(input: Extract<CohortInput, { kind: "role" }>): void {
     const votersWithLostLog = [...this.#votersWithLostLog];
     this.#votersWithLostLog.clear();
-    this.#leaderId = input.role === "steward" ? this.#self : input.steward;
-    const isSame = input.role === "steward" ? this.#leader?.term === input.term : this.#leader === undefined;
+    this.#leaderId = input.role === "leader" ? this.#self : input.leader;
+    const isSame = input.role === "leader" ? this.#leader?.term === input.term : this.#leader === undefined;
     if (isSame) return;
     this.#proposals.clear();
     for (const requestId of this.#waiting) this.#refuseNoLeader(requestId);

@@ -103,11 +103,11 @@ export type PreparationResponse =
 export type CohortInput =
   /** The nodes that a `search` found are in the view. `coverage` is the share of the nodes that responded. */
   | { readonly kind: "searched"; readonly coverage: number }
-  /** Raft reports the leader of this term. `steward` is this node, another node, or absent if unknown. */
+  /** Raft reports the leader of this term. `leader` is this node, another node, or absent if unknown. */
   | {
       readonly kind: "role";
-      readonly role: "steward" | "follower";
-      readonly steward?: NodeId;
+      readonly role: "leader" | "follower";
+      readonly leader?: NodeId;
       readonly term: number;
     }
   /** One committed log entry, in index order. An entry at or below the state's index is ignored. */

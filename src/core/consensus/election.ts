@@ -73,7 +73,7 @@ export function handleVoteRequest(raft: RaftState, request: VoteRequest): void {
   const isGranted =
     canVote &&
     !raft.hasForgotten &&
-    raft.awakeningTicks === 0 &&
+    raft.voteDelayTicks === 0 &&
     raft.log.isUpToDate(request.lastIndex, request.lastTerm);
   // A grant carries the requested term, which for a pre-vote is ahead of the local term.
   raft.respondToVote(`${request.kind}-response`, request.from, isGranted ? request.term : undefined);

@@ -37,7 +37,7 @@ export function maybeQuiesceFollower(raft: RaftState, { rests, commit, from }: H
     rests === true && commit === lastIndex && committed === lastIndex && raft.watched.has(from);
   // End the period after a restart in which this member withholds its vote. The member has the leader's whole
   // log, so its disk has lost nothing.
-  if (raft.isQuiesced) raft.awakeningTicks = 0;
+  if (raft.isQuiesced) raft.voteDelayTicks = 0;
 }
 
 /** Quiesces the leader once all other members have confirmed that they are quiesced (invariant Q3). */

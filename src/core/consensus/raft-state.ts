@@ -32,7 +32,7 @@ export interface RaftOptions {
   readonly inflightBytesMax: number;
   /** Limit on a leader's uncommitted payload. Proposals that exceed the limit are dropped. */
   readonly uncommittedBytesMax: number;
-  /** True if the agent has restarted with existing stored state (see `awakeningTicks`). */
+  /** True if the agent has restarted with existing stored state (see `voteDelayTicks`). */
   readonly isResumed: boolean;
   /**
    * True if new members always catch up as learners before they become voters. Under that rule, a voter with
@@ -94,7 +94,7 @@ export class RaftState {
    * been rolled back, and a leader needs time to detect a rollback (invariant C11 in
    * docs/internals/protocols/consensus.md).
    */
-  awakeningTicks: number;
+  voteDelayTicks: number;
   /** The member is quiesced: its clock is stopped until an input wakes it (see `canQuiesce`). */
   isQuiesced = false;
   /** Members whose nodes the driver monitors. The driver reports when one of them becomes suspect. */
@@ -120,7 +120,7 @@ export class RaftState {
     this.tracker = new Tracker(options);
     this.term = stored.hardState.term;
     this.vote = stored.hardState.vote;
-    this.awakeningTicks = options.isResumed ? options.electionTicks : 0;
+    this.voteDelayTicks = options.isResumed ? options.electionTicks : 0;
     this.electionTimeout = this.#drawElectionTimeout();
     this.#restoreConfig(this.log.snapshot);
     this.#replayConfChanges(this.log.snapshot.index + 1, this.log.applied);
@@ -153,7 +153,7 @@ export class RaftState {
    */
   get isLeaseHeld(): boolean {
     const hasLeader = this.leader !== undefined && this.electionElapsed < this.options.electionTicks;
-    return this.options.checkQuorum && (hasLeader || this.awakeningTicks > 0);
+    return this.options.checkQuorum && (hasLeader || this.voteDelayTicks > 0);
   }
 
   send(message: Message): void {
@@ -259,7 +259,7 @@ export class RaftState {
       this.vote = undefined;
     }
     this.leader = undefined;
-    this.awakeningTicks = 0;
+    this.voteDelayTicks = 0;
     this.isQuiesced = false;
     this.electionElapsed = 0;
     this.heartbeatElapsed = 0;

@@ -23,7 +23,7 @@ export function tick(raft: RaftState): void {
     return;
   }
   raft.electionElapsed++;
-  if (raft.awakeningTicks > 0) raft.awakeningTicks--;
+  if (raft.voteDelayTicks > 0) raft.voteDelayTicks--;
   const isPromotable = raft.isPromotable;
   if (raft.electionElapsed < raft.electionTimeout || (!isPromotable && !needsLeaderWakeTimer(raft))) return;
   if (!isPromotable) {

@@ -148,7 +148,7 @@ export type DirectoryEvent =
    * Directory records of two lineages of one deployment met in a merge, and the losing lineage must shut
    * down.
    */
-  | { readonly kind: "charter-deposed"; readonly loser: CohortRecord; readonly winner: CohortRecord }
+  | { readonly kind: "lineage-deposed"; readonly loser: CohortRecord; readonly winner: CohortRecord }
   | { readonly kind: "message-rejected"; readonly from: NodeId; readonly reason: string };
 
 /** All times are milliseconds. */

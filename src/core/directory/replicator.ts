@@ -139,7 +139,7 @@ export class Replicator {
     const [winner] = entriesIn("charter", held.record);
     const met = [...entriesIn("charter", before), ...entriesIn("charter", copy.record)];
     const loser = met.find(({ group }) => group !== winner?.group);
-    if (winner !== undefined && loser !== undefined) outbox.event({ kind: "charter-deposed", loser, winner });
+    if (winner !== undefined && loser !== undefined) outbox.event({ kind: "lineage-deposed", loser, winner });
     if (merged.hasChanged) {
       outbox.event({ kind: "record-changed", record: held.record });
       this.#review(held);

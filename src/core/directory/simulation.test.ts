@@ -253,7 +253,7 @@ describe("puts and gets", () => {
     world.put(first, low);
     expect(world.put(second, high).record).toEqual(low);
     expect(
-      second.log.some((effect) => effect.kind === "event" && effect.event.kind === "charter-deposed"),
+      second.log.some((effect) => effect.kind === "event" && effect.event.kind === "lineage-deposed"),
     ).toBe(true);
   });
 

@@ -34,8 +34,8 @@ test("a node that got the first listing from a voter receives later changes from
       if (effect.kind === "send" && effect.to.includes(self))
         feed({ kind: "message", from: self, message: effect.message });
       else if (effect.kind === "find") feed({ kind: "found", deployment, record });
-      else if (effect.kind === "changed" && effect.debt !== undefined)
-        feed({ kind: "taken", debt: effect.debt });
+      else if (effect.kind === "changed" && effect.pendingAck !== undefined)
+        feed({ kind: "taken", pendingAck: effect.pendingAck });
       else if (effect.kind === "refer" && machine.current(deployment)?.isFresh === false)
         feed({
           kind: "message",
@@ -107,7 +107,7 @@ test("a subscriber with a listing of an earlier epoch requests the full listing,
   machine.step({ kind: "follow", deployment }, 0);
   const known = fullUpdateOf(listingAt(22, [{ replica: 0, node: self }]));
   tell(known);
-  machine.step({ kind: "taken", debt: { to: leader, group, index: 22 } }, 0);
+  machine.step({ kind: "taken", pendingAck: { to: leader, group, index: 22 } }, 0);
   const about = { ...known.about, epoch: 2, index: 24 };
   const ask = { kind: "ask", versions: [{ group, index: 0 }] } as const;
   expect(tell({ ...known, about, since: 22, replicas: [] })).toContainEqual({

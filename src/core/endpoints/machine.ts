@@ -96,7 +96,7 @@ export class EndpointsMachine implements Machine<EndpointsInput, EndpointsEffect
         this.#follower.found(input.deployment, input.record, now);
         return [];
       case "taken":
-        this.#follower.taken(input.debt);
+        this.#follower.taken(input.pendingAck);
         return [];
       case "settle":
         this.#publisher.settle(input);

@@ -107,8 +107,8 @@ export type EndpointsInput =
       readonly deployment: DeploymentId;
       readonly record: CohortRecord | undefined | "unknown";
     }
-  /** Confirms a `changed` effect with the same `debt`: this node routes connections by the new listing. */
-  | { readonly kind: "taken"; readonly debt: PendingAck }
+  /** Confirms a `changed` effect with the same `pendingAck`: this node routes connections by the new listing. */
+  | { readonly kind: "taken"; readonly pendingAck: PendingAck }
   /**
    * Waits until all subscribers have acked. The effect `settled` follows with the same `wait` number, no
    * later than `until`, unless a new leader still waits for its predecessor's subscribers.
@@ -132,10 +132,10 @@ export type EndpointsEffect =
   /** Send a `hearsay` message to `to`, with the state of this group's local Raft member if one exists. */
   | { readonly kind: "refer"; readonly to: NodeId; readonly group: GroupId }
   /**
-   * The result of `current` for this deployment has changed. If `debt` is set, the driver responds with
+   * The result of `current` for this deployment has changed. If `pendingAck` is set, the driver responds with
    * `taken`.
    */
-  | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly debt?: PendingAck }
+  | { readonly kind: "changed"; readonly deployment: DeploymentId; readonly pendingAck?: PendingAck }
   /** All of the group's subscribers, except those in `late`, route by the group's latest listing. */
   | { readonly kind: "settled"; readonly wait: number; readonly late: readonly NodeId[] };
 

@@ -109,9 +109,9 @@ export class Subscriber {
     else if (reading.kind === "gap") replies.ask.push(this.#appliedVersion({ group, index: reading.index }));
     else if (reading.kind === "same") {
       watch.listing = reading.listing;
-      const debt = this.#pendingAcks.get(group);
-      if (debt === undefined) replies.took.push({ group, index });
-      else this.#pendingAcks.set(group, { ...debt, to: from });
+      const pendingAck = this.#pendingAcks.get(group);
+      if (pendingAck === undefined) replies.took.push({ group, index });
+      else this.#pendingAcks.set(group, { ...pendingAck, to: from });
       if (!piece.isOver) this.#confirm(watch, from, now);
     } else if (reading.kind === "newer") {
       watch.listing = reading.listing;
@@ -200,11 +200,11 @@ export class Subscriber {
     if (!watch.isWanted) this.#close(watch);
   }
 
-  taken(debt: PendingAck): void {
-    const { group, index } = debt;
+  taken(pendingAck: PendingAck): void {
+    const { group, index } = pendingAck;
     const open = this.#pendingAcks.get(group);
     if (open?.index === index) this.#pendingAcks.delete(group);
-    this.#send(open?.to ?? debt.to, { kind: "took", versions: [{ group, index }] });
+    this.#send(open?.to ?? pendingAck.to, { kind: "took", versions: [{ group, index }] });
   }
 
   /** Runs the timers that are due, and returns all pending effects. */
@@ -303,9 +303,9 @@ export class Subscriber {
     this.#changed(watch);
   }
 
-  #changed({ deployment }: Watch, debt?: PendingAck): void {
-    if (debt !== undefined) this.#pendingAcks.set(debt.group, debt);
-    this.#effects.push({ kind: "changed", deployment, ...omitUndefined({ debt }) });
+  #changed({ deployment }: Watch, pendingAck?: PendingAck): void {
+    if (pendingAck !== undefined) this.#pendingAcks.set(pendingAck.group, pendingAck);
+    this.#effects.push({ kind: "changed", deployment, ...omitUndefined({ pendingAck }) });
   }
 
   #reply(to: NodeId, { took, ask, leave }: Replies): void {

@@ -6,7 +6,7 @@ import type { NodeId } from "../../model/ids.ts";
 import { updateBytes, type BroadcastQueue } from "./broadcast-queue.ts";
 import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, Update } from "./protocol.ts";
-import type { Notice, Roster } from "./roster.ts";
+import type { Notice, MemberTable } from "./member-table.ts";
 import { retransmitLimit } from "./timing.ts";
 import type { View } from "./view.ts";
 
@@ -16,7 +16,7 @@ const BODY_BYTES = 200;
 export interface DatagramSenderParts {
   readonly view: View;
   readonly queue: BroadcastQueue;
-  readonly roster: Roster;
+  readonly memberTable: MemberTable;
   readonly outbox: Outbox;
 }
 
@@ -31,8 +31,8 @@ export class DatagramSender {
 
   /** Sends `body` to `address`. `member` is the node expected there, if known. */
   send(address: string, member: NodeId | undefined, body: MessageBody, extra?: Update): void {
-    const { view, queue, roster, outbox } = this.#parts;
-    const notice = extra ?? (member === undefined ? undefined : roster.noticeFor(member));
+    const { view, queue, memberTable, outbox } = this.#parts;
+    const notice = extra ?? (member === undefined ? undefined : memberTable.noticeFor(member));
     const first = notice === undefined ? [] : [notice];
     const bytes = this.#options.datagramBytes - BODY_BYTES - (notice === undefined ? 0 : updateBytes(notice));
     const limit = retransmitLimit(this.#options.retransmitMult, view.presentCount + 1);
@@ -40,7 +40,12 @@ export class DatagramSender {
     const gossip = wantsGossip ? queue.take(bytes, limit, notice === undefined ? undefined : member) : [];
     const updates = [...first, ...gossip];
     if (body.kind === "gossip" && updates.length === 0) return;
-    outbox.push({ kind: "send", to: address, member, message: { ...body, from: roster.sender, updates } });
+    outbox.push({
+      kind: "send",
+      to: address,
+      member,
+      message: { ...body, from: memberTable.sender, updates },
+    });
   }
 
   notify(notices: readonly Notice[]): void {
@@ -50,11 +55,16 @@ export class DatagramSender {
 
   /** Like `send`, but with this node's own record in place of gossip. */
   sendWithSelf(address: string, member: NodeId, body: MessageBody): void {
-    const { roster, outbox } = this.#parts;
-    const { id, incarnation, status } = roster.self;
+    const { memberTable, outbox } = this.#parts;
+    const { id, incarnation, status } = memberTable.self;
     const own: Update =
-      status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: roster.self };
-    const updates = [roster.noticeFor(member) ?? [], own].flat();
-    outbox.push({ kind: "send", to: address, member, message: { ...body, from: roster.sender, updates } });
+      status === "left" ? { kind: status, id, incarnation } : { kind: "alive", record: memberTable.self };
+    const updates = [memberTable.noticeFor(member) ?? [], own].flat();
+    outbox.push({
+      kind: "send",
+      to: address,
+      member,
+      message: { ...body, from: memberTable.sender, updates },
+    });
   }
 }

@@ -59,9 +59,10 @@ export class LeafSet {
 
   /** Adds the members that belong in the leaf set, and probes each except `sender`, as they may be dead. */
   admit(entries: FullState["members"], sender: NodeId, now: Instant): void {
-    const { view, roster } = this.#parts;
+    const { view, memberTable } = this.#parts;
     const candidates = entries.filter(
-      ({ record: { id } }) => id !== roster.self.id && !view.isNeighbour(id) && !roster.isBanned(id),
+      ({ record: { id } }) =>
+        id !== memberTable.self.id && !view.isNeighbour(id) && !memberTable.isBanned(id),
     );
     if (candidates.length === 0) return;
     const records = candidates.map(({ record }) => view.get(record.id)?.record ?? record);
@@ -73,23 +74,23 @@ export class LeafSet {
       if (!isOnArc(record.id, arc) || tooFar.has(record.id)) continue;
       const known = view.get(record.id);
       if (known !== undefined) this.#setRemote(known, false);
-      else if (isPresent({ record })) roster.admit(record, false, now);
-      else roster.remember(record, evidence, now - goneForMs, now);
+      else if (isPresent({ record })) memberTable.admit(record, false, now);
+      else memberTable.remember(record, evidence, now - goneForMs, now);
       if (record.id !== sender && isPresent({ record })) view.probeNow(record.id);
     }
   }
 
   /** Returns a request for the records on `arc` that this node lacks. */
   request(arc: Arc | undefined = this.#arcOf(this.#alive)): FullState {
-    const { view, roster } = this.#parts;
+    const { view, memberTable } = this.#parts;
     const digests = view.neighbours().map(({ record }) => digestOf(record));
-    const members = [{ record: roster.self, evidence: 0, goneForMs: 0 }];
-    return { from: roster.sender, members, digests, ...(arc === undefined ? {} : { arc }) };
+    const members = [{ record: memberTable.self, evidence: 0, goneForMs: 0 }];
+    return { from: memberTable.sender, members, digests, ...(arc === undefined ? {} : { arc }) };
   }
 
   response({ from, digests, arc }: FullState, now: Instant): FullState {
     const known = new Set(digests);
-    const state = this.#parts.roster.fullState(now);
+    const state = this.#parts.memberTable.fullState(now);
     const members = state.members.filter(
       ({ record }) => record.id === from.id || (isOnArc(record.id, arc) && !known.has(digestOf(record))),
     );
@@ -162,7 +163,7 @@ export class LeafSet {
 
   #drop(member: Member): void {
     if (this.#isSubscribed(member.record.id)) this.#setRemote(member, true);
-    else this.#parts.roster.remove(member, "member-out-of-view");
+    else this.#parts.memberTable.remove(member, "member-out-of-view");
   }
 
   #setRemote(member: Member, isRemote: boolean): void {
@@ -180,7 +181,7 @@ export class LeafSet {
   }
 
   #clockwise(ids: readonly NodeId[]): NodeId[] {
-    const self = this.#parts.roster.self.id;
+    const self = this.#parts.memberTable.self.id;
     const sorted = ids.toSorted();
     return [...sorted.filter((id) => id > self), ...sorted.filter((id) => id < self)];
   }

@@ -21,7 +21,7 @@ import type { MembershipOptions } from "./options.ts";
 import { PartialView } from "./partial-view.ts";
 import { Prober } from "./prober.ts";
 import { Outbox, type MembershipEffect, type MembershipInput, type Message } from "./protocol.ts";
-import { Roster } from "./roster.ts";
+import { MemberTable } from "./member-table.ts";
 import { RoundTrips } from "./round-trips.ts";
 import { pushPullIntervalMs } from "./timing.ts";
 import { isCutOff, isPresent, View } from "./view.ts";
@@ -57,8 +57,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   readonly #awareness: Awareness;
   readonly #view: View;
   readonly #roundTrips: RoundTrips;
-  readonly #roster: Roster;
-  readonly #mailer: DatagramSender;
+  readonly #memberTable: MemberTable;
+  readonly #datagramSender: DatagramSender;
   readonly #prober: Prober;
   readonly #lost: LostMembers;
   readonly #partial: PartialView | undefined;
@@ -93,20 +93,26 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       roundTrips: this.#roundTrips,
     };
     this.#lost = new LostMembers(options.lostIntervalMs);
-    this.#roster = new Roster(
+    this.#memberTable = new MemberTable(
       { ...shared, awareness: this.#awareness, lost: this.#lost, rng },
       options,
       self,
     );
-    this.#mailer = new DatagramSender({ ...shared, roster: this.#roster }, options);
-    const parts = { ...shared, roster: this.#roster, awareness: this.#awareness, mailer: this.#mailer, rng };
+    this.#datagramSender = new DatagramSender({ ...shared, memberTable: this.#memberTable }, options);
+    const parts = {
+      ...shared,
+      memberTable: this.#memberTable,
+      awareness: this.#awareness,
+      datagramSender: this.#datagramSender,
+      rng,
+    };
     this.#prober = new Prober(parts, options);
     this.#partial = options.viewSize === undefined ? undefined : new PartialView(parts, options);
   }
 
   /** The local node's member record, as gossiped to other members. */
   get self(): MemberRecord {
-    return this.#roster.self;
+    return this.#memberTable.self;
   }
 
   /**
@@ -150,7 +156,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   /** Returns whether a subscribed ID still awaits a completed lookup. */
   isPending(id: NodeId): boolean {
-    if (this.member(id) !== undefined || this.#roster.isBanned(id)) return false;
+    if (this.member(id) !== undefined || this.#memberTable.isBanned(id)) return false;
     return this.#partial?.subscriptions.isResolved(id) === false;
   }
 
@@ -216,9 +222,9 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #runningDeadline(): Instant {
     return Math.min(
       this.#prober.deadline() ?? Infinity,
-      this.#roster.deadline() ?? Infinity,
+      this.#memberTable.deadline() ?? Infinity,
       this.#view.presentCount > 0 ? this.#pushPullAt : Infinity,
-      this.#roster.hasDead ? this.#reconnectAt : Infinity,
+      this.#memberTable.hasDead ? this.#reconnectAt : Infinity,
       this.#lost.deadline() ?? Infinity,
       this.#partial?.deadline() ?? Infinity,
       this.#seeds.size > 0 ? this.#joinAt : Infinity,
@@ -238,24 +244,24 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         this.#joinAt = now;
         return;
       case "remember":
-        for (const { id, address } of input.members) this.#roster.markLost(id, address, now);
+        for (const { id, address } of input.members) this.#memberTable.markLost(id, address, now);
         // The subscribers among these members register again at once.
         for (const member of input.members) this.#partial?.subscriptions.send(member, false, 0);
         return;
       case "shut-out":
-        for (const id of input.ids) this.#roster.ban(id, now);
+        for (const id of input.ids) this.#memberTable.ban(id, now);
         return;
       case "leave":
         if (this.#phase !== "running") return;
         this.#phase = "leaving";
         this.#leftBy = now + this.#options.leaveTimeoutMs;
         this.#seeds.clear();
-        this.#roster.announceLeave();
+        this.#memberTable.announceLeave();
         return this.#partial?.subscriptions.tick(now);
       case "update-meta":
-        return this.#roster.announceMeta(input.meta);
+        return this.#memberTable.announceMeta(input.meta);
       case "update-addresses":
-        return this.#roster.announceAddresses(input.addresses, input.meta);
+        return this.#memberTable.announceAddresses(input.addresses, input.meta);
       case "datagram":
         return this.#handleDatagram(input.from, input.message, now);
       case "push-pull-request":
@@ -270,7 +276,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
 
   #start(now: Instant): void {
     if (this.#phase === "running") return;
-    if (this.#phase !== "idle") this.#roster.announceReturn();
+    if (this.#phase !== "idle") this.#memberTable.announceReturn();
     this.#phase = "running";
     this.#prober.start(now);
     this.#schedulePushPull(now);
@@ -289,7 +295,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     if (deadline === undefined || now - deadline <= this.#options.lateWakeMs) return;
     const lateMs = now - deadline;
     this.#awareness.adjust(1);
-    this.#roster.extendSuspicions(lateMs);
+    this.#memberTable.extendSuspicions(lateMs);
     this.#prober.restart(now);
     this.#outbox.event({ kind: "self-paused", lateMs });
   }
@@ -303,13 +309,13 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       });
       return;
     }
-    if (this.#roster.isBanned(message.from.id)) {
+    if (this.#memberTable.isBanned(message.from.id)) {
       this.#outbox.event({ kind: "message-rejected", from, reason: "the sender was removed from the fleet" });
       return;
     }
     // Apply the updates first, so that the ack already carries any refutation.
     for (const update of message.updates) {
-      const hasReturned = this.#roster.apply(update, now);
+      const hasReturned = this.#memberTable.apply(update, now);
       if (hasReturned && update.kind === "alive" && update.record.id === message.from.id) {
         this.#extraPushPull(message.from.address, message.from.id, now);
       }
@@ -335,7 +341,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
           });
           return;
         }
-        this.#mailer.send(from, message.from.id, { kind: "ack", sequence: message.sequence });
+        this.#datagramSender.send(from, message.from.id, { kind: "ack", sequence: message.sequence });
         return this.#prober.alignNextProbe(message.from.id, now);
       case "ack":
         return this.#prober.onAck(message.sequence, message.from.id, now);
@@ -364,7 +370,8 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
         reason: "the message has this node's ID as its sender",
       });
     } else {
-      if (this.#partial === undefined) this.#mailer.notify(this.#roster.applyState(input.state, now));
+      if (this.#partial === undefined)
+        this.#datagramSender.notify(this.#memberTable.applyState(input.state, now));
       else this.#partial.merge(input.state, now);
       if (input.kind === "push-pull-response") {
         this.#seeds.clear();
@@ -372,7 +379,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
       }
     }
     if (input.kind === "push-pull-request") {
-      const state = this.#partial?.leafSet.response(input.state, now) ?? this.#roster.fullState(now);
+      const state = this.#partial?.leafSet.response(input.state, now) ?? this.#memberTable.fullState(now);
       this.#outbox.push({ kind: "push-pull-reply", requestId: input.requestId, state });
     }
   }
@@ -380,7 +387,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   #tick(now: Instant): void {
     if (this.#phase === "running") {
       this.#prober.tick(now, true);
-      this.#roster.expire(now);
+      this.#memberTable.expire(now);
       this.#partial?.tick(now);
       this.#prober.beginRequested(now);
       this.#join(now);
@@ -403,7 +410,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
     if (this.#queue.size === 0 || now < this.#gossipAt || this.#view.presentCount === 0) return;
     this.#gossipAt = now + this.#options.gossipIntervalMs;
     for (const { record } of this.#view.sample(this.#options.gossipFanout, isPresent)) {
-      this.#mailer.send(record.addresses[0] ?? "", record.id, { kind: "gossip" });
+      this.#datagramSender.send(record.addresses[0] ?? "", record.id, { kind: "gossip" });
     }
   }
 
@@ -425,7 +432,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
    * gossip. SWIM has no such rule.
    */
   #scheduleEarlyPushPull(now: Instant): void {
-    if (!this.#roster.takeChurnFlag() || this.#view.presentCount >= SETTLE_MEMBERS) return;
+    if (!this.#memberTable.takeChurnFlag() || this.#view.presentCount >= SETTLE_MEMBERS) return;
     const soon = now + this.#options.settleMs * (0.5 + this.#rng.next());
     this.#pushPullAt = Math.min(this.#pushPullAt, soon);
   }
@@ -436,7 +443,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   #reconnect(now: Instant): void {
-    if (now < this.#reconnectAt || !this.#roster.hasDead) return;
+    if (now < this.#reconnectAt || !this.#memberTable.hasDead) return;
     this.#reconnectAt = now + this.#options.reconnectIntervalMs;
     const [member] = this.#view.sample(1, ({ record }) => record.status === "dead");
     if (member === undefined) return;
@@ -461,7 +468,7 @@ export class MembershipMachine implements Machine<MembershipInput, MembershipEff
   }
 
   #pushPull(to: string, member: NodeId | undefined, now: Instant): void {
-    const state = this.#partial?.leafSet.request() ?? this.#roster.fullState(now);
+    const state = this.#partial?.leafSet.request() ?? this.#memberTable.fullState(now);
     this.#outbox.push({ kind: "push-pull", to, member, state });
   }
 }

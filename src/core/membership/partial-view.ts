@@ -28,17 +28,17 @@ export class PartialView {
   /** Returns whether to gossip an update. Another node's state may be old, and could revive the dead. */
   isNew(update: Update): boolean {
     const id = subjectOf(update);
-    return id === this.#parts.roster.self.id || (!this.#isMerging && this.#parts.view.isNeighbour(id));
+    return id === this.#parts.memberTable.self.id || (!this.#isMerging && this.#parts.view.isNeighbour(id));
   }
 
   handle(input: PartialViewInput, now: Instant): void {
-    const { view, roster } = this.#parts;
+    const { view, memberTable } = this.#parts;
     switch (input.kind) {
       case "preload":
         return this.leafSet.preload(input.members, now);
       case "introduce": {
         const members = input.members.filter(({ status }) => status === "alive").map(entryOf);
-        return this.merge({ from: roster.sender, members }, now);
+        return this.merge({ from: memberTable.sender, members }, now);
       }
       case "subscribe":
         return this.subscriptions.want(input.ids, now);
@@ -55,19 +55,19 @@ export class PartialView {
   }
 
   merge(state: FullState, now: Instant): void {
-    const { view, roster, mailer } = this.#parts;
+    const { view, memberTable, datagramSender } = this.#parts;
     this.#isMerging = true;
     this.leafSet.admit(state.members, state.from.id, now);
     const members = state.members.filter(
-      ({ record: { id } }) => id === roster.self.id || view.get(id) !== undefined,
+      ({ record: { id } }) => id === memberTable.self.id || view.get(id) !== undefined,
     );
-    mailer.notify(roster.applyState({ ...state, members }, now));
+    datagramSender.notify(memberTable.applyState({ ...state, members }, now));
     this.#isMerging = false;
   }
 
-  /** Handles a datagram whose updates the roster has applied to the members in the view. */
+  /** Handles a datagram whose updates the member table has applied to the members in the view. */
   onDatagram(from: string, message: Message, now: Instant): void {
-    const { roster, mailer } = this.#parts;
+    const { memberTable, datagramSender } = this.#parts;
     const sender = message.from.id;
     for (const update of message.updates) {
       if (update.kind !== "alive") continue;
@@ -82,8 +82,12 @@ export class PartialView {
     if (message.kind === "subscribers") this.#reports.onList(sender, message.subscribers, now);
     // Gossip would not carry a refutation to an accuser that is outside the leaf set, or considered dead.
     const [first] = message.updates;
-    if (first?.kind !== "alive" && first?.id === roster.self.id && isPresent({ record: roster.self }))
-      mailer.sendWithSelf(from, sender, { kind: "gossip" });
+    if (
+      first?.kind !== "alive" &&
+      first?.id === memberTable.self.id &&
+      isPresent({ record: memberTable.self })
+    )
+      datagramSender.sendWithSelf(from, sender, { kind: "gossip" });
   }
 
   tick(now: Instant): void {
@@ -101,7 +105,12 @@ export class PartialView {
     const held = this.#parts.view.get(record.id)?.record;
     if (held?.status !== "alive" || held === record) return;
     if (held.incarnation > record.incarnation || !isSameContent(held, record))
-      this.#parts.mailer.send(address, record.id, { kind: "gossip" }, { kind: "alive", record: held });
+      this.#parts.datagramSender.send(
+        address,
+        record.id,
+        { kind: "gossip" },
+        { kind: "alive", record: held },
+      );
   }
 }
 

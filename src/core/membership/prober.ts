@@ -12,7 +12,7 @@ import type { DatagramSender } from "./datagram-sender.ts";
 import type { MembershipOptions } from "./options.ts";
 import type { MessageBody, Outbox, StreamProbeOutcome } from "./protocol.ts";
 import type { RoundTrips } from "./round-trips.ts";
-import type { Roster } from "./roster.ts";
+import type { MemberTable } from "./member-table.ts";
 import { isCutOff, type Member, type View } from "./view.ts";
 
 /**
@@ -80,10 +80,10 @@ interface Relay {
 
 export interface ProberParts {
   readonly view: View;
-  readonly roster: Roster;
+  readonly memberTable: MemberTable;
   readonly awareness: Awareness;
   readonly roundTrips: RoundTrips;
-  readonly mailer: DatagramSender;
+  readonly datagramSender: DatagramSender;
   readonly outbox: Outbox;
   readonly rng: Rng;
 }
@@ -211,7 +211,7 @@ export class Prober {
     const probe = this.#withSequence(sequence);
     if (relay !== undefined) {
       this.#relays.delete(sequence);
-      this.#parts.mailer.send(relay.askerAddress, relay.asker, {
+      this.#parts.datagramSender.send(relay.askerAddress, relay.asker, {
         kind: "ack",
         sequence: relay.askerSequence,
       });
@@ -237,7 +237,7 @@ export class Prober {
       askerSequence: request.sequence,
       nackAt: now + request.pingTimeoutMs * NACK_SHARE,
     });
-    this.#parts.mailer.send(request.targetAddress, request.target, {
+    this.#parts.datagramSender.send(request.targetAddress, request.target, {
       kind: "ping",
       target: request.target,
       sequence,
@@ -296,7 +296,7 @@ export class Prober {
   #ping(address: string, id: NodeId, now: Instant, withSelf = false): number {
     const sequence = this.#nextSequence();
     this.#parts.roundTrips.onPing(id, sequence, now);
-    this.#parts.mailer[withSelf ? "sendWithSelf" : "send"](address, id, {
+    this.#parts.datagramSender[withSelf ? "sendWithSelf" : "send"](address, id, {
       kind: "ping",
       target: id,
       sequence,
@@ -305,13 +305,13 @@ export class Prober {
   }
 
   #probeIndirectly(probe: Probe): void {
-    const { view, outbox, mailer, roundTrips, roster } = this.#parts;
+    const { view, outbox, datagramSender, roundTrips, memberTable } = this.#parts;
     probe.stage = "indirect";
     const target = view.get(probe.id)?.record;
     if (target === undefined) return;
     const canRelay = ({ record }: Member): boolean => record.status === "alive" && record.id !== probe.id;
     // An outbound-only node always asks its own relays, because a firewall may block all other members.
-    const own = (roster.self.meta.relays ?? []).flatMap((id) => view.get(id) ?? []).filter(canRelay);
+    const own = (memberTable.self.meta.relays ?? []).flatMap((id) => view.get(id) ?? []).filter(canRelay);
     const wanted = Math.max(0, this.#options.indirectProbes - own.length);
     const relays = [...own, ...view.sample(wanted, (member) => canRelay(member) && !own.includes(member))];
     probe.relays = relays.length;
@@ -324,7 +324,7 @@ export class Prober {
       sequence: probe.sequence,
       pingTimeoutMs: probe.pingTimeoutMs,
     } as const;
-    for (const { record } of relays) mailer.send(record.addresses[0] ?? "", record.id, request);
+    for (const { record } of relays) datagramSender.send(record.addresses[0] ?? "", record.id, request);
     const timeoutMs = Math.max(1, Math.floor((probe.endsAt - probe.pingEndsAt) * STREAM_SHARE));
     outbox.push({ kind: "stream-probe", member: probe.id, addresses: target.addresses, timeoutMs });
   }
@@ -339,15 +339,15 @@ export class Prober {
     }
     // After a failed probe, start the next one immediately.
     if (probe === this.#probe) this.#nextAt = now;
-    const { view, roster } = this.#parts;
+    const { view, memberTable } = this.#parts;
     // A relay that gets no ack sends a nack, so missing nacks suggest a problem on the local node. Without
     // relays, every failed probe counts against local health (Lifeguard 4.1).
     this.#end(probe, probe.relays === 0 ? 1 : Math.max(0, probe.nacksDue - probe.nacks));
     const isMachineUp = probe.stream === "refused" || probe.stream === "accepted";
     // If an outbound-only node gets no nack, its own link is probably congested or down. The member then gets
     // the grace period too.
-    const isInconclusive = roster.self.meta.relays !== undefined && probe.nacks === 0;
-    roster.accuse(
+    const isInconclusive = memberTable.self.meta.relays !== undefined && probe.nacks === 0;
+    memberTable.accuse(
       { id: probe.id, incarnation: probe.incarnation },
       isMachineUp || isInconclusive ? "refused" : "timeout",
       now,
@@ -364,7 +364,7 @@ export class Prober {
   }
 
   #succeed(probe: Probe, from: NodeId, now: Instant): void {
-    const { view, roster, outbox } = this.#parts;
+    const { view, memberTable, outbox } = this.#parts;
     const { id } = probe;
     if (from === id) this.#reached(id);
     else this.#lastIndirect = probe;
@@ -372,7 +372,7 @@ export class Prober {
     const member = view.get(id);
     // This node never gossips its verdict on a remote member, so it may withdraw the verdict by itself.
     if (member?.isRemote === true && ["suspect", "dead"].includes(member.record.status))
-      roster.markAlive(member, member.record, now);
+      memberTable.markAlive(member, member.record, now);
     if (member === undefined || from === id) return;
     const wasCutOff = isCutOff(member);
     const probes = (member.detour?.probes ?? 0) + 1;
@@ -397,7 +397,7 @@ export class Prober {
     for (const [sequence, relay] of this.#relays) {
       if (now < relay.nackAt) continue;
       this.#relays.delete(sequence);
-      this.#parts.mailer.send(relay.askerAddress, relay.asker, {
+      this.#parts.datagramSender.send(relay.askerAddress, relay.asker, {
         kind: "nack",
         sequence: relay.askerSequence,
       });

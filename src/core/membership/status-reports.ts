@@ -51,32 +51,32 @@ export class StatusReports {
   }
 
   #report(list: HeldList, now: Instant): void {
-    const { view, roster, mailer } = this.#parts;
+    const { view, memberTable, datagramSender } = this.#parts;
     const { id, status, meta } = list.record;
     const member = view.get(id);
     if (member?.isRemote !== false || (status === "alive" && now > list.expiresAt))
       return void this.#held.delete(id);
     const record = (list.record = member.record);
     if (record.status === status && record.meta.life === meta.life) return;
-    const update = roster.noticeFor(id) ?? { kind: "alive", record };
+    const update = memberTable.noticeFor(id) ?? { kind: "alive", record };
     for (const to of list.subscribers)
-      if (to.id !== roster.self.id) mailer.send(to.address, to.id, { kind: "gossip" }, update);
+      if (to.id !== memberTable.self.id) datagramSender.send(to.address, to.id, { kind: "gossip" }, update);
   }
 
   #copyList(now: Instant): void {
-    const { view, roster, mailer } = this.#parts;
+    const { view, memberTable, datagramSender } = this.#parts;
     const remote = [...view.all()].filter(({ isRemote }) => isRemote);
     const subscribers = remote.slice(0, subscribersMax).map(senderOf);
     this.deadline = Infinity;
     if (subscribers.length === 0 && this.#sent.length === 0) return;
     const alive = view.neighbours().flatMap(({ record }) => (record.status === "alive" ? record.id : []));
-    const nearest = nearestOnRing(roster.self.id, alive.sort(), REPORTERS);
+    const nearest = nearestOnRing(memberTable.self.id, alive.sort(), REPORTERS);
     const reporters = nearest.flatMap((id) => view.get(id)?.record ?? []);
     const hash = hashOf(JSON.stringify([subscribers, reporters.map(({ id, meta }) => [id, meta.life])]));
     if (hash !== this.#sent.hash || now >= this.#sent.at + REFRESH_MS) {
       this.#sent = { hash, length: subscribers.length, at: now };
       for (const { id, addresses } of reporters)
-        mailer.send(addresses[0] ?? "", id, { kind: "subscribers", subscribers });
+        datagramSender.send(addresses[0] ?? "", id, { kind: "subscribers", subscribers });
     }
     this.deadline = this.#sent.at + REFRESH_MS;
   }

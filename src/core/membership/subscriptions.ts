@@ -46,7 +46,7 @@ export class Subscriptions {
   constructor(parts: ProberParts, options: MembershipOptions) {
     this.#parts = parts;
     this.#options = options;
-    this.#pushed = parts.roster.self;
+    this.#pushed = parts.memberTable.self;
   }
 
   has(id: NodeId): boolean {
@@ -60,7 +60,7 @@ export class Subscriptions {
   /** Replaces the IDs that this node wants. */
   want(ids: readonly NodeId[], now: Instant): void {
     const before = this.#wanted;
-    this.#wanted = new Set(ids.filter((id) => id !== this.#parts.roster.self.id));
+    this.#wanted = new Set(ids.filter((id) => id !== this.#parts.memberTable.self.id));
     for (const id of this.#wanted.symmetricDifference(before)) {
       this.#schedule(this.#open(id), now);
       if (this.#parts.view.get(id) === undefined) this.#parts.outbox.event({ kind: "member-pending", id });
@@ -82,7 +82,7 @@ export class Subscriptions {
       subscription.expiresAt = message.isWanted ? now + EXPIRY_INTERVALS * intervalMs : -Infinity;
       subscription.digest = message.digest;
       if (!message.isWanted && !this.#wanted.has(id)) this.#close(id);
-      else if (message.digest === digestOf(this.#parts.roster.self)) {
+      else if (message.digest === digestOf(this.#parts.memberTable.self)) {
         subscription.attempts = subscription.lookups = 0;
         // The responder waits longer, so that only one side renews.
         this.#schedule(subscription, now + intervalMs * (message.isReply ? 1 : 1.1));
@@ -94,19 +94,19 @@ export class Subscriptions {
 
   /** Handles a completed lookup. `record` is undefined if the fleet has no such member. */
   onLocated(id: NodeId, record: MemberRecord | undefined, now: Instant): void {
-    const { view, roster, outbox } = this.#parts;
+    const { view, memberTable, outbox } = this.#parts;
     const subscription = this.#all.get(id);
-    if (subscription === undefined || roster.isBanned(id)) return;
+    if (subscription === undefined || memberTable.isBanned(id)) return;
     if (!subscription.isResolved && record === undefined) outbox.event({ kind: "member-pending", id });
     subscription.isResolved = true;
     if (record === undefined) return;
     if (view.get(id) === undefined) this.#schedule(subscription, now);
     this.#admit(record, now);
     if (record.status === "alive") {
-      roster.apply({ kind: "alive", record }, now);
+      memberTable.apply({ kind: "alive", record }, now);
       view.probeNow(id);
     } else if (!view.isNeighbour(id))
-      roster.apply(
+      memberTable.apply(
         { kind: record.status, id, incarnation: record.incarnation, accuser: id, evidence: 0 },
         now,
       );
@@ -125,25 +125,26 @@ export class Subscriptions {
 
   /** Sends this side's state, with this node's record unless the receiver's copy (`theirs`) is current. */
   send({ id, address }: Sender, isReply: boolean, theirs: number): void {
-    const { view, roster, mailer } = this.#parts;
+    const { view, memberTable, datagramSender } = this.#parts;
     const record = view.get(id)?.record;
     const digest = record === undefined ? 0 : digestOf(record);
     const state = { isReply, isWanted: this.#wanted.has(id), digest, intervalMs: this.#intervalMs() };
-    if (theirs === digestOf(roster.self)) mailer.send(address, id, { kind: "subscription", ...state });
-    else mailer.sendWithSelf(address, id, { kind: "subscription", ...state });
+    if (theirs === digestOf(memberTable.self))
+      datagramSender.send(address, id, { kind: "subscription", ...state });
+    else datagramSender.sendWithSelf(address, id, { kind: "subscription", ...state });
   }
 
   /** Renews the subscriptions that are due, and pushes a change of this node's record to the whole view. */
   tick(now: Instant): void {
-    const { view, roster, mailer } = this.#parts;
-    const { self } = roster;
+    const { view, memberTable, datagramSender } = this.#parts;
+    const { self } = memberTable;
     const hasChanged = this.#pushed !== self;
     if (now < this.deadline && !hasChanged) return;
     this.#pushed = self;
     this.deadline = Infinity;
     if (hasChanged)
       for (const { id, address } of view.neighbours().filter(isPresent).map(senderOf))
-        if (!this.has(id)) mailer.sendWithSelf(address, id, { kind: "gossip" });
+        if (!this.has(id)) datagramSender.sendWithSelf(address, id, { kind: "gossip" });
     for (const [id, subscription] of this.#all) {
       if (hasChanged || now >= subscription.dueAt) this.#renew(id, subscription, now);
       else this.#schedule(subscription, subscription.dueAt);
@@ -151,8 +152,8 @@ export class Subscriptions {
   }
 
   #renew(id: NodeId, subscription: Subscription, now: Instant): void {
-    const { view, roster, roundTrips } = this.#parts;
-    if (roster.isBanned(id)) return this.#close(id);
+    const { view, memberTable, roundTrips } = this.#parts;
+    if (memberTable.isBanned(id)) return this.#close(id);
     const member = view.get(id);
     const isOver = !this.#wanted.has(id) && now >= subscription.expiresAt;
     if (member !== undefined) this.send(senderOf(member), isOver, subscription.digest);
@@ -170,9 +171,9 @@ export class Subscriptions {
   }
 
   #admit(record: MemberRecord, now: Instant): void {
-    const { view, roster } = this.#parts;
+    const { view, memberTable } = this.#parts;
     if (view.get(record.id) !== undefined) return;
-    roster.admit(record, true, now);
+    memberTable.admit(record, true, now);
     view.probeNow(record.id);
     this.#open(record.id).attempts = 0;
   }
@@ -189,7 +190,7 @@ export class Subscriptions {
   #close(id: NodeId): void {
     this.#all.delete(id);
     const member = this.#parts.view.get(id);
-    if (member?.isRemote === true) this.#parts.roster.remove(member, "member-out-of-view");
+    if (member?.isRemote === true) this.#parts.memberTable.remove(member, "member-out-of-view");
   }
 
   #schedule(subscription: Subscription, at: Instant): void {

@@ -54,15 +54,15 @@ export class EventFeed {
       if (this.#reading.has(name)) continue;
       this.due.delete(name);
       const bookmark = this.#bookmarks.get(name) ?? [];
-      const sighting = unreadSighting(subjects.get(name)?.updates ?? [], bookmark);
-      if (sighting === undefined) {
+      const memberUpdate = unreadUpdate(subjects.get(name)?.updates ?? [], bookmark);
+      if (memberUpdate === undefined) {
         this.failed.delete(name);
         continue;
       }
       this.#reading.add(name);
-      const begins = isFirst && markOf(bookmark, lineageIn(sighting.statusUpdate.group)) === undefined;
-      const tail = begins ? this.#tailOf(name, sighting) : undefined;
-      reads.push({ reader: this.#reader, name, sighting, bookmark, tail });
+      const begins = isFirst && markOf(bookmark, lineageIn(memberUpdate.statusUpdate.group)) === undefined;
+      const tail = begins ? this.#tailOf(name, memberUpdate) : undefined;
+      reads.push({ reader: this.#reader, name, memberUpdate, bookmark, tail });
     }
     return reads;
   }
@@ -74,12 +74,12 @@ export class EventFeed {
   applyExcerpt(
     read: HistoryRead,
     excerpt: Excerpt | undefined,
-    sightings: readonly MemberUpdate[],
+    memberUpdates: readonly MemberUpdate[],
   ): readonly EventLine[] {
     const { name: event } = read;
     this.#reading.delete(event);
     if (excerpt === undefined || excerpt.lines.length + excerpt.passed.length === 0) {
-      const isLacked = excerpt === undefined || hasMore(read.sighting, read.bookmark);
+      const isLacked = excerpt === undefined || hasMore(read.memberUpdate, read.bookmark);
       if (isLacked) this.failed.add(event);
       else this.failed.delete(event);
       return [];
@@ -88,7 +88,7 @@ export class EventFeed {
     this.due.add(event);
     const lines: EventLine[] = [];
     const last = read.bookmark.at(-1);
-    const isStillReported = sightings.some(
+    const isStillReported = memberUpdates.some(
       ({ statusUpdate }) => lineageIn(statusUpdate.group) === last?.lineage,
     );
     const lacksEnd = !excerpt.isRelated && last?.isEnd === false && !isStillReported;
@@ -137,13 +137,13 @@ function hasMore({ statusUpdate }: MemberUpdate, bookmark: Bookmark): boolean {
  * Returns the cohort member to fetch from: within the oldest lineage that has unread events, the member with
  * the most events.
  */
-function unreadSighting(sightings: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
-  const unread = sightings.filter((one) => hasMore(one, bookmark));
+function unreadUpdate(memberUpdates: readonly MemberUpdate[], bookmark: Bookmark): MemberUpdate | undefined {
+  const unread = memberUpdates.filter((one) => hasMore(one, bookmark));
   return (
     unread.findLast(({ statusUpdate }) => statusUpdate.group === unread[0]?.statusUpdate.group) ??
     // If no lineage has unread events, check a lineage whose mark has a `trail`. The client received that
     // lineage's events from a recovered successor, and the lineage's own events may differ.
-    sightings.findLast(
+    memberUpdates.findLast(
       ({ statusUpdate }) => markOf(bookmark, lineageIn(statusUpdate.group))?.trail !== undefined,
     )
   );

@@ -98,7 +98,7 @@ class Harness {
   }
 
   #read(read: HistoryRead): void {
-    const kept = this.histories.get(read.sighting.statusUpdate.group.slice(-8));
+    const kept = this.histories.get(read.memberUpdate.statusUpdate.group.slice(-8));
     this.reads.push(read);
     this.feed({ kind: "excerpt", read, excerpt: kept && excerptOf(kept, read.bookmark, read.tail) });
   }

@@ -168,8 +168,8 @@ export class WatchMachine implements Machine<WatchInput, WatchEffect> {
     if (reader === undefined) return;
     if (input.kind === "ready") reader.isWaiting = true;
     else {
-      const sightings = this.#subjects.get(input.read.name)?.updates ?? [];
-      reader.fetched.push(...(reader.events?.applyExcerpt(input.read, input.excerpt, sightings) ?? []));
+      const memberUpdates = this.#subjects.get(input.read.name)?.updates ?? [];
+      reader.fetched.push(...(reader.events?.applyExcerpt(input.read, input.excerpt, memberUpdates) ?? []));
     }
     this.#send(reader, now);
   }

@@ -88,7 +88,7 @@ export type SourceStage = "awaited" | "telling" | "whole";
 export interface HistoryRead {
   readonly reader: ReaderId;
   readonly name: DeploymentName;
-  readonly sighting: MemberUpdate;
+  readonly memberUpdate: MemberUpdate;
   readonly bookmark: Bookmark;
   readonly tail: number | undefined;
 }

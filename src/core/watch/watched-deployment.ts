@@ -138,9 +138,9 @@ export class WatchedDeployment {
     return next.firstEpoch === had.position.firstEpoch || !this.#named.mayBePartitioned;
   }
 
-  receiveUpdate(sighting: MemberUpdate, now: Instant): void {
-    const others = this.#without(sighting.node, sighting.statusUpdate.group);
-    this.#streamed = [...others, sighting];
+  receiveUpdate(memberUpdate: MemberUpdate, now: Instant): void {
+    const others = this.#without(memberUpdate.node, memberUpdate.statusUpdate.group);
+    this.#streamed = [...others, memberUpdate];
     this.#decide(now);
   }
 

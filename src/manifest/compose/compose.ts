@@ -75,7 +75,7 @@ export function readCompose(
   const specs =
     project === undefined
       ? []
-      : deploymentsOf({ project, surroundings: host, report, missing, namespace, builds });
+      : deploymentsOf({ project, composeHost: host, report, missing, namespace, builds });
   const off = [...(project?.known ?? [])]
     .filter((service) => project?.services.has(service) === false)
     .map((service) => ({ namespace, name: labelOf(service) }));

@@ -77,8 +77,8 @@ export function formatWaiting(
   condition: DependencyCondition,
   status?: DependencyStatus,
 ): Cause {
-  const hindrance = blockedReasonOf(status);
-  return causeText("awaiting-dependency", { name, condition, cause: hindrance });
+  const blockedReason = blockedReasonOf(status);
+  return causeText("awaiting-dependency", { name, condition, cause: blockedReason });
 }
 
 /**

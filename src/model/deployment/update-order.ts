@@ -93,7 +93,7 @@ export interface ReportedVersion {
 
 export type Verdict =
   | { readonly kind: "reached" | "missing" }
-  | { readonly kind: "waiting"; readonly hindrance?: Cause }
+  | { readonly kind: "waiting"; readonly blockedReason?: Cause }
   | {
       readonly kind: "failed";
       readonly reason: `dependency-${"failed" | "rolled-back" | "changed" | "ended" | "deleted" | "not-created"}`;
@@ -115,7 +115,8 @@ export function verdictOn(
 ): Verdict {
   if (reported === "missing" || awaited.templateHash === "") return { kind: "missing" };
   if (reported === undefined || !isNoOlder(reported, awaited)) return { kind: "waiting" };
-  if (reported.version === undefined) return { kind: "waiting", hindrance: causeText("has-older-leader") };
+  if (reported.version === undefined)
+    return { kind: "waiting", blockedReason: causeText("has-older-leader") };
   const { templateHash, standing, heldHash, failure } = reported.version;
   if (heldHash === awaited.templateHash) return { kind: "waiting" };
   const isWanted = templateHash === awaited.templateHash;
@@ -126,8 +127,8 @@ export function verdictOn(
       cause: failure.cause,
     };
   if (!isWanted) return { kind: "failed", reason: "dependency-changed" };
-  if (standing === "paused") return { kind: "waiting", hindrance: causeText("is-paused") };
-  if (standing === "stopped") return { kind: "waiting", hindrance: causeText("is-stopped") };
+  if (standing === "paused") return { kind: "waiting", blockedReason: causeText("is-paused") };
+  if (standing === "stopped") return { kind: "waiting", blockedReason: causeText("is-stopped") };
   if (isReached(condition, standing)) return { kind: "reached" };
   if (standing === "failed" || standing === "ended")
     return { kind: "failed", reason: `dependency-${standing}` };

@@ -120,14 +120,14 @@ export class BootstrapDriver {
       case "ask-witnesses":
         return this.#advance({
           kind: "witnessed",
-          testimonies: await queryWitnesses(this.#ports, effect.deployment),
+          responses: await queryWitnesses(this.#ports, effect.deployment),
         });
       case "claim":
-        return this.#claim(effect.charter);
+        return this.#claim(effect.record);
       case "publish":
-        return this.#publish(effect.charter);
+        return this.#publish(effect.record);
       case "abandon":
-        return this.#abandon(effect.charter);
+        return this.#abandon(effect.record);
       default:
         return this.#options.runEffect(effect);
     }
@@ -148,7 +148,7 @@ export class BootstrapDriver {
 
   async #publish(record: CohortRecord): Promise<void> {
     const seen = await this.#orUndefined(this.#ports.directory.publish(record));
-    this.feed({ kind: "charter-seen", charter: seen });
+    this.feed({ kind: "record-seen", record: seen });
   }
 
   /** Resolves to undefined if the directory call fails, for example because the local disk is too slow. */

@@ -75,7 +75,7 @@ export interface BootstrapRequest extends InitialSpec {
    */
   readonly epoch: number;
   /** The responses to the request for offers, if it was already sent. */
-  readonly volunteers: Promise<OfferResults> | undefined;
+  readonly offerResults: Promise<OfferResults> | undefined;
   /**
    * If the namespace does not exist yet, create it as open to other namespaces. Used when a deployment is
    * restored or recovered.
@@ -169,7 +169,7 @@ class BootstrapNode {
       case "lead":
         return this.#lead(effect.node);
       case "accept":
-        return this.#result.resolve(ok(this.#accepted(effect.charter)));
+        return this.#result.resolve(ok(this.#accepted(effect.record)));
       case "refuse":
         return this.#refuse(effect.obstacle);
     }
@@ -177,7 +177,7 @@ class BootstrapNode {
 
   async #requestOffers(isAgain: boolean): Promise<void> {
     const { deployment, spec } = this.#request;
-    const pendingOffers = isAgain ? undefined : this.#request.volunteers;
+    const pendingOffers = isAgain ? undefined : this.#request.offerResults;
     const { directory, discovery } = this.#ports;
     const isFull = discovery.isPartial
       ? await directory.queryIsFull(spec.namespace)
@@ -250,7 +250,7 @@ class BootstrapNode {
   }
 
   /** Sends the same initial state to all voters: first to the others, then to this node. */
-  #bootstrapCohort({ charter: record, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
+  #bootstrapCohort({ record, lead, nodes }: Extract<RoleEffect, { kind: "found" }>): void {
     const { peers, clock, logger } = this.#ports;
     const first = defined(this.#first, "the initial placement");
     this.#initialState ??= initialState(record, this.#request, first, { lead, atMs: clock.wallMs() });

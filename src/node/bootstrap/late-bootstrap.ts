@@ -36,6 +36,6 @@ export async function settleBootstrap(ports: LateBootstrapPorts, member: CohortM
       },
       failed: () => resolve(false),
     });
-    driver.feed({ kind: "elected", charter: record, isExclusive: state?.spec.guarantee === "exclusive" });
+    driver.feed({ kind: "elected", record, isExclusive: state?.spec.guarantee === "exclusive" });
   });
 }

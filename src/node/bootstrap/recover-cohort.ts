@@ -74,7 +74,7 @@ export async function gatherSurvivingState(
 }
 
 export function readNewest({
-  charter: record,
+  record,
   newest,
 }: Extract<RecoveryRequest, { readonly kind: "read" }>): RecoveryResponse {
   const state = stateIn(newest.state);
@@ -86,7 +86,7 @@ export async function recoverCohort(
   ports: RecoverCohortPorts,
   left: SurvivingState,
 ): Promise<Outcome<WriteResponse, Problem>> {
-  const { charter: record, newest, remains } = left;
+  const { record, newest, remains } = left;
   const known =
     newest === undefined
       ? defined(declaredState(record), "the spec in the directory record")
@@ -105,7 +105,7 @@ export async function recoverCohort(
     spec,
     templateHash,
     epoch: epoch + 1,
-    volunteers: undefined,
+    offerResults: undefined,
     requestId: "anew",
     mayWait: true,
     hasBegun: true,

@@ -33,18 +33,18 @@ export function localStateOf(
   const promises = promiseTable.entries().filter(({ terms }) => terms.group === group);
   return {
     member: member === undefined ? undefined : memberOf(member),
-    promisees: promises.map(({ cohort }) => cohort),
+    cohortRefs: promises.map(({ cohort }) => cohort),
     isRunning: promises.some(({ desired }) => desired === "running"),
   };
 }
 
 export function surveyOf({ cohortMembers, promiseTable, directory }: HoldingsPorts): Survey {
   const lastOfEach = new Map(promiseTable.held().map(({ group, promise }) => [group, promise]));
-  const promisees = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
+  const cohortRefs = [...lastOfEach.values()].flatMap((promise) => promiseTable.get(promise)?.cohort ?? []);
   return {
     kind: "surveyed",
     members: cohortMembers.all().map(memberSummaryOf),
-    promised: promisees.map((promisee) => ({ promisee, guarded: directory.held(promisee.deployment) })),
+    promised: cohortRefs.map((cohortRef) => ({ cohortRef, stored: directory.held(cohortRef.deployment) })),
   };
 }
 
@@ -53,7 +53,7 @@ export function fleetInputOf(
   { alive, dead }: Members,
 ): FleetInput {
   const fleet = { kind: "fleet", alive: alive.map(({ id }) => id), dead: dead.map(({ id }) => id) } as const;
-  if (dead.length === 0) return { ...fleet, members: [], guarded: [] };
+  if (dead.length === 0) return { ...fleet, members: [], stored: [] };
   const members = cohortMembers
     .all()
     .filter(({ state }) => state?.status === "active")
@@ -61,10 +61,10 @@ export function fleetInputOf(
       const { voters, votersOutgoing, learners } = member.status();
       return { deployment: member.record.deployment, group: member.id, voters, votersOutgoing, learners };
     });
-  const guarded = directory
-    .guarded()
-    .map((record) => ({ charter: record, directoryNodes: directory.directoryNodesOf(record.deployment) }));
-  return { ...fleet, members, guarded };
+  const stored = directory
+    .heldRecords()
+    .map((record) => ({ record, directoryNodes: directory.directoryNodesOf(record.deployment) }));
+  return { ...fleet, members, stored };
 }
 
 function memberSummaryOf({
@@ -80,7 +80,7 @@ function memberSummaryOf({
     record,
     isLeader,
     isCurrentLeader,
-    isHeadless: isLeaderless,
+    isLeaderless,
     isUntouched: isUntouched(standing),
   };
 }
@@ -113,5 +113,5 @@ function newestOf(member: CohortMember): CohortState | undefined {
 function lineageOf(state: CohortState | undefined): LineageState | undefined {
   if (state === undefined) return undefined;
   const { group, specVersion, status, relations, spec } = state;
-  return { group, specVersion, status, relations, spec, charter: recordWithDeclaration(state) };
+  return { group, specVersion, status, relations, spec, record: recordWithDeclaration(state) };
 }

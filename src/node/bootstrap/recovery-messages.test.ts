@@ -9,7 +9,7 @@ test("the cause of a recovery tells dead voters from those without state by thei
   const remains = [{ node: "c", log: undefined, held: [] }];
   const cause = recoveryCause(
     { view: { fleetPrefix: "", member: () => undefined }, fleet },
-    { charter: cohortRecordOf(firstLog(voters)), newest: undefined, remains, lost: ["b", "c"], voters },
+    { record: cohortRecordOf(firstLog(voters)), newest: undefined, remains, lost: ["b", "c"], voters },
   );
   expect(cause).toContain("b is lost and c has forgotten it");
 });

@@ -26,7 +26,7 @@ export interface NamingPorts {
 
 export function refusalProblem(
   ports: NamingPorts,
-  { charter: record, refusal }: { readonly charter: CohortRecord; readonly refusal: RecoveryRefusal },
+  { record, refusal }: { readonly record: CohortRecord; readonly refusal: RecoveryRefusal },
 ): Problem {
   const name = formatCohortName(record);
   switch (refusal.kind) {
@@ -129,7 +129,7 @@ const failures = {
 } as const;
 
 export function logRecovery(logger: Logger, event: RecoveryEvent): void {
-  const about = "charter" in event ? { deployment: deploymentName(event.charter) } : {};
+  const about = "record" in event ? { deployment: deploymentName(event.record) } : {};
   switch (event.kind) {
     case "unlinked":
       return logger.warn(

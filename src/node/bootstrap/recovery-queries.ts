@@ -58,10 +58,10 @@ export async function runRecoveryQuery(
       return { kind };
     case "look-up": {
       const own = request.mayBeOwnCopy === true ? directory.held(request.deployment) : undefined;
-      return { kind, charter: own ?? (await directory.cohortRecordOf(request.deployment)) };
+      return { kind, record: own ?? (await directory.cohortRecordOf(request.deployment)) };
     }
     case "publish":
-      await directory.publish(request.charter);
+      await directory.publish(request.record);
       return { kind };
     case "poll":
       return {
@@ -75,13 +75,13 @@ export async function runRecoveryQuery(
     case "hand-over":
       return { kind, reply: await handOver(ports, group, request.to) };
     case "remind": {
-      const { charter: record, requestId } = request;
+      const { record, requestId } = request;
       return {
         kind,
         reply: await proposeTo(ports, record, { requestId, change: restoreChangeOf(record, peers.self) }),
       };
     }
-    case "ask-steward":
+    case "ask-leader":
       return { kind, reply: await proposeTo(ports, request.of, request) };
     case "propose": {
       const outcome = await cohortMembers.get(group)?.change(request.requestId, request.change);

@@ -77,7 +77,7 @@ export class Recovery {
   }
 
   outranked(leader: NodeId, cohort: CohortRef): void {
-    this.#feed({ kind: "outranked", steward: leader, cohort });
+    this.#feed({ kind: "outranked", leader, cohort });
   }
 
   /**
@@ -99,7 +99,7 @@ export class Recovery {
     return new Promise((resolve) => {
       const request = ++this.#requests;
       this.#userRequests.set(request, resolve);
-      this.#feed({ kind: "recover", request, charter: record, mayRunTwice });
+      this.#feed({ kind: "recover", request, record, mayRunTwice });
     });
   }
 
@@ -124,8 +124,8 @@ export class Recovery {
         return cohortMembers.get(effect.group)?.learn(effect.news);
       case "release":
         return promiseTable.releaseGroup(effect.group, effect.reason);
-      case "tell-steward": {
-        const { steward: leader, group, requestId, change } = effect;
+      case "tell-leader": {
+        const { leader, group, requestId, change } = effect;
         const request = { group, requestId, change, isRelayed: true };
         return void peers.call(leader, methods.change, request, queryTimeoutMs).catch(() => undefined);
       }
@@ -134,7 +134,7 @@ export class Recovery {
       case "may-lead":
         return reply(this.#elected, effect.request, effect.mayLead);
       case "refuse": {
-        const refusal = locatedView(this.#ports, effect.charter.voters).then((view) =>
+        const refusal = locatedView(this.#ports, effect.record.voters).then((view) =>
           refused(refusalProblem({ ...this.#ports, view }, effect)),
         );
         return reply(this.#userRequests, effect.request, refusal);
@@ -154,8 +154,7 @@ export class Recovery {
     // The voters may have changed since the fleet's membership last changed, so check again for quorum loss.
     // During a change of voters, the quorum is lost with a majority of either the old or the new voters
     // (invariant A10 in docs/internals/protocols/bootstrap.md).
-    if (survey.members.some(({ isHeadless: isLeaderless }) => isLeaderless))
-      this.fleetChanged(this.#ports.fleet());
+    if (survey.members.some(({ isLeaderless }) => isLeaderless)) this.fleetChanged(this.#ports.fleet());
   }
 
   /**

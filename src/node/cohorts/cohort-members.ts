@@ -207,8 +207,7 @@ export class CohortMembers {
     if (member === undefined) return this.#joining.get(id)?.feed({ kind: "taken-back" });
     const { standing, leader } = member;
     const hasVoted = member.status().term > bootstrapTerm;
-    if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, steward: leader }, by))
-      await this.drop(id);
+    if (acceptsRollback({ isUntouched: isUntouched(standing), hasVoted, leader }, by)) await this.drop(id);
   }
 
   /** True once the agent is shutting down. */

@@ -155,7 +155,11 @@ export class DocumentWrites {
     { requestId, by, deadline }: DocumentWriteOptions & { readonly deadline?: WriteDeadline },
   ): Promise<Written> {
     const request = { deployment: documentIdOf(key), spec, templateHash, epoch, requestId, deadline };
-    const created = await bootstrapCohort(this.#ports, { ...request, volunteers: undefined, ...byField(by) });
+    const created = await bootstrapCohort(this.#ports, {
+      ...request,
+      offerResults: undefined,
+      ...byField(by),
+    });
     // In a small fleet, a bootstrap does not wait for the directory (rule F2). Lists and the last surviving
     // machine depend on the index, so wait for it here.
     const member = created.ok ? await this.#ports.cohortMembers.createdOf(request.deployment) : undefined;

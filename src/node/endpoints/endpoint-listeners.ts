@@ -19,7 +19,7 @@ export interface EndpointListenersPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly current: (deployment: DeploymentId) => Followed;
-  readonly taken: (debt: PendingAck) => void;
+  readonly taken: (pendingAck: PendingAck) => void;
 }
 
 /** Maximum wait for the listeners. The deployment's leader waits no longer than this for the ack. */
@@ -31,9 +31,9 @@ export class EndpointListeners {
   readonly #last = new Set<EndpointsListener>();
   /**
    * Deployments whose listeners are still running. `hasChanged` is true if another change has arrived meanwhile,
-   * and `debts` lists the acks to send once that later change is applied.
+   * and `pendingAcks` lists the acks to send once that later change is applied.
    */
-  readonly #busy = new Map<DeploymentId, { hasChanged: boolean; readonly debts: PendingAck[] }>();
+  readonly #busy = new Map<DeploymentId, { hasChanged: boolean; readonly pendingAcks: PendingAck[] }>();
 
   constructor(ports: EndpointListenersPorts) {
     this.#ports = ports;
@@ -60,7 +60,7 @@ export class EndpointListeners {
     const busy = this.#busy.get(deployment);
     if (busy !== undefined) {
       busy.hasChanged = true;
-      busy.debts.push(...pendingAcks);
+      busy.pendingAcks.push(...pendingAcks);
       return;
     }
     const followed = this.#ports.current(deployment);
@@ -70,7 +70,7 @@ export class EndpointListeners {
   }
 
   #finish(followed: Followed, pendingAcks: readonly PendingAck[]): void {
-    const ack = (): void => pendingAcks.forEach((debt) => this.#ports.taken(debt));
+    const ack = (): void => pendingAcks.forEach((pendingAck) => this.#ports.taken(pendingAck));
     const pending = notify(this.#last, followed);
     if (pending.length === 0) ack();
     else void Promise.allSettled(pending).then(ack);
@@ -83,7 +83,7 @@ export class EndpointListeners {
   ): Promise<void> {
     const { clock, logger } = this.#ports;
     const { deployment } = followed;
-    const busy = { hasChanged: false, debts: [] };
+    const busy = { hasChanged: false, pendingAcks: [] };
     this.#busy.set(deployment, busy);
     try {
       await withTimeout(clock, ackTimeoutMs, Promise.all(pending), () => new Error("timed out"));
@@ -95,7 +95,7 @@ export class EndpointListeners {
     }
     this.#busy.delete(deployment);
     this.#finish(followed, pendingAcks);
-    if (busy.hasChanged) this.changed(deployment, busy.debts);
+    if (busy.hasChanged) this.changed(deployment, busy.pendingAcks);
   }
 }
 

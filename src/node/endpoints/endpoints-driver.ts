@@ -97,7 +97,7 @@ export class EndpointsDriver {
       ...ports,
       current: (deployment) =>
         this.current(deployment) ?? { deployment, endpoints: undefined, isFresh: true },
-      taken: (debt) => this.#lane.feed({ kind: "taken", debt }),
+      taken: (pendingAck) => this.#lane.feed({ kind: "taken", pendingAck }),
     });
     this.listen((followed) => this.#awaited.changed(followed));
   }
@@ -249,7 +249,10 @@ export class EndpointsDriver {
       case "refer":
         return this.#refer(effect.to, effect.group);
       case "changed":
-        return this.#listeners.changed(effect.deployment, effect.debt === undefined ? [] : [effect.debt]);
+        return this.#listeners.changed(
+          effect.deployment,
+          effect.pendingAck === undefined ? [] : [effect.pendingAck],
+        );
       case "settled":
         if (effect.late.length > 0)
           this.#ports.logger.warn("some nodes may still route connections to replicas that are stopping", {

@@ -57,7 +57,7 @@ const notifyAttemptsMax = 5;
 
 export class Departures {
   /** Keyed by move ID. */
-  readonly undertakings = new Map<string, MoveContext>();
+  readonly contexts = new Map<string, MoveContext>();
   readonly #ports: DeparturesPorts;
 
   constructor(ports: DeparturesPorts) {
@@ -65,7 +65,7 @@ export class Departures {
   }
 
   close(): void {
-    for (const { transfer } of this.undertakings.values()) transfer?.close();
+    for (const { transfer } of this.contexts.values()) transfer?.close();
   }
 
   async perform(
@@ -100,7 +100,7 @@ export class Departures {
   }
 
   #contextOf({ id }: Move): MoveContext {
-    return defined(this.undertakings.get(id), "a move that this agent started");
+    return defined(this.contexts.get(id), "a move that this agent started");
   }
 
   async #unfit({ to }: Move, plan: Plan, signal: AbortSignal): Promise<StepResult | undefined> {
@@ -163,7 +163,7 @@ export class Departures {
   async #decide(move: Move): Promise<StepResult> {
     const { peers, view } = this.#ports;
     const target = nodeNameOf(view, move.to);
-    this.undertakings.get(move.id)?.transfer?.close();
+    this.contexts.get(move.id)?.transfer?.close();
     try {
       const { refusal } = await peers.call(move.to, methods.takeMove, { move }, offerTimeoutMs);
       return refusal === undefined ? done : { kind: "refused", reason: `${target}: ${refusal}` };
@@ -205,7 +205,7 @@ export class Departures {
    */
   async #rollBack(move: Move, reason: string | undefined, signal: AbortSignal): Promise<StepResult> {
     const { peers, clock, logger } = this.#ports;
-    const context = this.undertakings.get(move.id);
+    const context = this.contexts.get(move.id);
     logger.info("volume move abandoned", { move: move.id, reason });
     context?.transfer?.close();
     void peers.call(move.to, methods.dropMove, { id: move.id }, offerTimeoutMs).catch(() => undefined);

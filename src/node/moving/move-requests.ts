@@ -181,13 +181,13 @@ export class MoveRequests implements MovesApi {
       { plan, bytes, wanted },
     );
     const { withinMs } = request;
-    departures.undertakings.set(id, { request, plan, bytes });
+    departures.contexts.set(id, { request, plan, bytes });
     await ledger.take({ kind: "depart", move, ...omitUndefined({ withinMs }) });
     const departure = ledger.machine.departures.get(id);
     if (departure !== undefined) return { ...this.#ports.viewOf(departure), toName };
     // A concurrent request started another move of these volumes first. The target node needs no
     // notification: it polls this node for the move, finds no such move, and cancels its reservation.
-    departures.undertakings.delete(id);
+    departures.contexts.delete(id);
     throw new ProblemError({
       code: "conflict",
       message: `another request has just started to move ${joined(moveSet.volumes.map(formatVolumeName))}`,

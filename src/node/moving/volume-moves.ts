@@ -119,14 +119,14 @@ export class VolumeMoves {
 
   #stepped(): void {
     this.fence.renew();
-    const { undertakings } = this.#departures;
+    const { contexts } = this.#departures;
     const { departures, arrivals } = this.#ledger.machine;
     const targets = departures.values().flatMap(({ step, move }) => (step === "over" ? [] : [move.to]));
     this.#otherEnds = [...targets, ...arrivals.values().map(({ move }) => move.from)];
     this.#ports.discovery.subscribe("moves", this.#otherEnds);
-    for (const [id, undertaking] of undertakings)
-      if (departures.has(id)) undertaking.hasBegun = true;
-      else if (undertaking.hasBegun === true) undertakings.delete(id);
+    for (const [id, context] of contexts)
+      if (departures.has(id)) context.hasBegun = true;
+      else if (context.hasBegun === true) contexts.delete(id);
   }
 
   #standing(node: string): ReturnType<NodeStatusOf> {
@@ -145,7 +145,7 @@ export class VolumeMoves {
   #viewOf(departure: Departure): MoveView {
     const { move, passes, waiting, reason = waiting?.reason } = departure;
     const { id, from, to, cargo: moveSet } = move;
-    const { bytes, transfer } = this.#departures.undertakings.get(id) ?? {};
+    const { bytes, transfer } = this.#departures.contexts.get(id) ?? {};
     const passMs = passes.at(-1);
     return {
       id,

@@ -67,7 +67,7 @@ export interface FleetRequestsPorts extends UsagePorts {
   readonly logger: Logger;
   readonly promiseTable: Pick<PromiseTableDriver, "held" | "summary" | "entries">;
   readonly cohortMembers: Pick<CohortMembers, "all">;
-  readonly directory: Pick<Directory, "guarded">;
+  readonly directory: Pick<Directory, "heldRecords">;
   readonly view: FleetView;
   readonly invites: AgentPorts["invites"];
   /** Resident memory of this process. */
@@ -164,11 +164,11 @@ export class FleetRequests implements FleetApi {
         cohortMembers,
       }),
       deadMembers(this.nodes()),
-      declaredDeployments(directory.guarded().filter((record) => isDeployment(record))),
+      declaredDeployments(directory.heldRecords().filter((record) => isDeployment(record))),
       ...deploymentMetrics(ofDeployments, view, clock.wallMs()),
-      storeLeaders(cohortMembers.all(), directory.guarded(), this.nodes()),
+      storeLeaders(cohortMembers.all(), directory.heldRecords(), this.nodes()),
       missingStoreVoters(members, this.nodes()),
-      leaderlessDocuments(cohortMembers.all(), directory.guarded(), this.nodes()),
+      leaderlessDocuments(cohortMembers.all(), directory.heldRecords(), this.nodes()),
       ...this.#failovers.families(ofDeployments),
       ...machineMetrics(usage.machine),
       ...containerMetrics(promiseTable.entries(), usage.containers),

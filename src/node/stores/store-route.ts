@@ -213,7 +213,7 @@ export class StoreRoute {
         templateHash: templateHashOf(spec.template),
         requestId: "first write",
         epoch: ((saved ?? record)?.epoch ?? 0) + 1,
-        volunteers: undefined,
+        offerResults: undefined,
         deadline,
         ...(saved === undefined ? {} : { store: saved.state }),
       });

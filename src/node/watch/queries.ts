@@ -80,7 +80,7 @@ export class WatchQueries {
 
   /** Fetches part of a deployment's history, or returns undefined if the call fails. Never rejects. */
   async read({
-    sighting: { node, statusUpdate },
+    memberUpdate: { node, statusUpdate },
     bookmark,
     tail,
   }: HistoryRead): Promise<Excerpt | undefined> {

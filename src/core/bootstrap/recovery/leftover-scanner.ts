@@ -34,7 +34,7 @@ export class LeftoverScanner {
   readonly #quorumRecovery: QuorumRecovery;
   readonly #merger: LineageMerger;
   readonly #self: NodeId;
-  readonly #promisees = new StalePromiseTracker();
+  readonly #cohortRefs = new StalePromiseTracker();
   #turn = 0;
   /**
    * The scan phase to run when the pending survey arrives. A survey is the driver's list of local Raft
@@ -95,14 +95,14 @@ export class LeftoverScanner {
   #stepsForMembers({ members, promised }: Survey): (() => void)[] {
     // Every Raft member without a leader is checked, because it may be stale. A cohort with a leader is
     // checked only by that leader, in batches.
-    const headless = members.filter(({ isHeadless: isLeaderless }) => isLeaderless);
+    const leaderless = members.filter(({ isLeaderless }) => isLeaderless);
     const leading = this.#batchOf(members.filter(({ isLeader }) => isLeader));
-    const reported = promised[this.#turn % Math.max(1, promised.length)]?.promisee.group;
+    const reported = promised[this.#turn % Math.max(1, promised.length)]?.cohortRef.group;
     return [
-      ...[...headless, ...leading].map(
+      ...[...leaderless, ...leading].map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#judge(member, living)),
       ),
-      ...this.#batchOf(headless).map(
+      ...this.#batchOf(leaderless).map(
         (kept) => () => this.#lookUp(kept, (member, living) => this.#suspect(member, living)),
       ),
       // Each scan resends the status of one cohort's local replicas. A leader whose log was rolled back then
@@ -125,7 +125,7 @@ export class LeftoverScanner {
     const { group, deployment } = record;
     this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
-      ({ member }, { charter: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
+      ({ member }, { record: living }) => (member?.serial === serial ? next(member, living) : this.#next()),
     );
   }
 
@@ -138,13 +138,13 @@ export class LeftoverScanner {
       case "drop":
         return this.#drop(record.group);
       case "publish":
-        return this.#requesterFor(record.group)({ kind: "publish", charter: record }, () => this.#next());
+        return this.#requesterFor(record.group)({ kind: "publish", record }, () => this.#next());
       case "stand-down":
         this.#merger.merge(record.group, defined(living, "the lineage that won"));
         return this.#next();
       case "ask-voters":
         return this.#pollVoters(member);
-      case "ask-steward": {
+      case "ask-leader": {
         const holding = defined(living, "the directory record that lists the voters");
         return this.#pollLeader(member, holding, holding.voters);
       }
@@ -205,43 +205,43 @@ export class LeftoverScanner {
   /** L2: returns the steps that check promises to cohorts that have no Raft member on this node. */
   #stepsForPromises({ members, promised }: Survey): (() => void)[] {
     const joined = new Set(members.map(({ record }) => record.group));
-    const alone = promised.filter(({ promisee }) => !joined.has(promisee.group));
+    const alone = promised.filter(({ cohortRef }) => !joined.has(cohortRef.group));
     const results: LookedUp[] = [];
     const steps: (() => void)[] = [];
-    for (const { promisee, guarded: living } of alone) {
-      if (mayHaveEnded(promisee, living)) steps.push(() => this.#poll(promisee, living, results));
-      else if (living !== undefined) results.push({ promisee, living });
+    for (const { cohortRef, stored: living } of alone) {
+      if (mayHaveEnded(cohortRef, living)) steps.push(() => this.#poll(cohortRef, living, results));
+      else if (living !== undefined) results.push({ cohortRef, living });
     }
-    for (const { promisee } of this.#batchOf(alone.filter(({ guarded }) => guarded === undefined)))
-      steps.push(() => this.#lookUpPromisee(promisee, results));
+    for (const { cohortRef } of this.#batchOf(alone.filter(({ stored }) => stored === undefined)))
+      steps.push(() => this.#lookUpCohortRef(cohortRef, results));
     return [
       ...steps,
-      () => this.#releasePromises(new Set(alone.map(({ promisee }) => promisee.group)), results),
+      () => this.#releasePromises(new Set(alone.map(({ cohortRef }) => cohortRef.group)), results),
     ];
   }
 
-  #lookUpPromisee({ group, deployment }: CohortRef, results: LookedUp[]): void {
+  #lookUpCohortRef({ group, deployment }: CohortRef, results: LookedUp[]): void {
     this.#requesterFor(group)(
       { kind: "look-up", deployment, mayBeOwnCopy: true },
-      ({ promisees }, { charter: living }) => {
-        const promisee = promisees.at(-1);
-        if (promisee === undefined) return this.#next();
-        if (mayHaveEnded(promisee, living)) return this.#poll(promisee, living, results);
-        results.push({ promisee, living });
+      ({ cohortRefs }, { record: living }) => {
+        const cohortRef = cohortRefs.at(-1);
+        if (cohortRef === undefined) return this.#next();
+        if (mayHaveEnded(cohortRef, living)) return this.#poll(cohortRef, living, results);
+        results.push({ cohortRef, living });
         this.#next();
       },
     );
   }
 
-  #poll(promisee: CohortRef, living: CohortRecord | undefined, results: LookedUp[]): void {
-    this.#requesterFor(promisee.group)({ kind: "poll", cohort: promisee }, (_here, { responses }) => {
-      results.push({ promisee, living, isForgotten: isForgottenBy(responses) });
+  #poll(cohortRef: CohortRef, living: CohortRecord | undefined, results: LookedUp[]): void {
+    this.#requesterFor(cohortRef.group)({ kind: "poll", cohort: cohortRef }, (_here, { responses }) => {
+      results.push({ cohortRef, living, isForgotten: isForgottenBy(responses) });
       this.#next();
     });
   }
 
   #releasePromises(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): void {
-    for (const [group, { living, isDeposed }] of this.#promisees.judge(all, results)) {
+    for (const [group, { living, isDeposed }] of this.#cohortRefs.judge(all, results)) {
       if (living.deleted) this.#context.emit({ kind: "release", group, reason: causeText("deleted") });
       else if (isDeposed) this.#merger.merge(group, living);
       else

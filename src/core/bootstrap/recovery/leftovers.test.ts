@@ -23,29 +23,29 @@ const record: CohortRecord = {
   voters: [self, b, c],
   deleted: false,
 };
-/** A record whose lineage id sorts earlier, and which therefore wins over `charter`. */
+/** A record whose lineage id sorts earlier, and which therefore wins over `record`. */
 const rival: CohortRecord = { ...record, group: `${deployment}.1.b0000001` };
 const follower: KeptMember = {
   record,
   isLeader: false,
   isCurrentLeader: false,
-  isHeadless: false,
+  isLeaderless: false,
   isUntouched: false,
 };
-const headless: KeptMember = { ...follower, isHeadless: true };
+const leaderless: KeptMember = { ...follower, isLeaderless: true };
 const judge = (member: KeptMember, living: CohortRecord | undefined) => judgeMember(member, living, self);
 
 test("L1: a member that may hold data is dropped only if its cohort is permanently gone or has removed it", () => {
   expect(judge(follower, record)).toBe("keep");
-  expect(judge(headless, record)).toBe("keep");
-  expect(judge(headless, undefined)).toBe("keep");
-  expect(judge(headless, rival)).toBe("stand-down");
-  expect(judge(headless, { ...record, version: 2, deleted: true })).toBe("drop");
+  expect(judge(leaderless, record)).toBe("keep");
+  expect(judge(leaderless, undefined)).toBe("keep");
+  expect(judge(leaderless, rival)).toBe("stand-down");
+  expect(judge(leaderless, { ...record, version: 2, deleted: true })).toBe("drop");
   // As long as the member has a leader, that leader completes the deletion.
   expect(judge(follower, { ...record, version: 2, deleted: true })).toBe("keep");
-  expect(judge(headless, { ...record, version: 2, voters: [b, c] })).toBe("ask-steward");
-  expect(isRemovedFromCohort(headless, false)).toBe(true);
-  expect(isRemovedFromCohort(headless, true)).toBe(false);
+  expect(judge(leaderless, { ...record, version: 2, voters: [b, c] })).toBe("ask-leader");
+  expect(isRemovedFromCohort(leaderless, false)).toBe(true);
+  expect(isRemovedFromCohort(leaderless, true)).toBe(false);
   // The member's leader has sent a message since the poll.
   expect(isRemovedFromCohort(follower, false)).toBe(false);
 });
@@ -62,27 +62,27 @@ test("a leader republishes a record that the directory lost, unless its cohort i
 test("L4: a leader that the directory does not list as a voter looks for the cohort's current leader", () => {
   const leader = { ...follower, isLeader: true, isCurrentLeader: true };
   const others = { ...record, version: 2, voters: [b, c] };
-  expect(judge(leader, others)).toBe("ask-steward");
+  expect(judge(leader, others)).toBe("ask-leader");
   expect(isRemovedFromCohort(leader, false)).toBe(true);
   expect(judge(leader, { ...record, version: 2 })).toBe("keep");
   expect(judge({ ...leader, isCurrentLeader: false }, others)).toBe("keep");
 });
 
 test("F9: a new cohort that at least half of its voters do not know cannot have been acknowledged", () => {
-  const untouched = { ...headless, isUntouched: true };
+  const untouched = { ...leaderless, isUntouched: true };
   expect(judge(untouched, undefined)).toBe("ask-voters");
   expect(isFailedBootstrap(untouched, 1)).toBe(false);
   expect(isFailedBootstrap(untouched, 2)).toBe(true);
   // A leader has written to the member since the other voters were polled.
-  expect(isFailedBootstrap(headless, 2)).toBe(false);
+  expect(isFailedBootstrap(leaderless, 2)).toBe(false);
 });
 
 test("L2: a promise is released when two consecutive scans find its cohort deposed or deleted", () => {
-  const promisee = { group: record.group, epoch: 1, founder: b };
+  const cohortRef = { group: record.group, epoch: 1, founder: b };
   const all = new Set([record.group]);
   const look = new StalePromiseTracker();
   const judged = (living: CohortRecord | undefined) =>
-    [...look.judge(all, [{ promisee, living }]).values()].map((one) => one.living);
+    [...look.judge(all, [{ cohortRef, living }]).values()].map((one) => one.living);
   expect(judged(rival)).toEqual([]);
   expect(judged(record)).toEqual([]);
   expect(judged(rival)).toEqual([]);
@@ -93,8 +93,8 @@ test("L2: a promise is released when two consecutive scans find its cohort depos
   expect(judged(deleted)).toEqual([deleted]);
   expect(judged(undefined)).toEqual([]);
   // The record is older than the promise's cohort: the directory has not learned of that cohort yet.
-  const newer = { promisee: { group: `${deployment}.2.c0000001`, epoch: 2 }, living: record };
-  const newerAlone = new Set([newer.promisee.group]);
+  const newer = { cohortRef: { group: `${deployment}.2.c0000001`, epoch: 2 }, living: record };
+  const newerAlone = new Set([newer.cohortRef.group]);
   for (let times = 0; times < 3; times++) expect(look.judge(newerAlone, [newer]).size).toBe(0);
   // The cohort was recovered by nodes that had missed a deletion.
   const over = { ...newer, living: deleted, isForgotten: true };
@@ -108,19 +108,19 @@ test("L2: a recovered cohort's promise is released if its original lineage lost,
     const look = new StalePromiseTracker();
     return [1, 2].flatMap(() => [...look.judge(new Set([recovered.group]), [looked]).values()]);
   };
-  const promisee = { ...recovered, founder: c, first: record };
-  expect(twice({ promisee, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
-  expect(twice({ promisee, living: record })).toEqual([]);
+  const cohortRef = { ...recovered, founder: c, first: record };
+  expect(twice({ cohortRef, living: rival })).toEqual([{ living: rival, isDeposed: true }]);
+  expect(twice({ cohortRef, living: record })).toEqual([]);
   // A leader that runs an older release does not report the cohort's ancestry.
-  expect(twice({ promisee: recovered, living: rival })).toEqual([]);
-  expect(twice({ promisee: recovered, living: rival, isForgotten: true })).toEqual([
+  expect(twice({ cohortRef: recovered, living: rival })).toEqual([]);
+  expect(twice({ cohortRef: recovered, living: rival, isForgotten: true })).toEqual([
     { living: rival, isDeposed: false },
   ]);
 });
 
 test("A9: a current cohort without a leader may have been lost by its voters", () => {
-  expect(mayBeForgotten(headless, record)).toBe(true);
+  expect(mayBeForgotten(leaderless, record)).toBe(true);
   expect(mayBeForgotten(follower, record)).toBe(false);
   for (const living of [rival, undefined, { ...record, deleted: true }])
-    expect(mayBeForgotten(headless, living)).toBe(false);
+    expect(mayBeForgotten(leaderless, living)).toBe(false);
 });

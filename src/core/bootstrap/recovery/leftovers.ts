@@ -24,7 +24,7 @@ export interface KeptMember {
    */
   readonly isCurrentLeader: boolean;
   /** True if the member knows no leader. */
-  readonly isHeadless: boolean;
+  readonly isLeaderless: boolean;
   /** True if no leader has written to the log, so deleting the member loses nothing. */
   readonly isUntouched: boolean;
 }
@@ -39,11 +39,11 @@ export type Verdict =
   /** Poll the voters, and drop the member if `isFailedBootstrap`. */
   | "ask-voters"
   /** Poll the leader, and drop the member if `isRemovedFromCohort`. */
-  | "ask-steward";
+  | "ask-leader";
 
 /** Decides what to do with a local Raft member. `living` is the deployment's current directory record. */
 export function judgeMember(member: KeptMember, living: CohortRecord | undefined, self: NodeId): Verdict {
-  const { record, isLeader, isCurrentLeader, isHeadless: isLeaderless, isUntouched } = member;
+  const { record, isLeader, isCurrentLeader, isLeaderless, isUntouched } = member;
   if (living === undefined || compareCohortRecords(living, record) < 0) {
     if (isLeader) return isCurrentLeader ? "publish" : "keep";
     return isUntouched ? "ask-voters" : "keep";
@@ -54,7 +54,7 @@ export function judgeMember(member: KeptMember, living: CohortRecord | undefined
   const isOtherHalf = isCurrentLeader && !living.deleted && !living.voters.includes(self);
   if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
-  return living.voters.includes(self) ? "keep" : "ask-steward";
+  return living.voters.includes(self) ? "keep" : "ask-leader";
 }
 
 /**
@@ -70,7 +70,7 @@ export function isFailedBootstrap({ record, isUntouched }: KeptMember, strangers
  * then check whether the voters have lost their state.
  */
 export function mayBeForgotten(
-  { record, isHeadless: isLeaderless }: KeptMember,
+  { record, isLeaderless }: KeptMember,
   living: CohortRecord | undefined,
 ): living is CohortRecord {
   return living?.group === record.group && !living.deleted && isLeaderless;
@@ -80,7 +80,7 @@ export function mayBeForgotten(
  * L1, L4: returns true if the leader does not list this node as a member and has sent nothing since the poll.
  */
 export function isRemovedFromCohort(
-  { isHeadless: isLeaderless, isCurrentLeader }: KeptMember,
+  { isLeaderless, isCurrentLeader }: KeptMember,
   isMember: boolean,
 ): boolean {
   return (isLeaderless || isCurrentLeader) && !isMember;
@@ -88,7 +88,7 @@ export function isRemovedFromCohort(
 
 /** A scan's result for a cohort that has a promise but no Raft member on this node. */
 export interface LookedUp {
-  readonly promisee: Rank;
+  readonly cohortRef: Rank;
   readonly living: CohortRecord | undefined;
   /** True if most voters are up and do not know the cohort. Only checked if `mayHaveEnded`. */
   readonly isForgotten?: boolean;
@@ -100,8 +100,8 @@ export interface LookedUp {
  * knowledge, or this node's data about the precedence of `promisee` is outdated. Only the voters of
  * `promisee` can tell which applies.
  */
-export function mayHaveEnded(promisee: Rank, living: CohortRecord | undefined): boolean {
-  return living !== undefined && isOtherThan(living, promisee) && !isDeposedBy(living, promisee);
+export function mayHaveEnded(cohortRef: Rank, living: CohortRecord | undefined): boolean {
+  return living !== undefined && isOtherThan(living, cohortRef) && !isDeposedBy(living, cohortRef);
 }
 
 /** The reason for releasing a cohort's promises. */
@@ -129,10 +129,10 @@ export class StalePromiseTracker {
   judge(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): ReadonlyMap<GroupId, ReleaseReason> {
     const released = new Map<GroupId, ReleaseReason>();
     const suspects = new Set([...this.#suspects].filter((group) => all.has(group)));
-    for (const { promisee, living, isForgotten } of results) {
-      const { group } = promisee;
-      const isDeposed = living !== undefined && isDeposedBy(living, promisee);
-      const isGone = isDeposed || (isForgotten === true && mayHaveEnded(promisee, living));
+    for (const { cohortRef, living, isForgotten } of results) {
+      const { group } = cohortRef;
+      const isDeposed = living !== undefined && isDeposedBy(living, cohortRef);
+      const isGone = isDeposed || (isForgotten === true && mayHaveEnded(cohortRef, living));
       if (!isGone || living === undefined) suspects.delete(group);
       else if (suspects.has(group)) released.set(group, { living, isDeposed });
       else suspects.add(group);

@@ -103,7 +103,7 @@ export class LineageMerger {
 
   #begin(round: Round, here: LocalCohortState): void {
     const { group, holding, send, over, again } = round;
-    const { member, promisees } = here;
+    const { member, cohortRefs } = here;
     if (hasWon(here, holding)) {
       this.#context.emit({ kind: "stand", group, news: "holds" });
       return over();
@@ -117,7 +117,7 @@ export class LineageMerger {
       if (isDescendant(holding, group) && !hasCopies) return this.#hold(round, member);
       this.#context.emit({ kind: "stand", group, news: "yields" });
     }
-    const voters = member?.voters ?? promisees[0]?.voters ?? [];
+    const voters = member?.voters ?? cohortRefs[0]?.voters ?? [];
     // If the cohort still has a leader, that leader decides.
     send({ kind: "poll", cohort: { group, voters } }, (now, { responses }) =>
       anyHasLeader(responses) ? again() : this.#yieldToWinner(round, now),
@@ -183,7 +183,7 @@ export class LineageMerger {
    */
   #holdUnlessOvertaken(round: Round): void {
     const { group, holding, send, again } = round;
-    send({ kind: "look-up", deployment: holding.deployment }, ({ member }, { charter: living }) => {
+    send({ kind: "look-up", deployment: holding.deployment }, ({ member }, { record: living }) => {
       const isOvertaken =
         living !== undefined && living.group !== group && isDeposedBy(living, rankOfRecord(holding));
       if (isOvertaken) this.merge(group, living);
@@ -203,12 +203,12 @@ export class LineageMerger {
     const isDeletedThere = holding.deleted && (applied?.specVersion ?? 0) <= common;
     this.#context.emitEvent({
       kind: isDeletedThere ? "deleted-elsewhere" : "holds",
-      charter: record,
+      record,
       other: holding.group,
     });
     // Start from the higher of the two epochs, because the cohort in `holding` can take precedence even with
     // a lower epoch.
-    const epoch = Math.max(holding.epoch, applied?.charter.epoch ?? 0);
+    const epoch = Math.max(holding.epoch, applied?.record.epoch ?? 0);
     const change: LineageChange = isDeletedThere ? { kind: "delete" } : holdAfter(epoch);
     const requestId = `hold/${group.slice(-12)}/${holding.group.slice(-12)}/${holding.epoch}`;
     send({ kind: "propose", requestId, change }, (_now, { isTaken }) => (isTaken ? over() : again()));
@@ -217,7 +217,7 @@ export class LineageMerger {
 
 /** Returns true if a cohort with this state takes precedence over the cohort in `other`. */
 export function outranks(state: LineageState, other: CohortRecord): boolean {
-  return compareCohortRecords(state.charter, other) > 0;
+  return compareCohortRecords(state.record, other) > 0;
 }
 
 export function holdAfter(epoch: number): LineageChange {
@@ -225,14 +225,14 @@ export function holdAfter(epoch: number): LineageChange {
 }
 
 /** Returns true if the local cohort's epoch has risen in the meantime, so that it outranks `holding`. */
-function hasWon({ member, promisees }: LocalCohortState, holding: CohortRecord): boolean {
+function hasWon({ member, cohortRefs }: LocalCohortState, holding: CohortRecord): boolean {
   if (member?.applied !== undefined) return outranks(member.applied, holding);
-  return !holding.deleted && promisees.some((promisee) => !isDeposedBy(holding, promisee));
+  return !holding.deleted && cohortRefs.some((cohortRef) => !isDeposedBy(holding, cohortRef));
 }
 
 function isRelatedHere(
   group: GroupId,
-  { member, promisees: [own] }: LocalCohortState,
+  { member, cohortRefs: [own] }: LocalCohortState,
   holding: CohortRecord,
 ): boolean {
   const relations = member?.applied?.relations;

@@ -10,7 +10,7 @@ import {
   declared,
   firstLog,
   recoveredLog,
-  promiseeOf,
+  cohortRefOf,
   stateOf,
   type OutlineLog,
 } from "../testing/outline-log.ts";
@@ -32,21 +32,21 @@ const { group } = own;
 /** A cohort that a user created on the other side of a partition, with more participating nodes. */
 const rival = { ...own, group: group.replace(/a0000000$/, "10000000"), founder: b };
 
-function memberOf(log: OutlineLog, role: "steward" | "elected" | "headless"): Member {
+function memberOf(log: OutlineLog, role: "leader" | "elected" | "leaderless"): Member {
   const state = stateOf(log);
   return {
     ...{
       serial: 1,
-      record: state.charter,
+      record: state.record,
       voters: log.voters,
       votersOutgoing: [],
       applied: state,
       newest: state,
     },
     ...{
-      isLeader: role !== "headless",
-      isCurrentLeader: role === "steward",
-      isHeadless: role === "headless",
+      isLeader: role !== "leaderless",
+      isCurrentLeader: role === "leader",
+      isLeaderless: role === "leaderless",
     },
     ...{ isUntouched: false, isYielding: false },
   };
@@ -70,7 +70,7 @@ class Harness {
 
   /** Responds to the latest request of the same kind. */
   respond(response: RecoveryResponse): readonly string[] {
-    const here: LocalCohortState = { member: this.member, promisees: [], isRunning: false };
+    const here: LocalCohortState = { member: this.member, cohortRefs: [], isRunning: false };
     return this.feed({
       kind: "answer",
       ticket: defined(this.#tickets.get(response.kind), response.kind),
@@ -80,7 +80,7 @@ class Harness {
   }
 
   lookedUp(log: OutlineLog): readonly string[] {
-    return this.respond({ kind: "look-up", charter: cohortRecordOf(log) });
+    return this.respond({ kind: "look-up", record: cohortRecordOf(log) });
   }
 
   polled(...args: readonly VoterResponse[]): readonly string[] {
@@ -135,7 +135,7 @@ test("R3: an elected leader does not lead a cohort that was recovered elsewhere,
 test("R4, R5: a leader wins over a cohort recovered from its own, unless a deletion is the only change on either side", () => {
   const recovered = recoveredLog(own, [b], "e0000000");
   const meeting = (log: OutlineLog, other: OutlineLog): readonly string[] => {
-    const node = new Harness(memberOf(log, "steward"));
+    const node = new Harness(memberOf(log, "leader"));
     node.feed({ kind: "deposed", group, holding: cohortRecordOf(other) });
     return node.respond({ kind: "look" });
   };
@@ -152,7 +152,7 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
   node.wait();
   expect(node.respond({ kind: "look" })).toEqual(["remind"]);
   node.respond({ kind: "remind", reply: "not-taken" });
-  node.member = memberOf(own, "headless");
+  node.member = memberOf(own, "leaderless");
   node.wait();
   expect(node.respond({ kind: "look" })).toEqual([]);
   expect(node.machine.deadline()).toBeUndefined();
@@ -160,7 +160,7 @@ test("R6: a leader retries applying the directory's newer spec for as long as it
 
 /** Runs until the leader hands its cohort over to the rival. */
 function yielding(): Harness {
-  const node = new Harness(memberOf(own, "steward"));
+  const node = new Harness(memberOf(own, "leader"));
   node.feed({ kind: "deposed", group, holding: cohortRecordOf(rival) });
   expect(node.respond({ kind: "look" })).toEqual(["yields", "poll"]);
   expect(node.polled("not-steward", "not-steward", "silent")).toEqual(["hand-over"]);
@@ -176,13 +176,13 @@ test("R1: a member is dropped once its spec is handed over, but stays if the spe
   busy.member = { ...defined(busy.member, "a member"), newest: stateOf(declared(own, 2)) };
   expect(busy.respond(taken)).not.toContain("drop");
   const other = yielding();
-  other.member = { ...memberOf(own, "headless"), serial: 2 };
+  other.member = { ...memberOf(own, "leaderless"), serial: 2 };
   expect([other.respond(taken), other.wait()]).toEqual([[], ["look"]]);
 });
 
 test("L1: a member stays if its cohort won while the other leader's response was in flight", () => {
   const node = yielding();
-  node.member = memberOf(changed(own, { kind: "hold", epoch: 2 }), "headless");
+  node.member = memberOf(changed(own, { kind: "hold", epoch: 2 }), "leaderless");
   expect([node.respond({ kind: "hand-over", reply: "taken" }), node.wait()]).toEqual([[], ["look"]]);
   expect(node.respond({ kind: "look" })).toEqual(["holds"]);
 });
@@ -209,23 +209,23 @@ test("R7: a leader wins over a cohort whose voters lost it, unless that cohort y
 test("R8: a member with newer state requests a new epoch five times, and a node with only a promise requests it once", () => {
   const node = new Harness();
   expect(node.feed({ kind: "overruled", cohort: cohortRecordOf(own), epoch: 4 })).toEqual([
-    "ask-steward hold 5",
+    "ask-leader hold 5",
   ]);
   const requestedAt: number[] = [];
   for (;;) {
     requestedAt.push(node.now);
-    node.respond({ kind: "ask-steward", reply: "not-taken" });
+    node.respond({ kind: "ask-leader", reply: "not-taken" });
     if (node.machine.deadline() === undefined) break;
     node.wait();
   }
   expect(requestedAt).toEqual([0, 500, 1_500, 3_500, 7_500]);
-  expect(node.feed({ kind: "outranked", steward: b, cohort: promiseeOf(own) })).toEqual(["tell-steward"]);
+  expect(node.feed({ kind: "outranked", leader: b, cohort: cohortRefOf(own) })).toEqual(["tell-leader"]);
 });
 
 /** Runs two scans on a node with a promise but no member, and returns the effects at the end of each. */
 function scanPromiseTwice(current: OutlineLog): readonly (readonly string[])[] {
   const node = new Harness();
-  const promised = [{ promisee: promiseeOf(own), guarded: cohortRecordOf(current) }];
+  const promised = [{ cohortRef: cohortRefOf(own), stored: cohortRecordOf(current) }];
   node.feed({ kind: "start" });
   return [1, 2].map(() => {
     node.wait();
@@ -244,7 +244,7 @@ test("L2: a node without a member starts the merge of a deposed cohort in its se
 });
 
 test("R2: a member that yields to a deleted cohort releases its promises", () => {
-  const node = new Harness(memberOf(own, "headless"));
+  const node = new Harness(memberOf(own, "leaderless"));
   const deleted = changed(recoveredLog(own, [b], "e0000000"), { kind: "delete" });
   node.feed({ kind: "deposed", group, holding: cohortRecordOf(deleted) });
   node.respond({ kind: "look" });
@@ -253,7 +253,7 @@ test("R2: a member that yields to a deleted cohort releases its promises", () =>
 
 test("L4: a leader that the other half has removed hands over, and keeps leading if the handover fails", () => {
   const otherHalf = (): Harness => {
-    const node = new Harness(memberOf(own, "steward"));
+    const node = new Harness(memberOf(own, "leader"));
     node.look();
     expect(node.lookedUp({ ...own, index: 2, voters: [b, c] })).toEqual(["poll"]);
     expect(node.polled("not-steward")).toEqual(["poll"]);
@@ -270,7 +270,7 @@ test("L4: a leader that the other half has removed hands over, and keeps leading
 test("A9: voters that lost the cohort's state trigger recovery, but dead voters alone do not", () => {
   const log = { group, term: 1, index: 1, decided: 1, state: new Uint8Array() };
   const gathered = (...others: readonly NodeRemains[]): [Harness, readonly string[]] => {
-    const node = new Harness(memberOf(own, "headless"));
+    const node = new Harness(memberOf(own, "leaderless"));
     node.look();
     node.lookedUp(own);
     expect(node.lookedUp(own)).toEqual(["check-link", "survey"]);
@@ -296,13 +296,13 @@ test("A10: the old voters of a joint configuration count, on the member with the
   // The cohort's state names the new voters, of which a majority lives.
   const known = cohortRecordOf({ ...own, voters: joint.voters });
   const gathered = (indexOfD: number): [Harness, readonly string[]] => {
-    const node = new Harness({ ...memberOf(own, "headless"), ...joint });
+    const node = new Harness({ ...memberOf(own, "leaderless"), ...joint });
     const members = [{ ...known, ...joint, learners: [] }];
-    node.feed({ kind: "fleet", alive: [a, b, c, d], dead: [], members: [], guarded: [] });
-    node.feed({ kind: "fleet", alive: [a, d], dead: [b, c], members, guarded: [] });
+    node.feed({ kind: "fleet", alive: [a, b, c, d], dead: [], members: [], stored: [] });
+    node.feed({ kind: "fleet", alive: [a, d], dead: [b, c], members, stored: [] });
     expect(node.wait()).toEqual(["check-link"]);
     node.respond({ kind: "check-link", isLinked: true });
-    node.respond({ kind: "look-up", charter: known });
+    node.respond({ kind: "look-up", record: known });
     const log = { group, term: 1, index: 5, decided: 5, state: new Uint8Array() };
     const remains = [
       { node: a, log, held: [] },
@@ -319,7 +319,7 @@ test("A10: the old voters of a joint configuration count, on the member with the
 test("a manual recovery is refused if the cohort has a leader or a live node has not responded", () => {
   const asked = (): Harness => {
     const node = new Harness();
-    node.feed({ kind: "recover", request: 1, charter: cohortRecordOf(own), mayRunTwice: true });
+    node.feed({ kind: "recover", request: 1, record: cohortRecordOf(own), mayRunTwice: true });
     return node;
   };
   expect(asked().polled("leads")).toEqual(["refuse led"]);
@@ -332,7 +332,7 @@ test("a manual recovery is refused if the cohort has a leader or a live node has
 
 test("the newest log is the longest one of the latest term", () => {
   const node = new Harness();
-  node.feed({ kind: "recover", request: 1, charter: cohortRecordOf(own), mayRunTwice: false });
+  node.feed({ kind: "recover", request: 1, record: cohortRecordOf(own), mayRunTwice: false });
   node.polled("silent");
   const has = (id: string, term: number, index: number): NodeRemains => ({
     ...{ node: id, held: [] },

@@ -44,7 +44,7 @@ export class OutdatedStateHandler {
       respond(true);
     });
     send({ kind: "meet-fleet", withinMs: fleetContactTimeoutMs }, () =>
-      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { charter: record }) =>
+      send({ kind: "look-up", deployment: deploymentOf(group) }, ({ member }, { record }) =>
         respond(member?.serial === serial && this.#mayLead(member, record)),
       ),
     );
@@ -54,7 +54,7 @@ export class OutdatedStateHandler {
     const { record, newest } = member;
     if (living === undefined) return true;
     if (living.group === record.group && newest !== undefined && lacksDeclared(newest, living)) {
-      this.#context.emitEvent({ kind: "reminded", charter: living });
+      this.#context.emitEvent({ kind: "reminded", record: living });
       if (member.isLeader) this.#reapplySpec(member, living);
     }
     if (!isDescendant(living, record.group)) return true;
@@ -74,7 +74,7 @@ export class OutdatedStateHandler {
     const again = (): void => this.#context.after(retryMinMs, () => send({ kind: "look" }, resume));
     const send = this.#context.requesterFor(group, again);
     send(
-      { kind: "remind", charter: record, requestId: `remind/${group.slice(-12)}/${version}` },
+      { kind: "remind", record, requestId: `remind/${group.slice(-12)}/${version}` },
       (_here, { reply }) => {
         if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(record);
         if (reply !== "taken") again();
@@ -93,7 +93,7 @@ export class OutdatedStateHandler {
         this.#context.after(pauseMs, () => this.overruled(overruled, 2 * pauseMs));
     };
     const send = this.#context.requesterFor(cohort.group, again);
-    send({ kind: "ask-steward", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
+    send({ kind: "ask-leader", of: cohort, ...newEpochAfter(epoch) }, (_here, { reply }) => {
       if (reply === "forgotten") this.#quorumRecovery.recoverIfForgotten(cohort);
       if (reply !== "taken") again();
     });
@@ -104,8 +104,8 @@ export class OutdatedStateHandler {
    * request is harmless if that leader was deposed, because a deposed leader cannot commit. If the request is
    * lost, the next scan for stale state repeats it.
    */
-  outranked({ steward: leader, cohort: { group, epoch } }: InputOf<"outranked">): void {
-    this.#context.emit({ kind: "tell-steward", steward: leader, group, ...newEpochAfter(epoch) });
+  outranked({ leader, cohort: { group, epoch } }: InputOf<"outranked">): void {
+    this.#context.emit({ kind: "tell-leader", leader, group, ...newEpochAfter(epoch) });
   }
 }
 

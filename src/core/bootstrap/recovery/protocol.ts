@@ -17,7 +17,7 @@ import type { KeptLog } from "./lost-voters.ts";
 /** The lineage-related part of a cohort's state. */
 export interface LineageState extends BranchState {
   /** The directory record that the leader would publish for this state. */
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   readonly spec: DeploymentSpec;
 }
 
@@ -45,7 +45,7 @@ export interface Member extends KeptMember, Configuration {
 export interface LocalCohortState {
   readonly member: Member | undefined;
   /** The cohort reference stored in each of this node's promises to the cohort. */
-  readonly promisees: readonly CohortRef[];
+  readonly cohortRefs: readonly CohortRef[];
   /** True if the replica of at least one of these promises should be running. */
   readonly isRunning: boolean;
 }
@@ -76,7 +76,7 @@ export interface NewestLog {
 
 /** The surviving state from which a deployment is recovered. */
 export interface SurvivingState {
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   /** Undefined if no log survives. Recovery then uses the spec in the directory record. */
   readonly newest: NewestLog | undefined;
   readonly remains: readonly NodeRemains[];
@@ -99,7 +99,7 @@ export type RecoveryRequest =
   | { readonly kind: "meet-fleet"; readonly withinMs: number }
   /** Look up the directory record. With `mayBeOwnCopy`, a directory node may use its local copy. */
   | { readonly kind: "look-up"; readonly deployment: DeploymentId; readonly mayBeOwnCopy?: true }
-  | { readonly kind: "publish"; readonly charter: CohortRecord }
+  | { readonly kind: "publish"; readonly record: CohortRecord }
   | {
       readonly kind: "poll";
       readonly cohort: Pick<CohortRecord, "group" | "voters">;
@@ -109,9 +109,9 @@ export type RecoveryRequest =
   /** Send the local member's spec and the group's local replicas to the leader of `to`. */
   | { readonly kind: "hand-over"; readonly to: CohortAddress }
   /** Ask the leader of the record's cohort to apply the record's spec again. */
-  | { readonly kind: "remind"; readonly charter: CohortRecord; readonly requestId: string }
+  | { readonly kind: "remind"; readonly record: CohortRecord; readonly requestId: string }
   | {
-      readonly kind: "ask-steward";
+      readonly kind: "ask-leader";
       readonly of: CohortAddress;
       readonly requestId: string;
       readonly change: LineageChange;
@@ -128,7 +128,7 @@ export type RecoveryRequest =
    */
   | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
   /** Decode the state in `newest`, and include any newer spec from the directory record. */
-  | { readonly kind: "read"; readonly charter: CohortRecord; readonly newest: NewestLog }
+  | { readonly kind: "read"; readonly record: CohortRecord; readonly newest: NewestLog }
   /**
    * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
    * if any.
@@ -141,12 +141,12 @@ export type LeaderReply = "taken" | "not-taken" | "forgotten";
 export type RecoveryResponse =
   | { readonly kind: "look" }
   | { readonly kind: "meet-fleet" }
-  | { readonly kind: "look-up"; readonly charter: CohortRecord | undefined }
+  | { readonly kind: "look-up"; readonly record: CohortRecord | undefined }
   | { readonly kind: "publish" }
   | { readonly kind: "poll"; readonly responses: readonly VoterResponse[] }
   | { readonly kind: "hand-over"; readonly reply: LeaderReply }
   | { readonly kind: "remind"; readonly reply: LeaderReply }
-  | { readonly kind: "ask-steward"; readonly reply: LeaderReply }
+  | { readonly kind: "ask-leader"; readonly reply: LeaderReply }
   | { readonly kind: "propose"; readonly isTaken: boolean }
   | { readonly kind: "drop" }
   | { readonly kind: "report-again" }
@@ -170,12 +170,12 @@ export interface FleetInput {
   readonly alive: readonly NodeId[];
   readonly dead: readonly NodeId[];
   /**
-   * This node's Raft members of deployments that are not deleted. `members` and `guarded` may be empty while
+   * This node's Raft members of deployments that are not deleted. `members` and `stored` may be empty while
    * no node is dead.
    */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
   /** The directory records that this node stores, each with its directory nodes, nearest first. */
-  readonly guarded: readonly { readonly charter: CohortRecord; readonly directoryNodes: readonly NodeId[] }[];
+  readonly stored: readonly { readonly record: CohortRecord; readonly directoryNodes: readonly NodeId[] }[];
 }
 
 /** All members and promises on this node, collected without network requests. */
@@ -183,10 +183,10 @@ export interface Survey {
   readonly kind: "surveyed";
   readonly members: readonly (KeptMember & Pick<Member, "serial">)[];
   /**
-   * One entry for each cohort with a promise on this node. `guarded` is the deployment's directory record, if
+   * One entry for each cohort with a promise on this node. `stored` is the deployment's directory record, if
    * this node stores it.
    */
-  readonly promised: readonly { readonly promisee: CohortRef; readonly guarded: CohortRecord | undefined }[];
+  readonly promised: readonly { readonly cohortRef: CohortRef; readonly stored: CohortRecord | undefined }[];
 }
 
 export type RecoveryInput =
@@ -205,12 +205,12 @@ export type RecoveryInput =
    * A leader has older state than this node has seen of the leader's cohort. Either the leader was deposed,
    * or most voters' disks were rolled back.
    */
-  | { readonly kind: "outranked"; readonly steward: NodeId; readonly cohort: CohortRef }
+  | { readonly kind: "outranked"; readonly leader: NodeId; readonly cohort: CohortRef }
   /** A user ran `muster recover`. The response is `refuse`, or the outcome of `found-anew`. */
   | {
       readonly kind: "recover";
       readonly request: number;
-      readonly charter: CohortRecord;
+      readonly record: CohortRecord;
       readonly mayRunTwice: boolean;
     }
   | {
@@ -230,9 +230,9 @@ export type RecoveryRefusal =
 
 export type RecoveryEvent =
   | { readonly kind: "unlinked" }
-  | { readonly kind: "exclusive-waits" | "nothing-left" | "reminded"; readonly charter: CohortRecord }
-  | { readonly kind: "not-founded"; readonly charter: CohortRecord; readonly reason: string }
-  | { readonly kind: "holds" | "deleted-elsewhere"; readonly charter: CohortRecord; readonly other: GroupId }
+  | { readonly kind: "exclusive-waits" | "nothing-left" | "reminded"; readonly record: CohortRecord }
+  | { readonly kind: "not-founded"; readonly record: CohortRecord; readonly reason: string }
+  | { readonly kind: "holds" | "deleted-elsewhere"; readonly record: CohortRecord; readonly other: GroupId }
   | { readonly kind: "yielded"; readonly group: GroupId; readonly holding: GroupId }
   /**
    * A spec was discarded, because it was applied in this lineage after the deployment was deleted in another.
@@ -262,10 +262,10 @@ export type RecoveryEffect =
   | { readonly kind: "stand"; readonly group: GroupId; readonly news: "yields" | "holds" }
   /** Release all promises to the group. */
   | { readonly kind: "release"; readonly group: GroupId; readonly reason: Cause }
-  /** Send the change once, to the node `steward` only, without waiting for a response. */
+  /** Send the change once, to the node `leader` only, without waiting for a response. */
   | {
-      readonly kind: "tell-steward";
-      readonly steward: NodeId;
+      readonly kind: "tell-leader";
+      readonly leader: NodeId;
       readonly group: GroupId;
       readonly requestId: string;
       readonly change: LineageChange;
@@ -276,7 +276,7 @@ export type RecoveryEffect =
   | {
       readonly kind: "refuse";
       readonly request: number;
-      readonly charter: CohortRecord;
+      readonly record: CohortRecord;
       readonly refusal: RecoveryRefusal;
     }
   | { readonly kind: "event"; readonly event: RecoveryEvent };

@@ -105,11 +105,11 @@ export class QuorumRecovery {
    */
   recoverManually({
     request,
-    charter: record,
+    record,
     mayRunTwice,
   }: Extract<RecoveryInput, { readonly kind: "recover" }>): void {
     const refuse = (refusal: RecoveryRefusal): void =>
-      this.#context.emit({ kind: "refuse", request, charter: record, refusal });
+      this.#context.emit({ kind: "refuse", request, record, refusal });
     const send = this.#context.requesterFor(record.group, (error) => refuse({ kind: "failed", error }));
     const decide = (gathered: Gathered): void => {
       if (typeof gathered === "string") refuse({ kind: gathered });
@@ -147,7 +147,7 @@ export class QuorumRecovery {
 
   #lookUp(attempt: Attempt): void {
     const { send, deployment, group, end } = attempt;
-    send({ kind: "look-up", deployment }, ({ member }, { charter: record = member?.record }) => {
+    send({ kind: "look-up", deployment }, ({ member }, { record = member?.record }) => {
       // Another node has already recovered the deployment, or it was deleted.
       if (record === undefined || record.deleted || record.group !== group) return end();
       this.#gather(send, record, (gathered) => this.#decide(attempt, gathered));
@@ -172,15 +172,14 @@ export class QuorumRecovery {
   }
 
   #recover({ send, end }: Attempt, { left, isExclusive }: Exclude<Gathered, string>): void {
-    const { charter: record } = left;
+    const { record } = left;
     // Only a user may recover an exclusive deployment (rule A8).
     if (isExclusive) {
       this.#logOnce("exclusive-waits", record);
       return end();
     }
     send({ kind: "found-anew", left, request: undefined }, (_here, { refusal }) => {
-      if (refusal !== undefined)
-        this.#context.emitEvent({ kind: "not-founded", charter: record, reason: refusal });
+      if (refusal !== undefined) this.#context.emitEvent({ kind: "not-founded", record, reason: refusal });
       end();
     });
   }
@@ -200,10 +199,10 @@ export class QuorumRecovery {
         .toSorted((a, b) => b.term - a.term || b.index - a.index);
       const leftOf = (voters: readonly NodeId[]): SurvivingState => {
         const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
-        return { charter: record, newest, remains, voters, lost };
+        return { record, newest, remains, voters, lost };
       };
       if (newest !== undefined)
-        return send({ kind: "read", charter: record, newest }, ({ member }, { known, isExclusive }) => {
+        return send({ kind: "read", record, newest }, ({ member }, { known, isExclusive }) => {
           // The newest log may be from a Raft member that left the cohort or lagged, and so may list outdated
           // voters.
           const isOutdated = compareCohortRecords(known, record) < 0;
@@ -228,7 +227,7 @@ export class QuorumRecovery {
   }
 
   #logOnce(kind: "exclusive-waits" | "nothing-left", record: CohortRecord): void {
-    if (!this.#logged.has(record.group)) this.#context.emitEvent({ kind, charter: record });
+    if (!this.#logged.has(record.group)) this.#context.emitEvent({ kind, record });
     this.#logged.add(record.group);
   }
 }
@@ -248,7 +247,7 @@ function voterSetsOf({ voters, votersOutgoing }: Configuration): readonly (reado
  * Returns the cohorts that have state on this node and at least one dead voter. Each entry lists the nodes
  * that can recover the cohort, in the order in which they try (rule A4 in majority-watch.ts).
  */
-function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly WatchedCohort[] {
+function watchedCohorts({ alive, dead, members, stored }: FleetInput): readonly WatchedCohort[] {
   const [living, lost] = [new Set(alive), new Set(dead)];
   const cohorts = new Map<GroupId, WatchedCohort>();
   for (const member of members) {
@@ -259,7 +258,7 @@ function watchedCohorts({ alive, dead, members, guarded }: FleetInput): readonly
     const recoveryOrder = [...voters.toSorted(), ...learners.toSorted()].filter((node) => living.has(node));
     cohorts.set(group, { deployment, group, voterSets, recoveryOrder, isMember: true });
   }
-  for (const { charter: record, directoryNodes } of guarded) {
+  for (const { record, directoryNodes } of stored) {
     const { deployment, group, voters, deleted } = record;
     if (deleted || cohorts.has(group) || !voters.some((node) => lost.has(node))) continue;
     const recoveryOrder = directoryNodes.filter((node) => !voters.includes(node));

@@ -53,9 +53,9 @@ test("A1, A3, A5, A6, A8, R1 to R3, L1, L2: lineages are recovered from survivin
     const played = play(seed);
     const { fleet, breaches } = played;
     const [first] = fleet.nodes;
-    const living = defined(first?.record, "a charter");
-    const kept = fleet.nodes.flatMap(({ members, promisee }) =>
-      [...members.keys(), promisee?.group ?? []].flat(),
+    const living = defined(first?.record, "a cohort record");
+    const kept = fleet.nodes.flatMap(({ members, cohortRef }) =>
+      [...members.keys(), cohortRef?.group ?? []].flat(),
     );
     const hasLeader = fleet.leaderOf(defined(first, "a node"), living.group) !== undefined;
     expect({ seed, breaches, kept: [...new Set(kept)], isLed: hasLeader }).toEqual({

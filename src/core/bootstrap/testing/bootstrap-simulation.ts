@@ -24,9 +24,9 @@ type DirectoryRequest =
 type OnResponse = (cohortRecord: CohortRecord | undefined, isCertain: boolean) => void;
 
 interface Member {
-  readonly charter: CohortRecord;
+  readonly record: CohortRecord;
   hasVoted: boolean;
-  steward: NodeId | undefined;
+  leader: NodeId | undefined;
   /** True once a leader has written to the member's log. */
   isTouched: boolean;
 }
@@ -103,7 +103,7 @@ export class BootstrapSimulation {
     node.directory = this.#directoryOf(node.id);
     this.#stepDirectory(node, { kind: "start", records: [...node.records.values()] });
     for (const [group, member] of node.disk) {
-      member.steward = undefined;
+      member.leader = undefined;
       node.members.set(group, member);
     }
     this.#announce();
@@ -112,9 +112,7 @@ export class BootstrapSimulation {
   /** Returns the groups in which a confirmed leader has written. */
   touched(): readonly GroupId[] {
     const members = this.nodes.flatMap(({ disk }) => [...disk.values()]);
-    return [
-      ...new Set(members.filter(({ isTouched }) => isTouched).map(({ charter: record }) => record.group)),
-    ];
+    return [...new Set(members.filter(({ isTouched }) => isTouched).map(({ record }) => record.group))];
   }
 
   #directoryOf(id: NodeId): DirectoryMachine {
@@ -187,7 +185,7 @@ export class BootstrapSimulation {
     const machine = new BootstrapMachine(node.id);
     let claimed: CohortRecord | undefined;
     const feed = this.#drive(node, machine, (effect) => {
-      if (effect.kind === "claim") claimed = effect.charter;
+      if (effect.kind === "claim") claimed = effect.record;
       if (effect.kind === "lead") {
         const { group } = defined(claimed, "the claimed directory record");
         const lead = this.#node(effect.node);
@@ -195,7 +193,7 @@ export class BootstrapSimulation {
       }
       if (effect.kind === "refuse" && effect.obstacle.kind !== "no-quorum") tryAgain();
       if (effect.kind !== "accept") return;
-      const { group, voters } = effect.charter;
+      const { group, voters } = effect.record;
       const durable = voters.filter((id) => this.#node(id).disk.has(group)).length;
       if (durable <= voters.length / 2)
         this.breaches.push(`F1: only ${durable} of ${voters.length} voters have persisted ${group}`);
@@ -248,29 +246,29 @@ export class BootstrapSimulation {
       case "claim":
         return this.#queryDirectory(
           node,
-          { kind: "claim", record: recordOf(effect.charter) },
+          { kind: "claim", record: recordOf(effect.record) },
           (record, isCertain) =>
             feed({
               kind: "claimed",
-              claim: record === undefined ? undefined : { charter: record, isCertain },
+              claim: record === undefined ? undefined : { record, isCertain },
               alive: live,
               suspect: [],
             }),
         );
       case "found":
-        for (const id of effect.nodes) this.#queryVoter(node, this.#node(id), effect.charter, feed);
+        for (const id of effect.nodes) this.#queryVoter(node, this.#node(id), effect.record, feed);
         return;
       case "publish": {
-        const record = recordOf(effect.charter);
+        const record = recordOf(effect.record);
         return this.#queryDirectory(node, { kind: "put", record }, (cohortRecord) =>
-          feed({ kind: "charter-seen", charter: cohortRecord }),
+          feed({ kind: "record-seen", record: cohortRecord }),
         );
       }
       case "abandon":
-        this.#stepDirectory(node, { kind: "unclaim", record: recordOf(effect.charter) });
-        for (const id of effect.charter.voters) {
+        this.#stepDirectory(node, { kind: "unclaim", record: recordOf(effect.record) });
+        for (const id of effect.record.voters) {
           const voter = this.#node(id);
-          this.#send(node, voter, () => this.#rollBack(voter, effect.charter.group, node.id));
+          this.#send(node, voter, () => this.#rollBack(voter, effect.record.group, node.id));
         }
         return;
       default:
@@ -296,7 +294,7 @@ export class BootstrapSimulation {
     this.time.at(callTimeoutMs, () => end(false));
     this.#send(node, voter, () => {
       const { group } = record;
-      const member = { charter: record, hasVoted: false, steward: undefined, isTouched: false };
+      const member = { record, hasVoted: false, leader: undefined, isTouched: false };
       const reply = (isDurable: boolean): void => this.#send(voter, node, () => end(isDurable));
       voter.joining.set(group, { machine: new VoterMachine({ isBootstrapping: true }), member, reply });
       this.#later(voter, 0.3 + this.#rng.next() * 5, () => {
@@ -329,8 +327,8 @@ export class BootstrapSimulation {
     this.#join(voter, group, { kind: "taken-back" });
     const member = voter.members.get(group);
     if (member === undefined) return;
-    const { isTouched, hasVoted, steward: leader } = member;
-    if (acceptsRollback({ isUntouched: !isTouched, hasVoted, steward: leader }, by)) this.#drop(voter, group);
+    const { isTouched, hasVoted, leader } = member;
+    if (acceptsRollback({ isUntouched: !isTouched, hasVoted, leader }, by)) this.#drop(voter, group);
   }
 
   #drop(node: SimulatedNode, group: GroupId): void {
@@ -354,13 +352,13 @@ export class BootstrapSimulation {
     for (const node of this.nodes) this.#join(node, group, { kind: "needed" });
     const members = this.nodes.flatMap(({ members }) => members.get(group) ?? []);
     const [first] = members;
-    return first !== undefined && members.length > first.charter.voters.length / 2 ? members : [];
+    return first !== undefined && members.length > first.record.voters.length / 2 ? members : [];
   }
 
   /** Simulates a leader's log write, which makes every reachable Raft member follow that leader. */
   #write(group: GroupId, leader: NodeId): void {
     for (const member of this.#upIn(group)) {
-      member.steward = leader;
+      member.leader = leader;
       member.isTouched = true;
     }
   }
@@ -372,18 +370,18 @@ export class BootstrapSimulation {
     for (const group of groups) {
       const members = this.#upIn(group);
       const hasLeader = members.some(
-        ({ steward: leader }) => leader !== undefined && this.#node(leader).members.has(group),
+        ({ leader }) => leader !== undefined && this.#node(leader).members.has(group),
       );
       const able = this.nodes.filter(({ members }) => members.has(group));
       if (hasLeader || members.length === 0) continue;
       const elected = defined(able[this.#rng.int(able.length)], "a voter");
       for (const member of members) {
         member.hasVoted = true;
-        member.steward = elected.id;
+        member.leader = elected.id;
       }
       const [member] = members;
       if (members.some(({ isTouched }) => isTouched) || member === undefined) this.#write(group, elected.id);
-      else this.#settle(elected, member.charter);
+      else this.#settle(elected, member.record);
     }
   }
 
@@ -394,9 +392,9 @@ export class BootstrapSimulation {
   #settle(node: SimulatedNode, record: CohortRecord): void {
     const { group } = record;
     const feed = this.#drive(node, new BootstrapMachine(node.id), ({ kind }) => {
-      if (kind === "accept" && node.members.get(group)?.steward === node.id) this.#write(group, node.id);
+      if (kind === "accept" && node.members.get(group)?.leader === node.id) this.#write(group, node.id);
     });
-    feed({ kind: "elected", charter: record, isExclusive: false });
+    feed({ kind: "elected", record, isExclusive: false });
   }
 
   /** Runs the periodic scan for stale Raft members on every node. */
@@ -410,12 +408,12 @@ export class BootstrapSimulation {
   }
 
   #judge(node: SimulatedNode, member: Member, living: CohortRecord | undefined): void {
-    const { charter: record, isTouched, steward: leader } = member;
+    const { record, isTouched, leader } = member;
     const { group, voters } = record;
     const isLeader = leader === node.id;
-    const isHeadless = leader === undefined || !this.#node(leader).members.has(group);
+    const isLeaderless = leader === undefined || !this.#node(leader).members.has(group);
     const kept = {
-      ...{ record, isLeader, isHeadless },
+      ...{ record, isLeader, isLeaderless },
       ...{ isCurrentLeader: isLeader && isTouched, isUntouched: !isTouched },
     };
     const verdict = judgeMember(kept, living, node.id);

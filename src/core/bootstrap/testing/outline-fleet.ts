@@ -10,14 +10,14 @@ import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Rng } from "../../rng.ts";
 import type { LocalCohortState, Member, VoterResponse } from "../recovery/protocol.ts";
 import { firstStanding, isConfirmed, standingAfter, type Standing } from "../standing.ts";
-import { cohortRecordOf, promiseeOf, stateOf, type OutlineLog } from "./outline-log.ts";
+import { cohortRecordOf, cohortRefOf, stateOf, type OutlineLog } from "./outline-log.ts";
 
 export interface OutlineMember {
   readonly serial: number;
   log: OutlineLog;
   standing: Standing;
   /** `elected` is a Raft leader that is not yet confirmed to act for its cohort. */
-  role: "follower" | "elected" | "steward";
+  role: "follower" | "elected" | "leader";
 }
 
 export interface OutlineNode {
@@ -28,7 +28,7 @@ export interface OutlineNode {
   record: CohortRecord | undefined;
   readonly members: Map<GroupId, OutlineMember>;
   /** The cohort of the node's only replica. Undefined if the node runs no replica. */
-  promisee: CohortRef | undefined;
+  cohortRef: CohortRef | undefined;
 }
 
 export interface OutlineNews {
@@ -49,7 +49,7 @@ export class OutlineFleet {
     this.#news = news;
     this.nodes = Array.from({ length: count }, (_, at) => ({
       ...{ id: at.toString(16).repeat(32), isUp: true, side: 0 },
-      ...{ record: undefined, members: new Map(), promisee: undefined },
+      ...{ record: undefined, members: new Map(), cohortRef: undefined },
     }));
   }
 
@@ -59,13 +59,13 @@ export class OutlineFleet {
   }
 
   leaderOf(from: OutlineNode, group: GroupId): OutlineNode | undefined {
-    return this.reachedBy(from).find(({ members }) => members.get(group)?.role === "steward");
+    return this.reachedBy(from).find(({ members }) => members.get(group)?.role === "leader");
   }
 
   /** Creates a cohort, with the first voter as its leader. */
   found(log: OutlineLog): void {
     const voters = log.voters.map((id) => this.#node(id));
-    for (const [at, node] of voters.entries()) this.#make(node, log).role = at === 0 ? "steward" : "follower";
+    for (const [at, node] of voters.entries()) this.#make(node, log).role = at === 0 ? "leader" : "follower";
     this.commit(this.#node(log.founder), log.group, (first) => first);
   }
 
@@ -73,7 +73,7 @@ export class OutlineFleet {
   commit(node: OutlineNode, group: GroupId, change: (log: OutlineLog) => OutlineLog): boolean {
     const leader = node.members.get(group);
     const majority = this.#majorityAt(node, group);
-    if (leader?.role !== "steward" || leader.standing.kind === "yielding" || majority === undefined)
+    if (leader?.role !== "leader" || leader.standing.kind === "yielding" || majority === undefined)
       return false;
     const log = { ...change(leader.log), index: leader.log.index + 1 };
     for (const member of majority) member.log = log;
@@ -103,16 +103,16 @@ export class OutlineFleet {
     const member = node.members.get(group);
     if (!this.reachedBy(from).includes(node)) return "silent";
     if (member === undefined) return "unknown-group";
-    return member.role === "steward" && member.standing.kind !== "yielding" ? "leads" : "not-steward";
+    return member.role === "leader" && member.standing.kind !== "yielding" ? "leads" : "not-steward";
   }
 
   here(node: OutlineNode, group: GroupId): LocalCohortState {
     const member = node.members.get(group);
-    const promisees = node.promisee?.group === group ? [node.promisee] : [];
+    const cohortRefs = node.cohortRef?.group === group ? [node.cohortRef] : [];
     return {
       member: member === undefined ? undefined : this.memberOf(node, member),
-      promisees,
-      isRunning: promisees.length > 0,
+      cohortRefs,
+      isRunning: cohortRefs.length > 0,
     };
   }
 
@@ -125,14 +125,14 @@ export class OutlineFleet {
     return {
       ...{
         serial,
-        record: state.charter,
+        record: state.record,
         voters: log.voters,
         votersOutgoing: [],
         applied: state,
         newest: state,
       },
-      ...{ isLeader: role !== "follower", isCurrentLeader: role === "steward" && !isYielding },
-      ...{ isHeadless: !hasLeader, isUntouched: false, isYielding },
+      ...{ isLeader: role !== "follower", isCurrentLeader: role === "leader" && !isYielding },
+      ...{ isLeaderless: !hasLeader, isUntouched: false, isYielding },
     };
   }
 
@@ -166,7 +166,7 @@ export class OutlineFleet {
     if (majority?.every((other) => other.role === "follower" && isAsNew(log, other.log)) !== true) return;
     const term = log.term + 1;
     for (const other of majority) other.log = { ...log, term };
-    member.role = isConfirmed(member.standing) ? "steward" : "elected";
+    member.role = isConfirmed(member.standing) ? "leader" : "elected";
     if (member.role === "elected") this.#news.elected(node, member);
   }
 
@@ -183,10 +183,10 @@ export class OutlineFleet {
       } else if (member === undefined && log.voters.includes(other.id) && other.record?.group === log.group) {
         if (log.status === "active") this.#make(other, log);
       }
-      if (leader.role === "steward" && other.promisee?.group === log.group)
-        other.promisee = log.status === "active" ? promiseeOf(log) : undefined;
+      if (leader.role === "leader" && other.cohortRef?.group === log.group)
+        other.cohortRef = log.status === "active" ? cohortRefOf(log) : undefined;
     }
-    if (log.status !== "active" && leader.role === "steward") node.members.delete(log.group);
+    if (log.status !== "active" && leader.role === "leader") node.members.delete(log.group);
   }
 
   #majorityAt(from: OutlineNode, group: GroupId): readonly OutlineMember[] | undefined {

@@ -65,10 +65,10 @@ export function cohortRecordOf(log: OutlineLog): CohortRecord {
 }
 
 export function stateOf(log: OutlineLog): LineageState {
-  return { ...log, charter: cohortRecordOf(log) };
+  return { ...log, record: cohortRecordOf(log) };
 }
 
-export function promiseeOf({ group, epoch, founder, voters, term, relations }: OutlineLog): CohortRef {
+export function cohortRefOf({ group, epoch, founder, voters, term, relations }: OutlineLog): CohortRef {
   const first = relations?.first === undefined ? {} : { first: relations.first };
   return { deployment, group, epoch, founder, voters, term, ...first };
 }

@@ -35,7 +35,7 @@ import {
   deployment,
   firstLog,
   recoveredLog,
-  promiseeOf,
+  cohortRefOf,
   type OutlineLog,
 } from "./outline-log.ts";
 import { EventQueue } from "./event-queue.ts";
@@ -95,7 +95,7 @@ export class RecoverySimulation {
     for (const node of this.fleet.nodes) this.powerOn(node);
     const log = firstLog(this.#votersAmong(this.fleet.nodes), isExclusive);
     this.fleet.found(log);
-    for (const node of this.fleet.nodes) if (rng.int(2) === 0) node.promisee = promiseeOf(log);
+    for (const node of this.fleet.nodes) if (rng.int(2) === 0) node.cohortRef = cohortRefOf(log);
     this.#beat();
   }
 
@@ -138,8 +138,7 @@ export class RecoverySimulation {
     const record = this.fleet.lookUp(node);
     // A negative request number tells `#checkRecovery` that the user set `mayRunTwice`.
     const request = ++this.#numbers * (mayRunTwice ? -1 : 1);
-    if (record?.deleted === false)
-      this.#feed(node, { kind: "recover", request, charter: record, mayRunTwice });
+    if (record?.deleted === false) this.#feed(node, { kind: "recover", request, record, mayRunTwice });
   }
 
   #beat(): void {
@@ -169,8 +168,8 @@ export class RecoverySimulation {
         votersOutgoing: [],
         learners: [],
       }));
-    const guarded = node.record === undefined ? [] : [{ charter: node.record, directoryNodes: alive }];
-    this.#feed(node, { kind: "fleet", alive, dead, members, guarded });
+    const stored = node.record === undefined ? [] : [{ record: node.record, directoryNodes: alive }];
+    this.#feed(node, { kind: "fleet", alive, dead, members, stored });
   }
 
   #elected(node: OutlineNode, member: OutlineMember): void {
@@ -216,7 +215,7 @@ export class RecoverySimulation {
 
   #survey(node: OutlineNode): void {
     const members = [...node.members.values()].map((member) => this.fleet.memberOf(node, member));
-    const promised = node.promisee === undefined ? [] : [{ promisee: node.promisee, guarded: node.record }];
+    const promised = node.cohortRef === undefined ? [] : [{ cohortRef: node.cohortRef, stored: node.record }];
     this.#feed(node, { kind: "surveyed", members, promised });
   }
 
@@ -225,7 +224,7 @@ export class RecoverySimulation {
     if (isSuperseded && member.standing.kind === "to-be-confirmed" && member.log.term === term)
       this.breaches.push(`R3: ${member.log.group} has a leader although it was recovered elsewhere`);
     member.standing = standingAfter(member.standing, "vouched-for");
-    if (member.role === "elected" && member.log.term === term) member.role = "steward";
+    if (member.role === "elected" && member.log.term === term) member.role = "leader";
   }
 
   #happens(oneIn: number): boolean {
@@ -249,7 +248,7 @@ export class RecoverySimulation {
       this.#feed(node, { kind: "failed", ticket, error: "lost" });
     };
     if (this.#happens(20)) return this.#soon(node, lateMs, fail);
-    const brought = { log: node.members.get(group)?.log, isRunning: node.promisee?.group === group };
+    const brought = { log: node.members.get(group)?.log, isRunning: node.cohortRef?.group === group };
     const act = (): void => {
       const response =
         request.kind === "hand-over"
@@ -281,10 +280,10 @@ export class RecoverySimulation {
       case "look-up":
         return {
           kind,
-          charter: (request.mayBeOwnCopy === true ? node.record : undefined) ?? fleet.lookUp(node),
+          record: (request.mayBeOwnCopy === true ? node.record : undefined) ?? fleet.lookUp(node),
         };
       case "publish":
-        fleet.publish(node, request.charter);
+        fleet.publish(node, request.record);
         return { kind };
       case "poll": {
         const { voters, group: polled } = request.cohort;
@@ -296,7 +295,7 @@ export class RecoverySimulation {
         };
       }
       case "remind":
-      case "ask-steward":
+      case "ask-leader":
         // This simulation never rolls back a disk.
         return { kind, reply: "taken" };
       case "propose":
@@ -340,7 +339,7 @@ export class RecoverySimulation {
     brought: { readonly log: OutlineLog | undefined; readonly isRunning: boolean },
   ): RecoveryResponse {
     const reply = this.#queryLeader(node, to, (log) => {
-      if (brought.isRunning && node.promisee?.group === group) node.promisee = promiseeOf(log);
+      if (brought.isRunning && node.cohortRef?.group === group) node.cohortRef = cohortRefOf(log);
       return brought.log === undefined ? log : afterMerge(log, brought.log);
     });
     return { kind: "hand-over", reply };
@@ -374,7 +373,7 @@ export class RecoverySimulation {
   /**
    * Creates the recovered cohort, unless the directory already has a rival. Returns the reason for a refusal.
    */
-  #createRecoveredCohort(node: OutlineNode, { charter: record, newest }: SurvivingState): string | undefined {
+  #createRecoveredCohort(node: OutlineNode, { record, newest }: SurvivingState): string | undefined {
     const left = newest === undefined ? declaredLog(record) : this.#logIn(newest.state);
     const reached = this.fleet.reachedBy(node);
     const voters = this.#votersAmong([node, ...reached.filter((other) => other !== node)]);
@@ -392,7 +391,7 @@ export class RecoverySimulation {
 
   #checkRecovery(
     life: AgentRun,
-    { charter: record, newest, remains, voters }: SurvivingState,
+    { record, newest, remains, voters }: SurvivingState,
     request: number | undefined,
   ): void {
     const { now } = this.time;
@@ -435,10 +434,10 @@ export class RecoverySimulation {
   }
 
   #release(node: OutlineNode, group: GroupId): void {
-    if (node.promisee?.group !== group) return;
+    if (node.cohortRef?.group !== group) return;
     const { nodes, committed } = this.fleet;
-    const { voters } = node.promisee;
-    node.promisee = undefined;
+    const { voters } = node.cohortRef;
+    node.cohortRef = undefined;
     const isForgotten =
       nodes.filter(({ id, members }) => voters.includes(id) && !members.has(group)).length >
       voters.length / 2;

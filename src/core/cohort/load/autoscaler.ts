@@ -25,7 +25,7 @@ export class Autoscaler {
    * count as load.
    */
   #ready = new Map<PromiseId, { readonly since: Instant; readonly restarts: number }>();
-  #wishes: Recommendations = [];
+  #recommendations: Recommendations = [];
   #specVersion = 0;
   #loadPercent: number | undefined;
 
@@ -105,14 +105,14 @@ export class Autoscaler {
     });
     const unmeasured = counted.length - percents.length;
     // Recommendations for another spec version do not apply to this one.
-    const wishes = state.specVersion === this.#specVersion ? this.#wishes : [];
+    const recommendations = state.specVersion === this.#specVersion ? this.#recommendations : [];
     const decision = decide(
       { scale, replicas, percents, unmeasured, isUpdating: isUpdating(state) },
-      wishes,
+      recommendations,
       now,
     );
     this.#specVersion = state.specVersion;
-    this.#wishes = decision.wishes;
+    this.#recommendations = decision.recommendations;
     const loadPercent = (this.#loadPercent = decision.loadPercent);
     const wasOverloaded = state.isOverloaded === true;
     const isOverloaded = decision.isOverloaded ?? wasOverloaded;

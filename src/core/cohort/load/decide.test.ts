@@ -7,10 +7,10 @@ const scale = { min: 2, max: 10, cpuPercent: 60 };
 
 /** Returns the replica count after each poll. Polls are 10 s apart. */
 function numbers(first: number, polls: number, see: (replicas: number, at: number) => Partial<LoadSample>) {
-  let [replicas, wishes]: [number, Recommendations] = [first, []];
+  let [replicas, recommendations]: [number, Recommendations] = [first, []];
   return Array.from({ length: polls }, (_, at) => {
     const look = { scale, replicas, percents: [], unmeasured: 0, isUpdating: false, ...see(replicas, at) };
-    ({ replicas, wishes } = decide(look, wishes, at * 10_000));
+    ({ replicas, recommendations } = decide(look, recommendations, at * 10_000));
     return replicas;
   });
 }

@@ -43,7 +43,7 @@ export interface Decision {
   /** Whether the load needs more than `scale.max` replicas. Undefined means unchanged. */
   readonly isOverloaded: boolean | undefined;
   /** The recent recommendations, to pass to the next call of `decide`. */
-  readonly wishes: Recommendations;
+  readonly recommendations: Recommendations;
 }
 
 export function decide(sample: LoadSample, before: Recommendations, now: Instant): Decision {
@@ -51,18 +51,18 @@ export function decide(sample: LoadSample, before: Recommendations, now: Instant
   const recommended = recommendedBy(sample);
   const isUnbroken = now - (before.at(-1)?.at ?? -Infinity) <= gapMs;
   const recommendation = withinRange(scale, isUnbroken ? recommended : Math.max(recommended, replicas));
-  const wishes = [
+  const recommendations = [
     ...before.filter(({ at }) => now - at < stabilizationWindowMs),
     { at: now, replicas: recommendation },
   ];
-  const highest = Math.max(...wishes.map((one) => one.replicas));
+  const highest = Math.max(...recommendations.map((one) => one.replicas));
   const mean = percents.length === 0 ? undefined : sumOf(percents) / percents.length;
   const isRelieved = mean !== undefined && mean <= scale.cpuPercent;
   return {
     replicas: recommendation > replicas ? recommendation : Math.min(replicas, highest),
     loadPercent: mean === undefined ? undefined : Math.round(mean),
     isOverloaded: recommended > scale.max ? true : isRelieved ? false : undefined,
-    wishes,
+    recommendations,
   };
 }
 

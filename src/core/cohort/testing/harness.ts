@@ -70,7 +70,7 @@ export class Harness {
 
   lead(): this {
     this.#term += 1;
-    return this.feed({ kind: "role", role: "steward", term: this.#term });
+    return this.feed({ kind: "role", role: "leader", term: this.#term });
   }
 
   feed(input: CohortInput): this {

@@ -145,7 +145,7 @@ export class World {
     this.#reportProgress(this.learners);
     for (const node of this.nodes) {
       if (!node.isUp || node.machine === undefined) continue;
-      if (node === leader) this.feed(node, { kind: "role", role: "steward", term });
+      if (node === leader) this.feed(node, { kind: "role", role: "leader", term });
       else
         this.at(this.rng.int(50), () => {
           if (this.#term === term) this.feed(node, { kind: "role", role: "follower", term });

@@ -61,7 +61,7 @@ export class HeldUpdateController {
       if (verdict.kind === "failed")
         failure ??= causeText(verdict.reason, { name, cause: isSameNamespace ? verdict.cause : undefined });
       else if (verdict.kind !== "waiting") reached.push(name);
-      else reasons.push(causeText("awaiting-dependency", { name, condition, cause: verdict.hindrance }));
+      else reasons.push(causeText("awaiting-dependency", { name, condition, cause: verdict.blockedReason }));
     }
     const hasChanged =
       failure !== undefined || reached.length > 0 || reasons.join() !== update.reasons.join();
@@ -82,6 +82,6 @@ function verdictOnMissing(wasDeclared: boolean, since: Instant, now: Instant): V
   if (now < since + missingMs) return { kind: "waiting" };
   return {
     kind: "waiting",
-    hindrance: wasDeclared ? causeText("is-missing") : causeText("is-not-created"),
+    blockedReason: wasDeclared ? causeText("is-missing") : causeText("is-not-created"),
   };
 }

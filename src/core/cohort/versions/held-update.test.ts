@@ -84,11 +84,11 @@ test.each<[string, Partial<ListedVersion>]>([
 test.each([
   [second, "there is no such deployment", "was deleted"],
   [undeclaredVersion, "it is not declared yet", "was not declared"],
-])("a missing dependency is reported, and the wait times out", (awaited, hindrance, end) => {
+])("a missing dependency is reported, and the wait times out", (awaited, blockedReason, end) => {
   const harness = declare(running(), "web:2", awaited);
   harness.feed({ kind: "other", deployment: "shop/migrate", status: "missing" }).pass(1_000);
   expect<unknown>(stateOf(harness).heldUpdate?.reasons).toEqual([
-    `waits for shop/migrate to end well: ${hindrance}`,
+    `waits for shop/migrate to end well: ${blockedReason}`,
   ]);
   expect<unknown>(stateOf(harness.pass(goneMs)).heldUpdate?.failure?.cause).toBe(`shop/migrate ${end}`);
 });

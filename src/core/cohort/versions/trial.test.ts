@@ -58,11 +58,11 @@ const begun = (phase: InstancePhase, restarts = 0, probes: Probes = {}) =>
 /** Returns a `Trial` together with the observations that a leader keeps for it. */
 function watchedTrial(): { look(state: CohortState, now: number): Verdict } {
   const trial = new Trial(trialMs);
-  let sightings: Observations = new Map();
+  let memberUpdates: Observations = new Map();
   return {
     look(state, now) {
-      sightings = observationsOf(state, sightings, now);
-      return trial.check(state, sightings, now);
+      memberUpdates = observationsOf(state, memberUpdates, now);
+      return trial.check(state, memberUpdates, now);
     },
   };
 }

@@ -273,12 +273,12 @@ export class SimulatedFleet {
     }
   }
 
-  #take(node: Node, { deployment, debt }: Extract<EndpointsEffect, { kind: "changed" }>): void {
+  #take(node: Node, { deployment, pendingAck }: Extract<EndpointsEffect, { kind: "changed" }>): void {
     const { life } = node;
     this.after(this.rng.int(5), () => {
       if (life !== node.life) return;
       node.routes.set(deployment, node.machine.current(deployment)?.endpoints?.replicas ?? []);
-      if (debt !== undefined) this.feed(node, { kind: "taken", debt });
+      if (pendingAck !== undefined) this.feed(node, { kind: "taken", pendingAck });
     });
   }
 

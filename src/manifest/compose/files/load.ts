@@ -46,13 +46,13 @@ interface Chain {
 }
 
 export class Loader {
-  readonly #surroundings: ComposeHost;
+  readonly #composeHost: ComposeHost;
   readonly #budget: Budget;
   readonly #report: Report;
   #files = 0;
 
-  constructor(surroundings: ComposeHost, budget: Budget, report: Report) {
-    this.#surroundings = surroundings;
+  constructor(composeHost: ComposeHost, budget: Budget, report: Report) {
+    this.#composeHost = composeHost;
     this.#budget = budget;
     this.#report = report;
   }
@@ -85,9 +85,9 @@ export class Loader {
         `this project has more than ${filesMax} files, including those from include and extends`,
       );
     if (this.#files >= filesMax) return [];
-    const text = this.#surroundings.read(path);
+    const text = this.#composeHost.read(path);
     // Show the path as the user would type it.
-    const name = shownPath(path, this.#surroundings.folder);
+    const name = shownPath(path, this.#composeHost.folder);
     if (text.ok) return readTrees({ ...home, name, text: text.value }, this.#budget, this.#report);
     this.#report.refuse(at, `${name} ${text.error.message}; paths are relative to ${at.source.folder}`);
     return [];
@@ -151,7 +151,7 @@ export class Loader {
       named.length === 0
         ? [{ path: resolve(home, ".env"), isRequired: false, at: item.at }]
         : named.map((text) => ({ path: resolve(folder, text.value), isRequired: true, at: text.at })),
-      { lookup, host: this.#surroundings, report: this.#report },
+      { lookup, host: this.#composeHost, report: this.#report },
     );
     const source = { folder: home, lookup: (name: string) => lookup(name) ?? own.get(name) };
     const documents = paths.flatMap((text) => this.documentsOf(resolve(folder, text.value), source, text.at));

@@ -53,10 +53,10 @@ function isUrl(text: string): boolean {
   return /^([a-z][a-z\d+.-]*:\/\/|git@|github\.com\/)/i.test(text);
 }
 
-function pathOf({ value, at }: TextTree, { surroundings }: ServiceContext): string {
+function pathOf({ value, at }: TextTree, { composeHost }: ServiceContext): string {
   return resolve(
     at.source.folder,
-    value.replace(/^~(?=\/|$)/, () => surroundings.env["HOME"] ?? "~"),
+    value.replace(/^~(?=\/|$)/, () => composeHost.env["HOME"] ?? "~"),
   );
 }
 
@@ -92,10 +92,7 @@ function flagsOf(map: MapTree | undefined, context: ServiceContext): readonly st
   ];
 }
 
-function architecturesOf(
-  tree: Tree | undefined,
-  { report, surroundings }: ServiceContext,
-): readonly string[] {
+function architecturesOf(tree: Tree | undefined, { report, composeHost }: ServiceContext): readonly string[] {
   const listed = expectTexts(tree, "platforms", report).flatMap((platform) => {
     const architecture = architectureOf(platform.value);
     if (["amd64", "arm64"].includes(architecture)) return architecture;
@@ -105,12 +102,12 @@ function architecturesOf(
     );
     return [];
   });
-  return listed.length === 0 ? [surroundings.architecture] : [...new Set(listed)];
+  return listed.length === 0 ? [composeHost.architecture] : [...new Set(listed)];
 }
 
 /** Returns the ID and content of a build secret, or nothing after it has reported an error. */
 function secretOf(item: Tree, context: ServiceContext): (readonly [string, string | Uint8Array])[] {
-  const { project, report, surroundings } = context;
+  const { project, report, composeHost } = context;
   const refuse = (at: Tree, message: string): [] => {
     report.refuse(at.at, message);
     return [];
@@ -125,7 +122,7 @@ function secretOf(item: Tree, context: ServiceContext): (readonly [string, strin
   const declared = memberOf(memberOf(project.tree, "secrets"), source.value);
   const [file, variable] = [textIn(declared, "file", report), textIn(declared, "environment", report)];
   if (file !== undefined) {
-    const read = surroundings.read(pathOf(file, context));
+    const read = composeHost.read(pathOf(file, context));
     return read.ok
       ? [[id.value, read.value]]
       : refuse(file, `${describe(writtenText(file))} ${read.error.message}`);

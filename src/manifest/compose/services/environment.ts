@@ -11,7 +11,7 @@ import { memberOf, type Lookup, type MapTree, type Tree } from "../files/tree.ts
 type Variable = DraftValue & { readonly value: string };
 
 export function variablesOf(service: MapTree, context: ServiceContext): ReadonlyMap<string, DraftValue> {
-  const { surroundings: host, report } = context;
+  const { composeHost: host, report } = context;
   const own = new Map<string, Variable>();
   const unsetNames = new Set<string>();
   for (const [name, text, from] of expectNamed(memberOf(service, "environment"), report)) {

@@ -20,10 +20,10 @@ export function architectureOf(platform: string): string {
   return Object.hasOwn(sameAs, processor) ? (sameAs[processor] ?? processor) : processor;
 }
 
-export function checkPlatform(tree: Tree | undefined, { surroundings, report }: ServiceContext): void {
+export function checkPlatform(tree: Tree | undefined, { composeHost, report }: ServiceContext): void {
   const platform = expectText(tree, "a platform such as linux/amd64", report);
   if (platform === undefined || platform.value === "" || platform.value === "linux") return;
-  const { architecture } = surroundings;
+  const { architecture } = composeHost;
   if (architectureOf(platform.value) === architecture)
     report.note(
       platform.at,

@@ -19,7 +19,7 @@ export interface ImageBuild {
 
 export interface ServiceContext {
   readonly project: Project;
-  readonly surroundings: ComposeHost;
+  readonly composeHost: ComposeHost;
   readonly report: Report;
   /** Collects the bind mount sources that do not exist, by path. */
   readonly missing: Map<string, MissingPath>;

@@ -123,8 +123,8 @@ function contentOf(declared: Tree, map: MapTree | undefined, context: ServiceCon
   return undefined;
 }
 
-function contentIn(file: TextTree, { surroundings, report }: ServiceContext): Content | undefined {
-  const read = surroundings.read(resolve(file.at.source.folder, file.value));
+function contentIn(file: TextTree, { composeHost, report }: ServiceContext): Content | undefined {
+  const read = composeHost.read(resolve(file.at.source.folder, file.value));
   if (!read.ok) {
     report.refuse(file.at, `${describe(file.value)} ${read.error.message}`);
     return undefined;

@@ -120,7 +120,7 @@ function filesToEmbed(
   { type, source, target, isReadOnly, brought }: MountParts,
   from: Tree,
   bytesMax: number,
-  { surroundings: host }: ServiceContext,
+  { composeHost: host }: ServiceContext,
 ): readonly EmbeddedFile[] | undefined {
   if (type !== "bind" || !isReadOnly || !isRelative(source)) return undefined;
   const path = absolutePath(source, from, host);
@@ -310,7 +310,7 @@ function boundPath(
   source: string,
   { mustExist, brought }: Pick<MountParts, "mustExist" | "brought">,
   from: Tree,
-  { surroundings: host, report, missing }: ServiceContext,
+  { composeHost: host, report, missing }: ServiceContext,
 ): string {
   const path = absolutePath(source, from, host);
   if (/^[a-z]:|\\/i.test(source))

@@ -56,8 +56,8 @@ export class MemberRole {
     const notifyCohort = (): void => {
       member.feed({
         kind: "role",
-        role: this.#isLeading ? "steward" : "follower",
-        ...omitUndefined({ steward: leader }),
+        role: this.#isLeading ? "leader" : "follower",
+        ...omitUndefined({ leader }),
         term,
       });
       // The cohort discards the progress that it receives before it leads, so report every member again.

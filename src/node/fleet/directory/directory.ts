@@ -169,7 +169,7 @@ export class Directory {
       this.#cancelSubscribe = undefined;
       discovery.subscribe(
         "directory",
-        new Set(this.guarded().flatMap(({ deleted, voters }) => (deleted ? [] : voters))),
+        new Set(this.heldRecords().flatMap(({ deleted, voters }) => (deleted ? [] : voters))),
       );
     });
   }
@@ -242,7 +242,7 @@ export class Directory {
   }
 
   /** Returns the deployment records for which this node is a directory node. */
-  guarded(): readonly CohortRecord[] {
+  heldRecords(): readonly CohortRecord[] {
     const { self } = this.#ports.peers;
     return this.#machine
       .records()
@@ -279,9 +279,9 @@ export class Directory {
   /** Calls `claimEntry` for a deployment record. */
   async claim(
     cohortRecord: CohortRecord,
-  ): Promise<{ readonly charter: CohortRecord; readonly isCertain: boolean } | undefined> {
+  ): Promise<{ readonly record: CohortRecord; readonly isCertain: boolean } | undefined> {
     const claimed = await this.claimEntry({ kind: "charter", key: cohortRecord.deployment }, cohortRecord);
-    return claimed && { charter: claimed.entry, isCertain: claimed.isCertain };
+    return claimed && { record: claimed.entry, isCertain: claimed.isCertain };
   }
 
   /** Releases a claim that will not be published. */
@@ -475,7 +475,7 @@ export class Directory {
           this.#subscribeToVoters();
         if (effect.event.kind === "record-misplaced") this.#scheduleHandOver();
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
-        if (effect.event.kind === "charter-deposed")
+        if (effect.event.kind === "lineage-deposed")
           this.#ports.deposed(effect.event.loser, effect.event.winner);
         return;
     }

@@ -18,7 +18,7 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
       clock,
       logger,
       transport: { call: async (_to, _method, payload) => call(payload) },
-      isCopy: (of) => output.push(`copy of ${of}`),
+      cloneDetected: (of) => output.push(`copy of ${of}`),
       isOriginal: () => output.push("original"),
     },
     { id, addresses: [address] },

@@ -27,7 +27,7 @@ export interface CloneDetectorPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Called if this machine is a clone of the machine at the given address. */
-  readonly isCopy: (of: Address) => void;
+  readonly cloneDetected: (of: Address) => void;
   /**
    * Called if this machine is the original. The agent must then gossip its membership record again, to
    * override the clone's.
@@ -100,7 +100,7 @@ export class CloneDetector {
   #settle(isCopy: boolean, other: Address): void {
     const { logger } = this.#ports;
     if (isCopy) {
-      if (!this.#isCopy) this.#ports.isCopy(other);
+      if (!this.#isCopy) this.#ports.cloneDetected(other);
       this.#isCopy = true;
       return;
     }

@@ -167,15 +167,15 @@ export class DeploymentRequests implements DeploymentsApi {
         await Promise.resolve();
         // A create-only request is usually for a new deployment, so request offers in parallel with the
         // directory lookup.
-        const volunteers =
+        const offerResults =
           createOnly && !this.#ports.isSearching() ? requestOffers(this.#ports, deployment, spec) : undefined;
-        return ok({ ...(await lookup), volunteers });
+        return ok({ ...(await lookup), offerResults });
       },
-      ifAbsent: async (epoch, { volunteers, ...lookedUp }) => {
+      ifAbsent: async (epoch, { offerResults, ...lookedUp }) => {
         if (basis !== undefined) return refused(absenceProblem(this.#ports, spec, lookedUp));
         const prepared = await prepareSpec(this.#ports, spec, "absent", options);
         if (!prepared.ok) return prepared;
-        const creation = { deployment, ...prepared.value, requestId, epoch, volunteers, deadline };
+        const creation = { deployment, ...prepared.value, requestId, epoch, offerResults, deadline };
         return bootstrapCohort(this.#ports, { ...creation, ...byField(by) });
       },
       ifPresent: (record) => this.#declareExisting(record, spec, options),

@@ -19,7 +19,7 @@ export function restoreRequestOf(saved: SavedDeployment): Parameters<typeof boot
     ...omitUndefined({ lastRun: saved.lastRun }),
     requestId: "restore",
     epoch: epoch + 1,
-    volunteers: undefined,
+    offerResults: undefined,
     mayWait: true,
     hasBegun: true,
     ...(isClosed === true ? {} : { isOpen: true }),

@@ -23,7 +23,7 @@ import { suspicionTimeoutMs, type SuspicionBounds } from "./timing.ts";
 import { asAlive, isSameContent, transmitsOf } from "./records.ts";
 import { isPresent, type Member, type View } from "./view.ts";
 
-export interface RosterParts {
+export interface MemberTableParts {
   readonly view: View;
   readonly queue: BroadcastQueue;
   readonly outbox: Outbox;
@@ -46,8 +46,8 @@ type Accusation = Extract<Update, { readonly kind: "suspect" | "dead" | "left" }
 type SuspectUpdate = Extract<Update, { readonly kind: "suspect" }>;
 type DeadUpdate = Extract<Update, { readonly kind: "dead" }>;
 
-export class Roster {
-  readonly #parts: RosterParts;
+export class MemberTable {
+  readonly #parts: MemberTableParts;
   readonly #options: MembershipOptions;
   readonly #suspects = new Set<NodeId>();
   readonly #gone = new Set<NodeId>();
@@ -55,7 +55,7 @@ export class Roster {
   #self: MemberRecord;
   #hasTurnover = false;
 
-  constructor(parts: RosterParts, options: MembershipOptions, self: MemberRecord) {
+  constructor(parts: MemberTableParts, options: MembershipOptions, self: MemberRecord) {
     assert(self.addresses.length > 0, "a member has an address");
     this.#parts = parts;
     this.#options = options;
