@@ -8,7 +8,7 @@ import { code, documents, proseOf, textOf } from "./tree.ts";
 /** Patterns of words that the project does not use, each with the standard term. */
 const retiredWords = {
   "stewards?": "leader",
-  "charters?": "directory record",
+  "charters?": "cohort record",
   "guardians?": "directory node",
   "keepers?": "supervisor",
   "entrances?": "ingress",

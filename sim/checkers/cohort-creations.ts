@@ -11,7 +11,7 @@ import { missingMember } from "./views.ts";
 /**
  * How long the fleet must have been free of faults before a cohort's creation. A newly observed leader may
  * have queried the directory nodes this long ago: the leader first reserves the deployment's name and then
- * publishes the directory record, and each of the two requests waits for unresponsive nodes.
+ * publishes the cohort record, and each of the two requests waits for unresponsive nodes.
  */
 const faultFreeMs = 1_000;
 /**

@@ -215,7 +215,7 @@ export class WatchChecker {
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
       const reported = new Set(events.get(name)?.map(labelOf));
-      // Skip the first event. A cohort that is recovered from its directory record generates a new first
+      // Skip the first event. A cohort that is recovered from its cohort record generates a new first
       // event, so the client may have received a different one.
       const lacked = state.history.slice(1).find((event) => !reported.has(labelOf(event)));
       if (lacked !== undefined)

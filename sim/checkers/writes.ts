@@ -226,7 +226,7 @@ export class WriteLedger {
     const matching = acknowledged.flatMap(({ group }) =>
       group === undefined ? [] : (this.#seen.get(group) ?? []),
     );
-    // Derive the directory record from the current state. `Seen.record` dates from when the cohort member
+    // Derive the cohort record from the current state. `Seen.record` dates from when the cohort member
     // joined, and is outdated if the cohort has since raised its epoch by winning a merge.
     const cohortRecordOf = ({ state }: Seen): CohortRecord => recordWithDeclaration(state);
     return matching.toSorted((a, b) => compareCohortRecords(cohortRecordOf(b), cohortRecordOf(a)))[0]?.state;

@@ -163,7 +163,7 @@ test("the only voter of an unacknowledged creation looks for its fleet before it
   for (let seed = 1; seed <= rounds(2, 4); seed++) await withFleet(seed, play, 2);
 });
 
-test("a leader that is waiting for the directory is not mistaken for one whose directory record was lost", async () => {
+test("a leader that is waiting for the directory is not mistaken for one whose cohort record was lost", async () => {
   const play = async (world: World, seed: number): Promise<void> => {
     const founder = world.node(1);
     await beginBootstrap(world, founder);

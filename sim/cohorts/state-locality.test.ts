@@ -21,7 +21,7 @@ function storedBytes({ disk }: SimulatedNode): number {
 }
 
 test.if(isLong)(
-  "in a fleet of 30, nodes outside a deployment store only its directory record, however large it is",
+  "in a fleet of 30, nodes outside a deployment store only its cohort record, however large it is",
   async () => {
     const world = new World({ seed: 20, nodes: 30, link: lanLink, runtimeFailures: 0, log: logDefaults });
     try {

@@ -23,7 +23,7 @@ afterEach(closeWorld);
 test("deleting a lost deployment removes it from the indexes of aliases and routes", async () => {
   using starts = spyOn(Directory.prototype, "start");
   await bootFleet({ nodes: 7 });
-  // The file makes the spec too large for the directory record.
+  // The file makes the spec too large for the cohort record.
   const files = [{ path: "/large", content: "x".repeat(140_000), mode: 0o644 }];
   const template = singleContainer({ image: "web", files });
   const spec = specOf("web", { replicas: 0, template, aliases: ["www"], programs: { "muster/proxy": {} } });

@@ -52,7 +52,7 @@ test("namespaces start closed, and a request to one node opens or closes them on
     await changed("blog", true);
     await received(world, "blog,shop");
 
-    // Republishing a directory record or restarting agents must not open or close a namespace.
+    // Republishing a cohort record or restarting agents must not open or close a namespace.
     expect(await changed("blog", false)).toBe(true);
     expect(await declare(world, world.node(2), specOf("blog", "other"))).toMatchObject({ ok: true });
     for (const node of world.nodes.slice(0, 4)) {

@@ -289,7 +289,7 @@ test.each([
   [20, 1],
   [21, 1],
 ])(
-  "seed %d: the last of seven nodes keeps a route with %d replicas, whichever nodes had the directory record",
+  "seed %d: the last of seven nodes keeps a route with %d replicas, whichever nodes had the cohort record",
   async (seed, replicas) =>
     inFleet(
       seed,

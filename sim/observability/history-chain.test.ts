@@ -82,7 +82,7 @@ test("two lineages that both continued are a fork, and the loser's checkpoint is
   expect((await verify(kept)).verdict).toBe("unverified");
 });
 
-test("a recovery from the directory record starts a new chain", async () => {
+test("a recovery from the cohort record starts a new chain", async () => {
   await bootWorld({ seed: 5, nodes: 6, recoverAfterMs: 3_000 });
   await deploy("web", 1);
   const { nodes, head } = await verify();

@@ -134,7 +134,7 @@ test("an everywhere deployment counts one replica per node, also when it is scal
   expect(await fleet.ask(fleet.scale(2, "agent", 1))).toBe("over-quota");
 });
 
-test("a cohort without a leader is counted from its directory record, and usage cannot grow without most directory nodes", async () => {
+test("a cohort without a leader is counted from its cohort record, and usage cannot grow without most directory nodes", async () => {
   await using fleet = new Fleet(5);
   const { world } = fleet;
   await world.boot();

@@ -9,7 +9,7 @@ import { agentOf, bootWorld, closeWorld, codeOf, log, world } from "./harness.ts
 import { isolate } from "../workloads/exclusive.ts";
 
 const seeds = Array.from({ length: isLong ? 30 : 3 }, (_, at) => at + 1);
-/** Too large for a directory record. */
+/** Too large for a cohort record. */
 const padding = " ".repeat(140 * 1024);
 let requests = 0;
 

@@ -12,7 +12,7 @@ import { HistoryChecker } from "../checkers/history.ts";
 import { checkDeadline } from "../checkers/deadline.ts";
 
 const namespace = "default";
-/** Too large for a directory record. */
+/** Too large for a cohort record. */
 const padding = " ".repeat(130 * 1024);
 const absent = "not-found";
 

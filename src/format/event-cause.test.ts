@@ -100,7 +100,7 @@ test.each<[HistoryKind, string, string]>([
   [
     "deleted",
     "it was deleted last, as its guardians know",
-    "the deployment was deleted according to the directory record",
+    "the deployment was deleted according to the cohort record",
   ],
   [
     "held",

@@ -62,7 +62,7 @@ export function registerChaos(program: Program, context: CliContext): void {
       if (options.rounds < 1 || options.rounds > roundsMax)
         throw usageFailure(`--rounds must be between 1 and ${roundsMax}`);
       const key = deploymentTarget(name, flags.namespace);
-      // Map `leader` to `steward`, the name that the code and the JSON output use.
+      // Map `leader` to `steward`, the name in the JSON output.
       const chosen: readonly Victim[] = options.kill.map((kind) => (kind === "leader" ? "steward" : kind));
       const kinds = victims.filter((kind) => chosen.includes(kind));
       const { json } = flags;

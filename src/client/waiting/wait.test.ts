@@ -137,11 +137,11 @@ test("a deployment that exits during the wait for another one is not reported as
   expect(errors).toContain("default/web/0 exited with code 1");
 });
 
-test("a wait continues after an identical write, and while only the directory record is available", async () => {
+test("a wait continues after an identical write, and while only the cohort record is available", async () => {
   await muster("run web");
   atFirstLook(() => deployments.scale(web, 5, { requestId: "other" }));
   expect((await muster("scale web 5 --wait")).out).toBe("default/web: running, 5 replicas\n");
-  // A directory record has neither the replica count nor the template.
+  // A cohort record has neither the replica count nor the template.
   const record = { source: "charter", node: "", index: 0 } as const;
   const polls = show(
     () => ({ epoch: 2, desired: 0, templateHash: "", replicas: [], freshness: record }),

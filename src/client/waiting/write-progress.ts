@@ -146,7 +146,7 @@ function heldBy({ replicas }: DeploymentView): readonly ReplicaView[] {
 }
 
 function hasSeen(view: DeploymentView, write: WriteResponse): boolean {
-  // A directory record has the epoch, but neither the replica count nor the template.
+  // A cohort record has the epoch, but neither the replica count nor the template.
   if (view.freshness.source === "charter") return false;
   if (view.epoch !== write.epoch) return view.epoch > write.epoch;
   return view.freshness.index >= write.index;

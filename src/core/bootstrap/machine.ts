@@ -1,5 +1,5 @@
 /**
- * State machine that bootstraps one cohort: it claims the name, publishes the directory record, and then
+ * State machine that bootstraps one cohort: it claims the name, publishes the cohort record, and then
  * starts the cohort or rolls the cohort back. The state machine runs on the bootstrap node, which received
  * the create request. If that node never confirms the cohort, the leader that the voters elect runs another
  * instance. The voter's side is in voter.ts.
@@ -233,7 +233,7 @@ export class BootstrapMachine implements Machine<BootstrapInput, BootstrapEffect
   }
 
   /**
-   * Builds the directory record. The first digit of the lineage ID encodes the number of participating nodes,
+   * Builds the cohort record. The first digit of the lineage ID encodes the number of participating nodes,
    * so that the larger side of a partition wins if both sides bootstrap the deployment (rule F3).
    */
   #cohortRecordOf(voters: readonly NodeId[], participants: number): CohortRecord {

@@ -3,7 +3,7 @@
  * docs/internals/protocols/bootstrap.md). Without this check, each side of a network partition could create a
  * cohort with the same name, and both would run the deployment.
  *
- * The witnesses are the nodes that would store the directory record if every node were up. A majority of them
+ * The witnesses are the nodes that would store the cohort record if every node were up. A majority of them
  * must respond. Only one side can have that majority, and a witness knows of any existing cohort.
  */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
@@ -11,7 +11,7 @@ import { epochOf, type GroupId, type NodeId } from "../../model/ids.ts";
 
 export type WitnessResponse =
   /**
-   * `new`: the node knows no cohort, but has just joined and may not have the directory records yet. Such a
+   * `new`: the node knows no cohort, but has just joined and may not have the cohort records yet. Such a
    * node does not count as a witness.
    */
   | { readonly node: NodeId; readonly kind: "silent" | "new" | "none" }

@@ -1,4 +1,4 @@
-/** Builds the directory record (`CohortRecord`) that a cohort stores on its directory nodes. */
+/** Builds the cohort record that a cohort stores on its directory nodes. */
 import { withoutOutput } from "../../model/jobs/job-state.ts";
 import type { CohortRecord, RecordDeclaration, Fallback } from "../../model/cohort/cohort-record.ts";
 import { pinsField } from "../../model/images/pin.ts";
@@ -8,7 +8,7 @@ import { isReturn, lastThatRan } from "./versions/versions.ts";
 import { documentNameField } from "../../model/storage/document-cohort.ts";
 
 /**
- * Maximum length of a declaration as JSON, in characters. A larger declaration is left out of the directory
+ * Maximum length of a declaration as JSON, in characters. A larger declaration is left out of the cohort
  * record, and is stored only by the cohort's Raft members.
  */
 const declarationMax = 128 * 1024;
@@ -18,7 +18,7 @@ export function versionWithDeclaration({ charterVersion: recordVersion, specVers
 }
 
 /**
- * Returns the directory record with the declaration, from which the cohort can be recovered after quorum
+ * Returns the cohort record with the declaration, from which the cohort can be recovered after quorum
  * loss. The record's version also counts spec changes.
  */
 export function recordWithDeclaration(state: CohortState): CohortRecord {
@@ -37,7 +37,7 @@ export function recordWithDeclaration(state: CohortState): CohortRecord {
   };
 }
 
-/** Returns the declaration for the directory record, or undefined if the spec is too large. */
+/** Returns the declaration for the cohort record, or undefined if the spec is too large. */
 export function declarationFromState(state: CohortState): RecordDeclaration | undefined {
   const { job, ...rest } = state;
   const bare = declarationIfSmall({ ...rest, pins: state.pins.get(state.templateHash) ?? [] });
@@ -51,7 +51,7 @@ export function declarationFromState(state: CohortState): RecordDeclaration | un
 /**
  * Returns the version to roll back to if the update in progress fails.
  *
- * The fallback is part of the directory record, which all voters must compute identically, so every voter
+ * The fallback is part of the cohort record, which all voters must compute identically, so every voter
  * must support fallbacks. Pins and fallbacks came with the same protocol version, so pins in the state prove
  * that support. Without pins, the fallback is omitted.
  */
@@ -90,7 +90,7 @@ export function declarationIfSmall({
   return isSmall ? { spec, templateHash, ...pinsField(pins), specVersion, declaredMs } : undefined;
 }
 
-/** Returns the directory record through which the fleet finds this cohort. */
+/** Returns the cohort record through which the fleet finds this cohort. */
 function cohortRecordOf(state: CohortState): CohortRecord {
   return {
     deployment: state.deployment,

@@ -35,7 +35,7 @@ describe("a new leader", () => {
     expect(harness.takeEffects("ack-report")).toMatchObject([{ to: "b", unknown: ["g/99"] }]);
   });
 
-  test("queries every replica's node, resends unacknowledged awards and publishes the directory record", () => {
+  test("queries every replica's node, resends unacknowledged awards and publishes the cohort record", () => {
     const harness = new Harness(["a", "b", "c"], specOf(2), ["a", "b", "c"])
       .lead()
       .offers({ a: 0, b: 1, c: 1 });

@@ -365,7 +365,7 @@ export type CohortEffect =
       readonly outcome: Outcome<WriteReceipt, Problem>;
     }
   /**
-   * Emitted by the leader only. The driver writes the directory record to the directory nodes, and retries
+   * Emitted by the leader only. The driver writes the cohort record to the directory nodes, and retries
    * until the write succeeds.
    */
   | { readonly kind: "publish-record"; readonly record: CohortRecord }

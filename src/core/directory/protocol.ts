@@ -145,7 +145,7 @@ export type DirectoryEvent =
   /** A record was handed over to its directory nodes, or its tombstones expired. */
   | { readonly kind: "record-dropped"; readonly ref: RecordRef; readonly reason: "handed-over" | "expired" }
   /**
-   * Directory records of two lineages of one deployment met in a merge, and the losing lineage must shut
+   * Cohort records of two lineages of one deployment met in a merge, and the losing lineage must shut
    * down.
    */
   | { readonly kind: "lineage-deposed"; readonly loser: CohortRecord; readonly winner: CohortRecord }

@@ -1,6 +1,6 @@
 /**
  * The search for a deployment's leader by a node that subscribes to the deployment's endpoints. The search
- * first queries nodes that are reported to be the leader, then each voter in the directory record.
+ * first queries nodes that are reported to be the leader, then each voter in the cohort record.
  */
 import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import type { DeploymentId, GroupId, NodeId } from "../../model/ids.ts";

@@ -12,7 +12,7 @@ import type { Instant } from "../machine.ts";
 /** A listing: the endpoints of a deployment's ready replicas, derived from its cohort's state. */
 export interface Listing {
   readonly endpoints: DeploymentEndpoints;
-  /** The node that created the cohort. Used to rank lineages in the same way as directory records. */
+  /** The node that created the cohort. Used to rank lineages in the same way as cohort records. */
   readonly founder: NodeId;
   /**
    * For a cohort recovered after quorum loss: the deployment's original lineage, by which the cohort is
@@ -127,7 +127,7 @@ export type EndpointsEffect =
   | { readonly kind: "peers"; readonly nodes: ReadonlySet<NodeId> }
   /** The group has refused its first subscriber because of `followersMax`. */
   | { readonly kind: "full"; readonly group: GroupId }
-  /** Look up the deployment's directory record. The driver responds with `found`. */
+  /** Look up the deployment's cohort record. The driver responds with `found`. */
   | { readonly kind: "find"; readonly deployment: DeploymentId }
   /** Send a `hearsay` message to `to`, with the state of this group's local Raft member if one exists. */
   | { readonly kind: "refer"; readonly to: NodeId; readonly group: GroupId }

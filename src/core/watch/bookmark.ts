@@ -132,7 +132,7 @@ function reachedIn(all: readonly Line[], mark: LineId | undefined): { count: num
 
 /**
  * Returns whether a recovery wrote this event ahead of the new lineage's `founded` event, to record an
- * adopted replica or a spec taken from the directory record. Such events have the timestamp `declaredMs`. The
+ * adopted replica or a spec taken from the cohort record. Such events have the timestamp `declaredMs`. The
  * original creation events have the same timestamp, and are excluded by their kind.
  */
 function isRecoveryLine({ atMs, kind, actor }: HistoryEvent, { declaredMs }: KeptHistory): boolean {

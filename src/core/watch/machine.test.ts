@@ -133,11 +133,11 @@ describe("states", () => {
 
   test.each([
     [
-      "a missing directory record does not end a deployment",
+      "a missing cohort record does not end a deployment",
       { ...record(a, 2, true), record: undefined },
       false,
     ],
-    ["an active directory record does not end a deployment", record(a, 2, false), false],
+    ["an active cohort record does not end a deployment", record(a, 2, false), false],
     ["the tombstone of an earlier deployment is ignored", record(b, 1, true), false],
     ["a rival's tombstone from a minority is ignored", record(b, 2, true, false), false],
     ["a rival's tombstone from a majority ends a deployment", record(b, 2, true), true],

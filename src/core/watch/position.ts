@@ -42,7 +42,7 @@ export function originOf(
 
 /**
  * Returns a positive number if `a` is later than `b`. Positions in two different lineages can tie, and only
- * the directory record can break such a tie.
+ * the cohort record can break such a tie.
  */
 export function comparePositions(a: Position, b: Position): number {
   if (a.lineage === b.lineage) return a.index - b.index;

@@ -91,7 +91,7 @@ export class WatchedDeployment {
     return [...senders, ...this.#listedVoters, ...(this.shown?.is.voters ?? [])];
   }
 
-  /** True if only a watch client has named the deployment, and no cohort member or directory record has. */
+  /** True if only a watch client has named the deployment, and no cohort member or cohort record has. */
   get isClaim(): boolean {
     return !this.#wasSighted && !this.#isListed && this.#tombstone === undefined;
   }

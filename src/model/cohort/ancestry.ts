@@ -42,7 +42,7 @@ export interface BranchState {
 }
 
 /**
- * Returns whether the directory record has a deletion or a newer spec that the cohort's state lacks. Both
+ * Returns whether the cohort record has a deletion or a newer spec that the cohort's state lacks. Both
  * must belong to the same lineage.
  */
 export function lacksDeclared(

@@ -1,5 +1,5 @@
 /**
- * The directory record (`CohortRecord`): a small record on the directory nodes through which any node finds a
+ * The cohort record: a small record on the directory nodes through which any node finds a
  * cohort.
  */
 import type { JobState } from "../jobs/job-state.ts";
@@ -84,7 +84,7 @@ export type Lineage = Pick<CohortRecord, "epoch" | "founder" | "group">;
 
 /**
  * The fields that decide which lineage wins if a deployment has several (see `compareRanks`). The fields
- * appear in directory records, and in a leader's messages to replicas' nodes and endpoint subscribers.
+ * appear in cohort records, and in a leader's messages to replicas' nodes and endpoint subscribers.
  */
 export interface Rank {
   readonly group: GroupId;
@@ -122,7 +122,7 @@ export function rankOfRecord({ group, epoch, founder, ancestry, deleted }: Cohor
 }
 
 /**
- * Compares directory records by rank, then by record version. The result is negative if `b` supersedes `a`.
+ * Compares cohort records by rank, then by record version. The result is negative if `b` supersedes `a`.
  * Rank comes first, so an outranked lineage cannot win by updating its record before its members learn that
  * it was outranked.
  */
@@ -136,7 +136,7 @@ export function isOtherThan(living: CohortRecord, { group }: Pick<Rank, "group">
 }
 
 /**
- * Returns whether the directory record `living` requires the cohort to shut down, because the deployment was
+ * Returns whether the cohort record `living` requires the cohort to shut down, because the deployment was
  * deleted or another lineage won.
  */
 export function isDeposedBy(living: CohortRecord, cohort: Rank): boolean {

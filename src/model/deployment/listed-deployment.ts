@@ -9,7 +9,7 @@ import { deploymentName } from "./spec.ts";
 import { singleContainer } from "./template.ts";
 import type { DeploymentView } from "../views.ts";
 
-/** The fields that are known from the directory record alone. */
+/** The fields that are known from the cohort record alone. */
 export type UnknownDeployment = Pick<
   DeploymentView,
   "id" | "namespace" | "name" | "status" | "epoch" | "voters" | "freshness"

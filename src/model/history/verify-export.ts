@@ -89,7 +89,7 @@ function gapsAt(starts: readonly Link[]): readonly Finding[] {
         ? findingAt(
             "new-chain",
             start,
-            "starts a new chain, as after a deletion, a restore or a recovery from the directory record",
+            "starts a new chain, as after a deletion, a restore or a recovery from the cohort record",
           )
         : findingAt("damaged", start, "follows an event that is missing or was changed"),
     ),

@@ -144,7 +144,7 @@ function lineageName(group: GroupId): string {
 }
 
 const originTexts: Readonly<Record<HistoryOrigin, string>> = {
-  "directory-record": "recovered from its directory record",
+  "directory-record": "recovered from its cohort record",
   backup: "restored from a backup",
 };
 

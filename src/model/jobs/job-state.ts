@@ -1,5 +1,5 @@
 /**
- * The state that a cohort keeps for its job. The state is plain data, which snapshots, directory records and
+ * The state that a cohort keeps for its job. The state is plain data, which snapshots, cohort records and
  * lineage merges carry unchanged.
  */
 import type { PromiseId } from "../ids.ts";

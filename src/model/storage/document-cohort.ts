@@ -47,7 +47,7 @@ export function documentViewOf({ content: _content, ...view }: Document): Docume
   return view;
 }
 
-/** Returns the field `documentName` of the cohort's directory record. */
+/** Returns the field `documentName` of the cohort's record. */
 export function documentNameField(spec: DeploymentSpec): { readonly documentName?: string } {
   const documentName = isDocument(spec) ? spec.template.document?.split("\n", 1)[0] : undefined;
   return documentName === undefined ? {} : { documentName };

@@ -13,7 +13,7 @@ export const documentNameRule =
 /** The name of a document's cohort is this prefix and a digest. A deployment's name has no colon. */
 export const documentPrefix = "document:";
 
-/** Returns whether a directory record, spec or index entry belongs to a document. */
+/** Returns whether a cohort record, spec or index entry belongs to a document. */
 export function isDocument({ name }: { readonly name: string }): boolean {
   return name.startsWith(documentPrefix);
 }

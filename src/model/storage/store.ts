@@ -34,12 +34,12 @@ export const valueKeyRule = `a key of at most ${valueKeyLengthMax} letters, digi
 /** Deployment names cannot contain a colon, so a store's cohort never collides with a deployment's. */
 export const storePrefix = "store:";
 
-/** Returns the key under which the store's cohort and its directory record are known. */
+/** Returns the key under which the store's cohort and its record are known. */
 export function cohortKeyOf({ namespace, name }: StoreKey): StoreKey {
   return { namespace, name: `${storePrefix}${name}` };
 }
 
-/** Returns whether a directory record, spec or index entry belongs to a store. */
+/** Returns whether a cohort record, spec or index entry belongs to a store. */
 export function isStore({ name }: { readonly name: string }): boolean {
   return name.startsWith(storePrefix);
 }

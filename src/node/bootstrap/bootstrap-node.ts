@@ -143,7 +143,7 @@ class BootstrapNode {
   }
 
   /**
-   * Returns the spec to store in the directory record. If the cohort has only one voter and loses it, the
+   * Returns the spec to store in the cohort record. If the cohort has only one voter and loses it, the
    * deployment can be recovered from that record.
    */
   #declaration(): { readonly declaration?: RecordDeclaration } {

@@ -223,6 +223,6 @@ function chained(
   if (head !== undefined) return withChain(state, head, sha256Hex);
   const started = withChain(state, chainStart(state), sha256Hex);
   if (left === undefined) return hasBegun === true ? { ...started, historyOrigin: "backup" } : started;
-  // Only a state that was rebuilt from the directory record has never had a leader.
+  // Only a state that was rebuilt from the cohort record has never had a leader.
   return left.state.steward === undefined ? { ...started, historyOrigin: "directory-record" } : started;
 }

@@ -14,7 +14,7 @@ export interface LateBootstrapPorts extends BootstrapDriverPorts {
 }
 
 /**
- * Resolves to true, and publishes the cohort's directory record, if no other cohort of the deployment takes
+ * Resolves to true, and publishes the cohort's record, if no other cohort of the deployment takes
  * precedence. Otherwise cancels this cohort and resolves to false. Also resolves to false if this node loses
  * leadership first. Never rejects.
  */

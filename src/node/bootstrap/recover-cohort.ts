@@ -89,7 +89,7 @@ export async function recoverCohort(
   const { record, newest, remains } = left;
   const known =
     newest === undefined
-      ? defined(declaredState(record), "the spec in the directory record")
+      ? defined(declaredState(record), "the spec in the cohort record")
       : withRuns(stateIn(newest.state), record, newest.node);
   const named = {
     ...ports,
@@ -120,7 +120,7 @@ export async function recoverCohort(
   return outcome.ok ? ok({ ...outcome.value, notes: [...notes, ...outcome.value.notes] }) : outcome;
 }
 
-/** Returns the state, updated with any newer spec from the directory record. */
+/** Returns the state, updated with any newer spec from the cohort record. */
 function withDeclared(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
   if (!lacksDeclared(state, record)) return state;
   const stamp = { atMs: state.declaredMs, actor: node, proposal: 0, requestId: "declared" } as const;
@@ -130,7 +130,7 @@ function withDeclared(state: CohortState, record: CohortRecord, node: NodeId): C
   return applyCommand(state, restoreCommand, state.index + 1, sha256Hex).state;
 }
 
-/** Like `withDeclared`, and also adds the job runs that only the directory record has. */
+/** Like `withDeclared`, and also adds the job runs that only the cohort record has. */
 function withRuns(state: CohortState, record: CohortRecord, node: NodeId): CohortState {
   const job = record.group === state.group ? record.declaration?.job : undefined;
   const declared = withDeclared(state, record, node);

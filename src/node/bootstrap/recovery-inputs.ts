@@ -1,6 +1,6 @@
 /**
  * Inputs for the state machine that recovers cohorts after quorum loss. They are built from this node's
- * cohort members, promises and directory records.
+ * cohort members, promises and cohort records.
  */
 import { recordWithDeclaration } from "../../core/cohort/cohort-record.ts";
 import type { Members } from "../../core/cohort/messages.ts";

@@ -149,7 +149,7 @@ export function logRecovery(logger: Logger, event: RecoveryEvent): void {
       });
     case "reminded":
       return logger.warn(
-        "a deployment's latest spec was lost when its voters' disks were rolled back; restored it from the directory record",
+        "a deployment's latest spec was lost when its voters' disks were rolled back; restored it from the cohort record",
         about,
       );
     case "holds":

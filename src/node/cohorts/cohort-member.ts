@@ -3,8 +3,8 @@
  * machine: committed entries go to the cohort, proposals go to Raft, and the leader's effects become RPCs to
  * other nodes.
  *
- * An exception quarantines only this group and is logged as an error, while the node keeps running.
- * Unreadable data also quarantines the group. A newer release may have written that data, so the group
+ * An exception quarantines only this member and is logged as an error, while the node keeps running.
+ * Unreadable data also quarantines the member. A newer release may have written that data, so the member
  * resumes when the node runs such a release.
  */
 import { errorMessage } from "../../model/error-message.ts";
@@ -52,7 +52,7 @@ import { Confirmations } from "./leader/confirmations.ts";
 import type { CohortMemberOptions } from "./cohort-member-options.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 
-/** An RPC that the leader sends to another node. The response is fed back through the group's methods. */
+/** An RPC that the leader sends to another node. The response is fed back through the member's methods. */
 export type PendingCall = Extract<CohortEffect, { readonly to: NodeId }>;
 
 export type SearchEffect = Extract<CohortEffect, { readonly kind: "search" | "end-search" }>;
@@ -67,7 +67,7 @@ export interface CohortMemberPorts {
   readonly pendingCall: (member: CohortMember, pendingCall: PendingCall) => void;
   readonly publishRecord: (record: CohortRecord) => void;
   readonly retire: (member: CohortMember) => void;
-  /** Called when the group's state or role may have changed. */
+  /** Called when the member's state or role may have changed. */
   readonly stepped: (member: CohortMember) => void;
   /**
    * Called when the local member has lost log entries that it had acknowledged, and must rejoin as a learner.
@@ -247,7 +247,7 @@ export class CohortMember {
   }
 
   /**
-   * Returns the cohort data on this node, for recovery. Returns undefined if there is none or the group is
+   * Returns the cohort data on this node, for recovery. Returns undefined if there is none or the member is
    * quarantined.
    */
   remains(): SurvivingState | undefined {
@@ -518,7 +518,7 @@ export class CohortMember {
   }
 
   /**
-   * Quarantines the group after an error: it stops receiving, sending and writing until the agent restarts.
+   * Quarantines the member after an error: it stops receiving, sending and writing until the agent restarts.
    */
   setAside(error: unknown): void {
     if (this.#standing.kind === "set-aside") return;

@@ -31,7 +31,7 @@ export interface CohortMembersPorts extends Omit<CohortMemberPorts, "resetMember
 }
 
 const storedCohortRecordSchema = v.object({ charter: cohortRecordSchema });
-/** A learner has no snapshot yet, only the directory record of the group that it is joining. */
+/** A learner has no snapshot yet, only the cohort record of the group that it is joining. */
 const storedSnapshotSchema = v.object({ snapshot: v.optional(snapshotSchema) });
 
 export class CohortMembers {
@@ -42,7 +42,7 @@ export class CohortMembers {
   /** Groups that are being created. */
   readonly #joining = new Map<GroupId, Joining>();
   /**
-   * Groups whose data on disk cannot be decoded. Recreating such a group would lose acknowledged log entries.
+   * Members whose data on disk cannot be decoded. Recreating such a member would lose acknowledged log entries.
    */
   readonly #unreadable = new Set<GroupId>();
   #createdCount = 0;
@@ -54,7 +54,7 @@ export class CohortMembers {
     this.news = new FleetUpdates({ clock: ports.clock, cohortMembers: () => this.#members.values() });
   }
 
-  /** Opens every group that is on disk. */
+  /** Opens every member that is on disk. */
   async load(): Promise<void> {
     for (const { key, value } of await this.#ports.store.scan("snapshots")) {
       let record: CohortRecord | undefined;
@@ -101,7 +101,7 @@ export class CohortMembers {
     return this.#joining.has(group);
   }
 
-  /** Returns the group. If it is still being created, expedites the creation and waits for it. */
+  /** Returns the member. If it is still being created, expedites the creation and waits for it. */
   async joined(group: GroupId): Promise<CohortMember | undefined> {
     const joining = this.#joining.get(group);
     joining?.feed({ kind: "needed" });
@@ -122,14 +122,14 @@ export class CohortMembers {
     return [...this.#members.values()];
   }
 
-  /** Returns all groups after pending creations have finished. */
+  /** Returns all members after pending creations have finished. */
   async allCreated(): Promise<readonly CohortMember[]> {
     await Promise.allSettled([...this.#joining.keys()].map((id) => this.joined(id)));
     return this.all();
   }
 
   /**
-   * Returns this node's group of the deployment. If the node has groups of several lineages, returns the one
+   * Returns this node's member of the deployment. If the node has members of several lineages, returns the one
    * that takes precedence.
    */
   of(deployment: DeploymentId): CohortMember | undefined {
@@ -166,7 +166,7 @@ export class CohortMembers {
   }
 
   /**
-   * Deletes the group from memory and disk. Call this only if the group has ended permanently or has removed
+   * Deletes the member from memory and disk. Call this only if the group has ended permanently or has removed
    * this node: a voter that forgets its vote can vote twice, and others rely on the entries that it
    * acknowledged.
    */
@@ -180,7 +180,7 @@ export class CohortMembers {
   }
 
   /**
-   * Discards the local state of a group that has lost acknowledged log entries, and rejoins as a learner. The
+   * Discards the local state of a member that has lost acknowledged log entries, and rejoins as a learner. The
    * old state is deleted and the learner is written in one commit, because a crash between the two could make
    * the node look like a voter again.
    */
@@ -222,8 +222,8 @@ export class CohortMembers {
   }
 
   /**
-   * Starts creating a group. Concurrent callers share one creation, so the running group matches the disk.
-   * Returns undefined if the group already exists.
+   * Starts creating a member. Concurrent callers share one creation, so the running member matches the disk.
+   * Returns undefined if the member already exists.
    */
   #join(
     record: CohortRecord,
@@ -258,7 +258,7 @@ export class CohortMembers {
     await this.#write(deletionWrites(id));
   }
 
-  /** Writes in turn order, so that a dropped group's pending writes cannot land after its deletion. */
+  /** Writes in turn order, so that a dropped member's pending writes cannot land after its deletion. */
   async #write(writes: readonly StoreWrite[]): Promise<void> {
     const { turn } = this.#ports;
     await new Promise<void>((done) => {

@@ -61,7 +61,7 @@ test("restore keeps quotas, even exceeded or unused ones, and an open namespace 
       saved,
       node.directory,
     );
-    // Wait for the leader to publish the directory record, and with it the namespace.
+    // Wait for the leader to publish the cohort record, and with it the namespace.
     for (let polls = 0; polls < 100 && namespaces.open?.length !== 1; polls++) await pause(ports.clock, 100);
     expect(await quotas.namespaces()).toMatchObject([
       { name: "blog", isOpen: false, quota: { replicas: 1 } },

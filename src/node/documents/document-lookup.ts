@@ -34,7 +34,7 @@ export async function voterNamesOf(
 }
 
 /**
- * Returns the document's directory record or tombstone, or undefined if the name is unused.
+ * Returns the document's cohort record or tombstone, or undefined if the name is unused.
  *
  * Clients read before they create, so the last machine of a fleet must be able to report a name as unused.
  * Without most directory nodes, the namespace's index decides, provided that a node that normally stores

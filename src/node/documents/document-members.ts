@@ -75,7 +75,7 @@ export async function readFromCohort(
   const voters = ports.cohortMembers.get(record.group)?.state?.voters ?? record.voters;
   const live = voters.filter((node) => mayRespond(view, node));
   if (2 * live.length > voters.length) {
-    // A directory record omits the spec only if the spec is large.
+    // A cohort record omits the spec only if the spec is large.
     const isLarge = part !== "metadata" && record.declaration === undefined;
     const response = await callLeaderForUser(ports, { ...record, voters: live }, (node, timeoutMs) =>
       call(node, isLarge ? transferTimeoutMs : timeoutMs),

@@ -143,7 +143,7 @@ export class EndpointsDriver {
   }
 
   /**
-   * Sets a predicate for deployments that may exist even though no directory record was found. Their lookup
+   * Sets a predicate for deployments that may exist even though no cohort record was found. Their lookup
    * is retried.
    */
   doubtAbsenceOf(isDoubted: (deployment: DeploymentId, read: Witnessed) => boolean): void {
@@ -273,7 +273,7 @@ export class EndpointsDriver {
     const { directory, cohortMembers, membership } = this.#ports;
     const failed = { record: "unknown", respondents: [] } as const;
     const { record: published, ...read } = await directory.lookUp(deployment).catch(() => failed);
-    // In a fleet of two, the nodes that had the directory record and the voters may all be dead. If the
+    // In a fleet of two, the nodes that had the cohort record and the voters may all be dead. If the
     // deployment has routes for programs such as the ingress, fall back to the copy of the record in this
     // node's cohort member.
     const own = cohortMembers.of(deployment);

@@ -88,7 +88,7 @@ export class Quotas {
   /**
    * Restores quotas from a backup, except for namespaces that already have a quota. Registers each missing
    * namespace as closed, unless it is in `createdNamespaces`. Whether such a namespace is open is determined
-   * by its restored deployments, whose directory records may still be in flight.
+   * by its restored deployments, whose cohort records may still be in flight.
    */
   async restore(saved: readonly NamedQuota[], createdNamespaces: ReadonlySet<string>): Promise<void> {
     const atMs = Math.floor(this.#ports.clock.wallMs());

@@ -170,7 +170,7 @@ export function declaredDeployments(records: readonly CohortRecord[]): MetricFam
   return {
     type: "gauge",
     name: "muster_deployment_declared",
-    help: "1 for each deployment whose directory record this node stores.",
+    help: "1 for each deployment whose cohort record this node stores.",
     samples: records.filter(({ deleted }) => !deleted).map((one) => ({ labels: labelsOf(one), value: 1 })),
   };
 }

@@ -108,7 +108,7 @@ async function affectedDeployments(
     stored.flatMap(({ owner }) => (owner.namespace === namespace ? (owner.name ?? []) : [])),
   );
   const consequence = "it is not known whether its data has to move too";
-  // The list omits a deployment whose directory record is unreachable, so look up each unlisted deployment
+  // The list omits a deployment whose cohort record is unreachable, so look up each unlisted deployment
   // that has volumes on this node.
   for (const owner of owners.difference(new Set(listed.map((one) => one.name)))) {
     const found = await deployments.inspect({ namespace, name: owner });

@@ -140,7 +140,7 @@ test.each([
   ["was deleted in an earlier epoch", { ...record, epoch: 0, deleted: true }, 0, 0],
   ["names a newer lineage", { ...record, epoch: 2, group: `${hex("d")}.2.0000000b` }, 1, 0],
 ] as const)(
-  "handles a cohort unknown to its voters whose directory record %s",
+  "handles a cohort unknown to its voters whose cohort record %s",
   async (_what, known, releases, changes) => {
     const rig = new Rig(() => ({ kind: "unknown-group" }));
     rig.record = known;

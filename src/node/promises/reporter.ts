@@ -14,12 +14,12 @@ import type { Peers } from "../peers/peers.ts";
 export interface ReporterPorts {
   readonly peers: Peers;
   readonly logger: Logger;
-  /** Looks up a deployment's directory record. */
+  /** Looks up a deployment's cohort record. */
   readonly cohortRecordOf: (deployment: string) => Promise<CohortRecord | undefined>;
-  /** Called when the directory record lists other voters than this node knew for the cohort. */
+  /** Called when the cohort record lists other voters than this node knew for the cohort. */
   readonly cohortChanged: (cohort: CohortRef) => void;
   /**
-   * Called when the lineage in the directory record `holding` has replaced `group`. The promises of `group`
+   * Called when the lineage in the cohort record `holding` has replaced `group`. The promises of `group`
    * transfer to the new lineage.
    */
   readonly deposed: (group: GroupId, holding: CohortRecord) => void;
@@ -106,13 +106,13 @@ export class Reporter {
     this.#leaders.delete(group);
     if (unknownCount > 0)
       await this.#lookUp(cohort).catch((error: unknown) =>
-        this.#ports.logger.debug("failed to look up the directory record", { group, error: String(error) }),
+        this.#ports.logger.debug("failed to look up the cohort record", { group, error: String(error) }),
       );
     return false;
   }
 
   /**
-   * Looks up the directory record. Called after a voter responded that it does not know the cohort, which
+   * Looks up the cohort record. Called after a voter responded that it does not know the cohort, which
    * suggests that the cohort has new voters or was deleted.
    */
   async #lookUp(cohort: CohortRef): Promise<void> {

@@ -78,7 +78,7 @@ export class StoreRoute {
   }
 
   /**
-   * Returns the directory records of the stores in a namespace, or in all namespaces, sorted by name. With `name`,
+   * Returns the cohort records of the stores in a namespace, or in all namespaces, sorted by name. With `name`,
    * no other store is looked up.
    */
   async records(namespace: string | undefined, name?: string): Promise<readonly CohortRecord[]> {
@@ -96,7 +96,7 @@ export class StoreRoute {
   }
 
   /**
-   * Looks up a store's directory record. If this node is a follower, its copy of the record dates from when
+   * Looks up a store's cohort record. If this node is a follower, its copy of the record dates from when
    * it joined the cohort. The record is therefore rebuilt from the cohort's state, if that state is newer.
    */
   async #lookUp(id: DeploymentId): Promise<LookedUp> {
@@ -107,7 +107,7 @@ export class StoreRoute {
   }
 
   /**
-   * Returns the store's directory record. Fails with `not-found` only if the store certainly does not exist,
+   * Returns the store's cohort record. Fails with `not-found` only if the store certainly does not exist,
    * because a client that finds no store assumes that it is running for the first time.
    */
   async cohortRecordOf(store: StoreKey): Promise<Outcome<CohortRecord, Problem>> {
@@ -284,7 +284,7 @@ export class StoreRoute {
   }
 
   /**
-   * Returns the nodes that may have the store's Raft log and are not known to be dead. The directory record
+   * Returns the nodes that may have the store's Raft log and are not known to be dead. The cohort record
    * does not list learners, so a few other nodes are included if there is only one voter.
    */
   #members({ voters }: CohortRecord, view: FleetView): readonly NodeId[] {

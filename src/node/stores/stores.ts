@@ -123,7 +123,7 @@ export class Stores implements StoresApi {
   readonly recover: StoresApi["recover"] = async (store, { lostAreOff = false, evenEmpty = false }) => {
     const lost = await this.route.cohortRecordOf(store);
     if (!lost.ok) return lost;
-    // Require a node that still has the store's values, because the directory record alone would recreate an
+    // Require a node that still has the store's values, because the cohort record alone would recreate an
     // empty store (invariant V8 in docs/internals/protocols/stores.md).
     if (!evenEmpty && !(await this.route.read(lost.value, { withContents: false }, true)).ok)
       return refused(noCopy(lost.value, await locatedView(this.#ports, lost.value.voters)));

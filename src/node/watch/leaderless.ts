@@ -43,7 +43,7 @@ export async function* unannouncedDeployments(
   for (let at = 0; at < names.length; at += lookupConcurrency) {
     const found = names.slice(at, at + lookupConcurrency).map(async (name) => {
       const { record } = await directory.lookUp(idOfName(name)).catch(() => ({ record: undefined }));
-      // A directory record omits the spec if it is too large, so a deployment whose record has no spec may
+      // A cohort record omits the spec if it is too large, so a deployment whose record has no spec may
       // also have a route.
       const spec = record?.declaration?.spec;
       return record?.deleted === false && (spec === undefined || isNamed(spec)) ? [name] : [];

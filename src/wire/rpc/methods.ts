@@ -155,7 +155,7 @@ const leaseResponseSchema = v.variant("kind", [
 /** Asks a directory node for the Raft group ID of a deployment's live cohort. */
 const cohortOfRequestSchema = v.object({ deployment: idSchema });
 /**
- * `isNew` means that the directory node has just joined the fleet and may not have the directory record yet.
+ * `isNew` means that the directory node has just joined the fleet and may not have the cohort record yet.
  */
 const cohortOfResponseSchema = v.object({
   group: v.exactOptional(groupIdSchema),

@@ -115,7 +115,7 @@ export class LeftoverScanner {
   }
 
   /**
-   * Looks up the directory record of a local Raft member's deployment. Skips the member if it was removed in
+   * Looks up the cohort record of a local Raft member's deployment. Skips the member if it was removed in
    * the meantime.
    */
   #lookUp(
@@ -145,7 +145,7 @@ export class LeftoverScanner {
       case "ask-voters":
         return this.#pollVoters(member);
       case "ask-leader": {
-        const holding = defined(living, "the directory record that lists the voters");
+        const holding = defined(living, "the cohort record that lists the voters");
         return this.#pollLeader(member, holding, holding.voters);
       }
       default:

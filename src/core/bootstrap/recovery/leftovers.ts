@@ -41,7 +41,7 @@ export type Verdict =
   /** Poll the leader, and drop the member if `isRemovedFromCohort`. */
   | "ask-leader";
 
-/** Decides what to do with a local Raft member. `living` is the deployment's current directory record. */
+/** Decides what to do with a local Raft member. `living` is the deployment's current cohort record. */
 export function judgeMember(member: KeptMember, living: CohortRecord | undefined, self: NodeId): Verdict {
   const { record, isLeader, isCurrentLeader, isLeaderless, isUntouched } = member;
   if (living === undefined || compareCohortRecords(living, record) < 0) {
@@ -50,7 +50,7 @@ export function judgeMember(member: KeptMember, living: CohortRecord | undefined
   }
   if (living.group !== record.group) return "stand-down";
   // A voter with a rolled-back disk can split a cohort into two halves, each with a leader. The leader that
-  // is not a voter in the directory record must give way (rule L4).
+  // is not a voter in the cohort record must give way (rule L4).
   const isOtherHalf = isCurrentLeader && !living.deleted && !living.voters.includes(self);
   if (!isLeaderless && !isOtherHalf) return "keep";
   if (living.deleted) return "drop";
@@ -66,7 +66,7 @@ export function isFailedBootstrap({ record, isUntouched }: KeptMember, strangers
 }
 
 /**
- * A9: returns true if the directory record names this cohort, but the cohort has no leader. The caller must
+ * A9: returns true if the cohort record names this cohort, but the cohort has no leader. The caller must
  * then check whether the voters have lost their state.
  */
 export function mayBeForgotten(
@@ -123,7 +123,7 @@ export class StalePromiseTracker {
   #suspects: ReadonlySet<GroupId> = new Set();
 
   /**
-   * Returns the cohorts whose promises must be released, each with the current directory record. `results` has
+   * Returns the cohorts whose promises must be released, each with the current cohort record. `results` has
    * the cohorts that this scan looked up. The other cohorts in `all` keep their suspect status.
    */
   judge(all: ReadonlySet<GroupId>, results: readonly LookedUp[]): ReadonlyMap<GroupId, ReleaseReason> {

@@ -1,6 +1,6 @@
 /**
  * The merge of a losing lineage into the winning one. A node of the losing lineage hands over its spec and
- * its running replicas, then deletes its Raft member. The directory records decide which lineage wins, except
+ * its running replicas, then deletes its Raft member. The cohort records decide which lineage wins, except
  * under R4 and R7, where the leader makes its own cohort win with a new epoch. The rules are from
  * docs/internals/protocols/bootstrap.md:
  *
@@ -43,7 +43,7 @@ interface Round {
 export class LineageMerger {
   readonly #context: RecoveryContext;
   readonly #quorumRecovery: QuorumRecovery;
-  /** Groups that still have to yield, each with the winner's directory record. */
+  /** Groups that still have to yield, each with the winner's cohort record. */
   readonly #yielding = new Map<GroupId, CohortRecord>();
 
   constructor(context: RecoveryContext, quorumRecovery: QuorumRecovery) {
@@ -52,7 +52,7 @@ export class LineageMerger {
   }
 
   /**
-   * Starts a merge for a Raft group that has state on this node but is not the group that the directory
+   * Starts a merge for a Raft group that has state on this node but is not the group that the cohort
    * record names.
    */
   merge(group: GroupId, holding: CohortRecord): void {

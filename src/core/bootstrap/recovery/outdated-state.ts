@@ -65,7 +65,7 @@ export class OutdatedStateHandler {
     return false;
   }
 
-  /** R6: applies the directory record's spec, and retries for as long as the local Raft member leads. */
+  /** R6: applies the cohort record's spec, and retries for as long as the local Raft member leads. */
   #reapplySpec(member: Member, record: CohortRecord): void {
     const { group, version } = record;
     const resume = (here: LocalCohortState): void => {

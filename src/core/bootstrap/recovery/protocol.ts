@@ -16,7 +16,7 @@ import type { KeptLog } from "./lost-voters.ts";
 
 /** The lineage-related part of a cohort's state. */
 export interface LineageState extends BranchState {
-  /** The directory record that the leader would publish for this state. */
+  /** The cohort record that the leader would publish for this state. */
   readonly record: CohortRecord;
   readonly spec: DeploymentSpec;
 }
@@ -77,7 +77,7 @@ export interface NewestLog {
 /** The surviving state from which a deployment is recovered. */
 export interface SurvivingState {
   readonly record: CohortRecord;
-  /** Undefined if no log survives. Recovery then uses the spec in the directory record. */
+  /** Undefined if no log survives. Recovery then uses the spec in the cohort record. */
   readonly newest: NewestLog | undefined;
   readonly remains: readonly NodeRemains[];
   readonly voters: readonly NodeId[];
@@ -97,7 +97,7 @@ export type RecoveryRequest =
    * Raft member no longer leads.
    */
   | { readonly kind: "meet-fleet"; readonly withinMs: number }
-  /** Look up the directory record. With `mayBeOwnCopy`, a directory node may use its local copy. */
+  /** Look up the cohort record. With `mayBeOwnCopy`, a directory node may use its local copy. */
   | { readonly kind: "look-up"; readonly deployment: DeploymentId; readonly mayBeOwnCopy?: true }
   | { readonly kind: "publish"; readonly record: CohortRecord }
   | {
@@ -127,7 +127,7 @@ export type RecoveryRequest =
    * `voters`.
    */
   | { readonly kind: "gather"; readonly deployment: DeploymentId; readonly voters: readonly NodeId[] }
-  /** Decode the state in `newest`, and include any newer spec from the directory record. */
+  /** Decode the state in `newest`, and include any newer spec from the cohort record. */
   | { readonly kind: "read"; readonly record: CohortRecord; readonly newest: NewestLog }
   /**
    * Bootstrap the new cohort from this node. `request` identifies the user request that receives the outcome,
@@ -160,7 +160,7 @@ export type RecoveryResponse =
       readonly silent: readonly NodeId[];
       readonly suspect: readonly NodeId[];
     }
-  /** `known` is the directory record derived from the log alone. */
+  /** `known` is the cohort record derived from the log alone. */
   | { readonly kind: "read"; readonly known: CohortRecord; readonly isExclusive: boolean }
   /** `refusal` is the reason if no cohort was created. */
   | { readonly kind: "found-anew"; readonly refusal: string | undefined };
@@ -174,7 +174,7 @@ export interface FleetInput {
    * no node is dead.
    */
   readonly members: readonly (CohortAddress & Configuration & { readonly learners: readonly NodeId[] })[];
-  /** The directory records that this node stores, each with its directory nodes, nearest first. */
+  /** The cohort records that this node stores, each with its directory nodes, nearest first. */
   readonly stored: readonly { readonly record: CohortRecord; readonly directoryNodes: readonly NodeId[] }[];
 }
 
@@ -183,7 +183,7 @@ export interface Survey {
   readonly kind: "surveyed";
   readonly members: readonly (KeptMember & Pick<Member, "serial">)[];
   /**
-   * One entry for each cohort with a promise on this node. `stored` is the deployment's directory record, if
+   * One entry for each cohort with a promise on this node. `stored` is the deployment's cohort record, if
    * this node stores it.
    */
   readonly promised: readonly { readonly cohortRef: CohortRef; readonly stored: CohortRecord | undefined }[];

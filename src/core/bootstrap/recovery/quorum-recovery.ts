@@ -1,6 +1,6 @@
 /**
  * Recovers a deployment after its cohort has lost its quorum. The new cohort starts from the newest log on
- * any live node, or else from the spec in the directory record. `MajorityWatch` decides when recovery is due.
+ * any live node, or else from the spec in the cohort record. `MajorityWatch` decides when recovery is due.
  * This file has the remaining rules:
  *
  * - A5: A node whose link is down or whose gateway is unresponsive does not recover anything, because it may

@@ -187,7 +187,7 @@ export class BootstrapSimulation {
     const feed = this.#drive(node, machine, (effect) => {
       if (effect.kind === "claim") claimed = effect.record;
       if (effect.kind === "lead") {
-        const { group } = defined(claimed, "the claimed directory record");
+        const { group } = defined(claimed, "the claimed cohort record");
         const lead = this.#node(effect.node);
         this.#send(node, lead, () => this.#lead(lead, group));
       }

@@ -73,7 +73,7 @@ export function cohortRefOf({ group, epoch, founder, voters, term, relations }: 
   return { deployment, group, epoch, founder, voters, term, ...first };
 }
 
-/** Builds a log from a directory record. */
+/** Builds a log from a cohort record. */
 export function declaredLog({
   group,
   epoch,

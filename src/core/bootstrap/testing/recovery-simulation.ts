@@ -61,7 +61,7 @@ interface Election {
   readonly member: OutlineMember;
   readonly term: number;
   /**
-   * The lineage that was recovered from this cohort, according to the node's own directory record. Undefined
+   * The lineage that was recovered from this cohort, according to the node's own cohort record. Undefined
    * once a request has failed.
    */
   successor: GroupId | undefined;

@@ -186,7 +186,7 @@ test("a user can start and end runs, and stopping the job suspends the schedule"
   expect([log.results, log.state.job?.plan]).toEqual([["ended", "ended"], undefined]);
 });
 
-test("after recovery from the directory record, a finished job stays finished, and a single-try job skips a time that may have run", () => {
+test("after recovery from the cohort record, a finished job stays finished, and a single-try job skips a time that may have run", () => {
   const [once, timed] = [new Log({}), scheduled({ tries: 1 })];
   once.attempt(0);
   for (const log of [once, timed]) {

@@ -6,7 +6,7 @@ import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from 
 import { noRuns, type JobState, type KeptRun } from "../../../model/jobs/job-state.ts";
 import { note, type Draft } from "../log/draft.ts";
 
-/** Maximum length of a reason, in characters. The directory record carries all kept runs. */
+/** Maximum length of a reason, in characters. The cohort record carries all kept runs. */
 const reasonMax = 300;
 
 export function jobOf(draft: Draft): JobState {
@@ -36,7 +36,7 @@ export function runWithResult({ runs }: JobState, result: "waiting" | "working")
 }
 
 /**
- * Updates the job and raises the directory record's version, so that the directory nodes receive the change.
+ * Updates the job and raises the cohort record's version, so that the directory nodes receive the change.
  */
 export function revise(draft: Draft, job: JobState): void {
   draft.job = { ...job, revision: job.revision + 1 };

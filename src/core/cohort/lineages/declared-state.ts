@@ -1,5 +1,5 @@
 /**
- * Rebuilds a cohort's state from the spec in its directory record, when the Raft members are dead or have
+ * Rebuilds a cohort's state from the spec in its cohort record, when the Raft members are dead or have
  * lost their data.
  */
 import { defined } from "../../../model/assert.ts";
@@ -10,7 +10,7 @@ import type { UserChange } from "../log/commands.ts";
 import { initialCohortState } from "../bootstrap.ts";
 import type { CohortState } from "../state.ts";
 
-/** Returns the state that the directory record preserves, or undefined if the record has no declaration. */
+/** Returns the state that the cohort record preserves, or undefined if the record has no declaration. */
 export function declaredState(record: CohortRecord): CohortState | undefined {
   const { group, deployment, epoch, founder, voters, declaration, ancestry } = record;
   if (declaration === undefined) return undefined;
@@ -48,13 +48,13 @@ function onTrial(state: CohortState, fallback: Fallback): Pick<CohortState, "rol
 }
 
 /**
- * Returns the log entry that restores the directory record's spec, or the deployment's deletion, in a cohort
+ * Returns the log entry that restores the cohort record's spec, or the deployment's deletion, in a cohort
  * whose log has lost that change (see `lacksDeclared`).
  */
 export function restoreChangeOf(record: CohortRecord, node: NodeId): UserChange {
   const { group, deleted } = record;
   if (deleted) return { kind: "delete" };
-  const declaration = defined(record.declaration, "the declaration in the directory record");
+  const declaration = defined(record.declaration, "the declaration in the cohort record");
   const { spec, templateHash, specVersion } = declaration;
   const from = { group, specVersion, line: [] };
   return {

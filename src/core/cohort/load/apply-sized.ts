@@ -17,7 +17,7 @@ export function applySized(
   if (to !== from) {
     changeSpec(draft, { ...spec, replicas: to }, draft.templateHash, { keepsRunning: to < from });
     // An autoscaling step is not a spec change: it uses no spec version and causes no conflict when lineages
-    // merge. Raise the directory record's version, so that the directory nodes still receive the new replica
+    // merge. Raise the cohort record's version, so that the directory nodes still receive the new replica
     // count.
     draft.specVersion = specVersion;
     draft.charterVersion += 1;

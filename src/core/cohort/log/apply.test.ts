@@ -198,7 +198,7 @@ describe("requests", () => {
     expect(log.state.spec).toEqual(specOf(3));
   });
 
-  test("H7: deletion is final: it raises the directory record's version, refuses new specs and completes when no replica is left", () => {
+  test("H7: deletion is final: it raises the cohort record's version, refuses new specs and completes when no replica is left", () => {
     const log = new Log(initialState(2)).leader(award([0, "a"], [1, "b"]));
     log.user("del", { kind: "delete" });
     expect(log.state).toMatchObject({ status: "deleting", charterVersion: 2 });
@@ -359,7 +359,7 @@ describe("leaders, voters and scheduling failures", () => {
     expect(log.lines).toEqual(["steward"]);
   });
 
-  test("a voter change raises the directory record's version and adds history lines", () => {
+  test("a voter change raises the cohort record's version and adds history lines", () => {
     const log = new Log(initialState(1)).leader({ kind: "voters-changed", voters: ["b", "c", "d"] });
     expect(log.state).toMatchObject({ voters: ["b", "c", "d"], charterVersion: 2 });
     expect(log.lines).toEqual(["voter-added", "voter-added", "voter-added", "voter-removed"]);

@@ -15,7 +15,7 @@ import { deleteCopies, forcedOn, holderOfSlot, setCopies } from "./records.ts";
 export interface Survey {
   readonly found: readonly FoundCopy[];
   readonly survivors: readonly NodeId[];
-  /** False if the state was rebuilt from the directory record. */
+  /** False if the state was rebuilt from the cohort record. */
   readonly hasLog: boolean;
 }
 

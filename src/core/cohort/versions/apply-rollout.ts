@@ -49,7 +49,7 @@ export function applyFailed(draft: Draft, { templateHash, cause }: Change<"faile
 export function applySettled(draft: Draft, { templateHash }: Change<"settled">): void {
   const { rollout, spec } = draft;
   if (rollout?.isUnderWay !== true || templateHash !== draft.templateHash) return;
-  // Republish the directory record without its fallback version.
+  // Republish the cohort record without its fallback version.
   if (fallbackOf(draft) !== undefined) draft.charterVersion += 1;
   const { failure, ...rest } = rollout;
   // Only `onFailure: wait` lets a failed version continue without a pause.

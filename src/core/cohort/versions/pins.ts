@@ -33,7 +33,7 @@ export function addPins(draft: Draft, templateHash: string, pins: readonly Pin[]
   const all = distinctPins([...known, ...pins]);
   if (all.every((pin, at) => pin === before[at])) return;
   draft.pins = new Map([...draft.pins, [templateHash, all]]);
-  // The directory record includes the pins of the desired version.
+  // The cohort record includes the pins of the desired version.
   if (templateHash === draft.templateHash) draft.charterVersion += 1;
 }
 

@@ -1,4 +1,4 @@
-/** The record kind for a deployment's directory record (`CohortRecord`), keyed by deployment ID. */
+/** The record kind for a deployment's cohort record, keyed by deployment ID. */
 import { compareCohortRecords, type CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import { cohortRecordSchema } from "../../../wire/schemas/domain.ts";
 import { compareText, type Kind } from "./kind.ts";
@@ -15,7 +15,7 @@ export const cohortRecord: Kind<CohortRecord> = {
   },
   text,
   fault: ({ deployment }, key) =>
-    deployment === key ? undefined : "the directory record belongs to another deployment",
+    deployment === key ? undefined : "the cohort record belongs to another deployment",
   isTombstone: ({ deleted }) => deleted,
   creation: ({ epoch, group }) => ({ epoch, lineage: group }),
 };

@@ -10,7 +10,7 @@ import { compareText, type Kind } from "./kind.ts";
 export interface IndexEntry {
   readonly name: string;
   readonly id: DeploymentId;
-  /** Epoch and version of the deployment's directory record. */
+  /** Epoch and version of the deployment's cohort record. */
   readonly epoch: number;
   readonly version: number;
   /** Orders concurrent creations within one epoch; the lower value wins. */
@@ -33,7 +33,7 @@ export const deploymentIndex: Kind<IndexEntry> = {
   }),
   name: ({ name }) => name,
   /**
-   * Entries are ordered like the deployments' directory records: by epoch, lineage and version. On a tie the
+   * Entries are ordered like the deployments' cohort records: by epoch, lineage and version. On a tie the
    * tombstone wins, then the lower ID.
    */
   merge(a, b) {

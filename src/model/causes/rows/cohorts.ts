@@ -257,7 +257,7 @@ export const cohortRows = {
   },
   "from-record": {
     stored: "its guardians knew what was declared",
-    shown: "restored from the directory record",
+    shown: "restored from the cohort record",
   },
   "from-member": {
     stored: "{node} knew it up to entry {index:number}",

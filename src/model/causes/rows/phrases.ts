@@ -5,7 +5,7 @@ export const phrases = {
   reached: { running: ["has been started"], ready: ["is ready"], ended: ["has ended well", "has completed"] },
   otherLineage: {
     partition: ["where this cohort was not heard", "on the other side of a network partition"],
-    record: ["last, as its guardians know", "according to the directory record"],
+    record: ["last, as its guardians know", "according to the cohort record"],
   },
   conflict: {
     spec: ["changed here as well", "it was changed here too"],

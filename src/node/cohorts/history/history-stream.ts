@@ -52,7 +52,7 @@ export interface HistoryPorts extends LocatingPorts {
   readonly cohortMembers: CohortMembers;
   readonly peers: Peers;
   readonly logger: Logger;
-  /** Returns the deployment's current directory record, or undefined if the deployment does not exist. */
+  /** Returns the deployment's current cohort record, or undefined if the deployment does not exist. */
   readonly record: () => Promise<CohortRecord | undefined>;
 }
 

@@ -30,7 +30,7 @@ export async function verifyHistory(
     );
     return [...responses.values()].flatMap((one) => (one.ok ? one.value : []));
   };
-  // The directory record lists no learners, and may lag behind a change of voters.
+  // The cohort record lists no learners, and may lag behind a change of voters.
   const [newest] = (await fetchFrom(record.voters))
     .filter((one) => one.group === group)
     .toSorted((a, b) => b.count - a.count);

@@ -80,7 +80,7 @@ test("circular hints terminate, and routing waits for an election", async () => 
   expect(outcome.ok).toBe(true);
 });
 
-test("the directory record is reported as stale when no voter knows the group", async () => {
+test("the cohort record is reported as stale when no voter knows the group", async () => {
   const { asked, outcome } = await route(undefined, () => ({ kind: "unknown-group" }));
   expect(asked).toEqual(["a", "b", "c"]);
   expect(outcome).toMatchObject({ ok: false, error: { isStale: true } });

@@ -27,7 +27,7 @@ export type UserRoutePorts = LeaderRoutePorts & { readonly view: Pick<FleetView,
 export interface RouteFailure {
   /** The last response of each node that was tried. */
   readonly tried: ReadonlyMap<NodeId, string>;
-  /** True if no voter knew the group, so the directory record may be outdated. */
+  /** True if no voter knew the group, so the cohort record may be outdated. */
   readonly isStale: boolean;
   /** True if a node that did not respond may still execute the request. */
   readonly mayBeDone: boolean;

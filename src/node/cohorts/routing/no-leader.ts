@@ -10,7 +10,7 @@ import type { RouteFailure } from "./leader-route.ts";
 import { nodeNameOf, type FleetView } from "../views/deployment-views.ts";
 
 /**
- * Returns a view built from the directory record alone, for a deployment whose cohort members do not respond.
+ * Returns a view built from the cohort record alone, for a deployment whose cohort members do not respond.
  */
 export function unknownDeployment(record: CohortRecord, self: NodeId, view: FleetView): UnknownDeployment {
   const { deployment: id, namespace, name, epoch, voters } = record;
@@ -25,7 +25,7 @@ export function unknownDeployment(record: CohortRecord, self: NodeId, view: Flee
       source: "charter",
       node: self,
       index: 0,
-      note: `no member responds (voters: ${formatVoters(record, view)}); only its directory record is known`,
+      note: `no member responds (voters: ${formatVoters(record, view)}); only its cohort record is known`,
     },
   };
 }

@@ -234,7 +234,7 @@ export class Directory {
   }
 
   /**
-   * Returns the deployment's directory record from local storage, without any network call. Normally only the
+   * Returns the deployment's cohort record from local storage, without any network call. Normally only the
    * deployment's directory nodes store that record.
    */
   held(deployment: DeploymentId): CohortRecord | undefined {
@@ -334,7 +334,7 @@ export class Directory {
 
   #warnOnFailure(publishing: Promise<unknown>, { group }: CohortRecord): void {
     publishing.catch((error: unknown) => {
-      this.#ports.logger.warn("failed to publish a deployment's directory record", {
+      this.#ports.logger.warn("failed to publish a deployment's cohort record", {
         group,
         error: String(error),
       });

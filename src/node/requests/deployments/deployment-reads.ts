@@ -58,7 +58,7 @@ export class DeploymentReads {
   }
 
   /**
-   * Reads a deployment whose directory record is marked as deleted (a tombstone). The tombstone is written
+   * Reads a deployment whose cohort record is marked as deleted (a tombstone). The tombstone is written
    * before the containers stop, so containers may still run even if no leader responds. Returns undefined
    * once no live voter knows the Raft group.
    */

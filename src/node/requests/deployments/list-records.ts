@@ -15,7 +15,7 @@ type Ports = Parameters<typeof lookUp>[0] & {
   readonly cohortMembers: Pick<CohortMembers, "allCreated">;
 };
 
-/** Returns the directory records of a namespace's deployments, without deleted ones. */
+/** Returns the cohort records of a namespace's deployments, without deleted ones. */
 export async function liveRecords(
   ports: Ports,
   namespace: string | undefined,

@@ -1,5 +1,5 @@
 /**
- * Lookup of the directory record for a user's request, and the error if there is no record. Scripts take the
+ * Lookup of the cohort record for a user's request, and the error if there is no record. Scripts take the
  * error "there is no deployment" to mean that the deployment was deleted, so a node returns that error only
  * when it is certain.
  */
@@ -26,7 +26,7 @@ export interface LookUpPorts {
 }
 
 /**
- * Returns a deployment's directory record. If this node is in the cohort and knows a leader, uses its own
+ * Returns a deployment's cohort record. If this node is in the cohort and knows a leader, uses its own
  * copy of the record. If that copy is marked deleted, queries the directory nodes, because the deployment may
  * have been created again.
  */

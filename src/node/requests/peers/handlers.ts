@@ -174,7 +174,7 @@ function installCohortHandlers(ports: HandlerPorts): void {
     return {};
   });
   peers.handle(methods.abandon, async (from, { group }) => {
-    // Keep the group if another node has published its directory record in the meantime, because a user may
+    // Keep the group if another node has published its cohort record in the meantime, because a user may
     // have been told that the deployment exists.
     const isPublished = ports.directory.held(deploymentOf(group))?.group === group;
     if (!isPublished || from === peers.self) await cohortMembers.abandon(group, from);
@@ -333,7 +333,7 @@ export class ConsensusInbox {
     const now = this.#ports.now();
     const known = this.#unknownGroups.get(group);
     const deployment = deploymentOf(group);
-    // Look up the group without waiting for the interval if it seemed to have ended, but the local directory
+    // Look up the group without waiting for the interval if it seemed to have ended, but the local cohort
     // record names it again. A group that was replaced in a recovery can still take precedence over its
     // replacement.
     const held = this.#ports.directory.held(deployment);
@@ -348,7 +348,7 @@ export class ConsensusInbox {
         this.#unknownGroups.set(group, { at: now + endedGroupPauseMs, isOver: true });
       return;
     }
-    // Ignore a leader that the directory record does not list as a voter, because former voters may have
+    // Ignore a leader that the cohort record does not list as a voter, because former voters may have
     // elected a second leader among themselves (invariant L4 in docs/internals/protocols/bootstrap.md).
     if (!record.voters.includes(leader)) return;
     await this.#ports.cohortMembers.addLearner(record);

@@ -1,6 +1,6 @@
 /**
  * Computation of how much of its quota a namespace uses. The namespace's index in the directory lists the
- * deployments, and their leaders provide the specs. The spec in a directory record may lag behind the
+ * deployments, and their leaders provide the specs. The spec in a cohort record may lag behind the
  * leader's, so it is used only for a cohort without a leader.
  */
 import type { Members } from "../../../core/cohort/messages.ts";
