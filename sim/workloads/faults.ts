@@ -395,7 +395,8 @@ export class Faults {
   #scheduleRollback(rng: Rng): false {
     const world = this.#world;
     const node = pickVictim(world, rng, world.live);
-    if (node === undefined) return false;
+    // A sole voter is a majority, so its rollback belongs to the quorum loss with an old disk.
+    if (node?.agent?.cohorts().every((member) => member.status().voters.length > 1) !== true) return false;
     const image = node.disk.image();
     const ageMs = 1_000 + rng.int(4_000);
     this.#after(ageMs, () => {
