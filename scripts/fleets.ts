@@ -1,21 +1,22 @@
 /**
  * The `fleets` check: it compiles the simulator to machine code, as the product is compiled, and runs storms in it.
  *
- * Every run has the seeds 1 to 20, and the checks of determinism and coverage. `LONG=1` adds the seeds up to 40, the regression
- * seeds, and 1,000 fleets from seed 40 + `RUN_SEED` on, in one process per processor. `FLEETS=n` sets their number.
- * Replicated volumes get 18 fleets of their own, and half as many additional ones.
- * A small fleet has partial views, and `LONG=1` adds two more, and 30 with 40 nodes.
+ * sim/README.md lists the storms of the normal run and of the long run.
  */
+import { rm } from "node:fs/promises";
 import { availableParallelism } from "node:os";
 import { join } from "node:path";
+import { missingPairs, pairsOf, type Pair } from "../sim/checkers/coverage.ts";
+import { replicationFaults } from "../sim/replication/storm.ts";
+import { permittedPairs } from "../sim/workloads/features.ts";
 import { storm } from "../sim/workloads/storm.ts";
 import { isLong, rounds, runSeed } from "../test/rounds.ts";
 
 const root = join(import.meta.dir, "..");
 const compiled = join(root, "dist", "fleets");
-const fixedSeeds = 40;
-/** Seeds from here on have every kind of fault. */
-const firstLargeSeed = 23_000;
+const fixedSeeds = 20;
+/** A rare pair of faults gets up to this many storms of its own. */
+const attemptsPerPair = 100;
 const moreSeeds = Number(process.env["FLEETS"] ?? rounds(0, 1_000));
 if (!Number.isInteger(moreSeeds) || moreSeeds < 0)
   throw new Error(`FLEETS must be a whole number, not ${JSON.stringify(process.env["FLEETS"])}`);
@@ -40,27 +41,66 @@ async function agreesWithSources(seed: number): Promise<boolean> {
 }
 
 /** Divides the additional seeds among the processors. */
-function shards(seeds: number, from = fixedSeeds): readonly (readonly string[])[] {
+function shards(seeds: number): readonly (readonly string[])[] {
   const count = Math.min(availableParallelism(), seeds);
   return Array.from({ length: count }, (_, index) => [
-    `--from=${from + runSeed + index}`,
+    `--from=${fixedSeeds + runSeed + index}`,
     `--step=${count}`,
     `--seeds=${Math.ceil((seeds - index) / count)}`,
   ]);
 }
 
+interface StormKind {
+  readonly name: string;
+  readonly flags: readonly string[];
+  readonly pairs: readonly Pair[];
+  readonly runs: readonly (readonly string[])[];
+}
+
+/** Runs the storms. In the long run, also checks that every permitted pair has occurred. */
+async function runStorms({ name, flags, pairs, runs }: StormKind): Promise<boolean> {
+  const coverage = `${compiled}-${name}.jsonl`;
+  const run = (more: readonly string[]): Promise<boolean> =>
+    succeeds(compiled, `--coverage=${coverage}`, ...flags, ...more);
+  const missing = async (some: readonly Pair[]): Promise<readonly Pair[]> =>
+    missingPairs(some, Bun.JSONL.parse(await Bun.file(coverage).text()) as string[][]);
+  await rm(coverage, { force: true });
+  const outcomes = await Promise.all(runs.map(run));
+  if (!isLong) return outcomes.every(Boolean);
+
+  for (const pair of await missing(pairs))
+    for (let attempt = 1; attempt <= attemptsPerPair && (await missing([pair])).length > 0; attempt++)
+      outcomes.push(
+        await run([`--with=${pair.join()}`, `--from=${runSeed + moreSeeds + 1_000 * attempt}`, "--seeds=1"]),
+      );
+  const left = await missing(pairs);
+  for (const [one, other] of left) console.log(`no ${name} storm had both "${one}" and "${other}"`);
+  console.log(
+    `${name} storms: ${pairs.length - left.length} of ${pairs.length} permitted pairs have occurred`,
+  );
+  return left.length === 0 && outcomes.every(Boolean);
+}
+
 const build = [process.execPath, "build", "--compile", "--aot", "sim/main.ts", "--outfile", compiled];
 if (!(await succeeds(...build)) || !(await agreesWithSources(1))) process.exit(1);
-const replicationRuns = [["--seeds=18", "--regressions"], ...shards(Math.floor(moreSeeds / 2))];
-const runs = [
-  isLong ? [`--seeds=${fixedSeeds}`, "--regressions"] : ["--seeds=20", "--self-check"],
-  // These seeds have machines behind NAT.
-  ["--from=22003", "--step=11", `--seeds=${isLong ? 6 : 2}`],
-  // Partial views: quorum loss with watch clients, distant links, and an exclusive deployment.
-  ["--view-size=10", "--nodes=16", "--from=23009", "--step=10", `--seeds=${isLong ? 3 : 1}`],
-  ...shards(moreSeeds),
-  ...shards(rounds(0, 30), firstLargeSeed).map((flags) => ["--view-size=10", ...flags]),
-  ...replicationRuns.map((flags) => ["--replication", ...flags]),
-];
-const outcomes = await Promise.all(runs.map((flags) => succeeds(compiled, ...flags)));
+const fixed = [`--seeds=${fixedSeeds}`, "--self-check"];
+const outcomes = await Promise.all([
+  runStorms({
+    name: "general",
+    flags: [],
+    pairs: permittedPairs,
+    runs: [
+      fixed,
+      ["--view-size=10", "--nodes=16", "--with=quorum loss,watch clients", `--seeds=${rounds(1, 3)}`],
+      ...shards(moreSeeds),
+      ...shards(rounds(0, 30)).map((flags) => ["--view-size=10", ...flags]),
+    ],
+  }),
+  runStorms({
+    name: "replication",
+    flags: ["--replication"],
+    pairs: pairsOf(replicationFaults),
+    runs: [fixed, ...shards(Math.floor(moreSeeds / 2))],
+  }),
+]);
 process.exit(outcomes.every(Boolean) ? 0 : 1);

@@ -4,7 +4,7 @@
  *
  *   bun sim/main.ts --seeds 100 [--from 1]          many seeds; prints a line for each that fails
  *   bun sim/main.ts --seeds 100 --from 3 --step 2   every second seed, to share a range among processes
- *   bun sim/main.ts --seeds 20 --with drain,NAT     only seeds that have these faults and features
+ *   bun sim/main.ts --seeds 20 --with drain,NAT     only storms that have these faults and features
  *   bun sim/main.ts --seeds 20 --self-check         adds the check of determinism
  *   bun sim/main.ts --seeds 20 --coverage FILE      appends a line of JSON with each storm's faults and features
  *   bun sim/main.ts --seed 7 [--trace]              one seed, twice; both runs must be the same
@@ -13,7 +13,7 @@
  */
 import { appendFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { replicationStorm } from "./replication/storm.ts";
+import { profileWith, replicationStorm } from "./replication/storm.ts";
 import { seedsWith } from "./workloads/features.ts";
 import { storm as generalStorm, type StormOptions, type StormSummary } from "./workloads/storm.ts";
 
@@ -36,13 +36,16 @@ const { values } = parseArgs({
 const viewSize = values["view-size"];
 const large =
   viewSize === undefined ? undefined : { nodes: Number(values.nodes), viewSize: Number(viewSize) };
+const wanted = values.with?.split(",").map((name) => name.trim());
+const profile = values.replication && wanted !== undefined ? profileWith(wanted) : undefined;
 const replayFlags = [
   ...(values.replication ? ["--replication"] : []),
+  ...(profile === undefined ? [] : [`--with "${values.with}"`]),
   ...(large === undefined ? [] : [`--view-size ${large.viewSize} --nodes ${large.nodes}`]),
 ];
 
 async function storm(options: Pick<StormOptions, "seed" | "trace">): Promise<StormSummary> {
-  if (values.replication) return replicationStorm({ ...options, ...large });
+  if (values.replication) return replicationStorm({ ...options, ...large, ...(profile && { profile }) });
   return generalStorm({ ...options, large });
 }
 
@@ -126,6 +129,8 @@ async function runMany(seeds: readonly number[]): Promise<void> {
 
 if (values.seed === undefined) {
   const [from, step] = [Number(values.from), Number(values.step)];
-  await runMany([...seedsWith(values.with?.split(",") ?? [], from, step).take(Number(values.seeds))]);
+  await runMany([
+    ...seedsWith(values.replication ? [] : (wanted ?? []), from, step).take(Number(values.seeds)),
+  ]);
 } else await runTwice(Number(values.seed));
 process.exit(failures === 0 ? 0 : 1);

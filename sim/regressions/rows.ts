@@ -8,6 +8,7 @@ import { nodeStartup } from "./node-startup.ts";
 import { recovery } from "./recovery.ts";
 import type { Regression } from "./regression.ts";
 import { replicatedVolumes } from "./replicated-volumes.ts";
+import { returningNodes } from "./returning-nodes.ts";
 import { staleState } from "./stale-state.ts";
 import { voters } from "./voters.ts";
 
@@ -20,6 +21,7 @@ export const regressions: readonly Regression[] = [
   ...nodeStartup,
   ...recovery,
   ...replicatedVolumes,
+  ...returningNodes,
   ...staleState,
   ...voters,
 ];

@@ -90,6 +90,7 @@ export class ImageDamage {
         for (const block of image.blocks.keys()) if (block.startsWith("data")) image.corrupt(block, "");
       mount?.fail("other", "ext4 has found an error");
     }
+    world.occurred.add(kind);
     world.trace(`damage: ${kind} of db/${metadata.replica} on ${node.name}`);
     checker.damaged.set(image, { mount, isRestored: kind === "restored machine" });
     const at = world.clock.now();

@@ -202,7 +202,7 @@ export class FaultInjector {
     // Shorter than any timeout, long enough to drop a link, or long enough for a failover.
     const forMs = fleet.pick([rng.int(1_500), 3_000 + rng.int(5_000), 12_000 + rng.int(12_000)]);
     world.trace(`fault: ${name} on ${node.name} for ${forMs}`);
-    world.occurred.add(name);
+    if (name in faults || name in diskFaults) world.occurred.add(name);
     this.count += 1;
     this.endsAt = Math.max(this.endsAt, world.clock.now() + forMs);
     if (isKeyOf(faults, name)) {

@@ -33,7 +33,7 @@ const temporary: readonly FaultName[] = [
   "power cut",
   "agent kill",
 ];
-export const anyFault: readonly FaultName[] = [...temporary, ...damageKinds];
+const anyFault: readonly FaultName[] = [...temporary, ...damageKinds];
 const planned: readonly ActionName[] = ["move", "drain", "restart", "update", "stop and start"];
 const anyAction: readonly ActionName[] = [...planned, "move", "add or remove copies", "delete and create"];
 
@@ -83,6 +83,19 @@ const profiles: readonly Profile[] = [
   { name: "planned work", faults: [], actions: planned, lateCalls: 0 },
   { name: "interrupted resync", faults: temporary, actions: [], loss: interruptResync },
 ];
+
+export const replicationFaults: readonly FaultName[] = [...new Set(anyFault)];
+
+/** Returns a profile with only the named faults. */
+export function profileWith(names: readonly string[]): Profile {
+  const find = (name: string): FaultName => {
+    const fault = replicationFaults.find((one) => one === name);
+    if (fault === undefined)
+      throw new Error(`no fault is called "${name}"; there are: ${replicationFaults.join(", ")}`);
+    return fault;
+  };
+  return { name: "chosen faults", faults: names.map(find), actions: [] };
+}
 
 const rounds = 6;
 

@@ -7,6 +7,7 @@ import { pick, randomStream } from "../world/random-stream.ts";
 import type { SimulatedNode, World } from "../world/world.ts";
 import type { Feature } from "./features.ts";
 import { Partitions, split } from "./partitions.ts";
+import { canSpare, isFullyReplicated } from "./redundancy.ts";
 import type { Profile } from "./profile.ts";
 
 const lossyLink = {
@@ -375,7 +376,7 @@ export class Faults {
     const now = world.clock.now();
     if (node === undefined || !this.#isCalm() || staying.length < 4 || now - this.#lastLossAt < restoreMs)
       return false;
-    if (!this.#canSpare(node)) return false;
+    if (!canSpare(world, node)) return false;
     // Machines behind NAT need a reachable machine, and are sure to know only the initial ones.
     const { behindNat, nodes } = world.options;
     const isRelay = ({ index }: SimulatedNode): boolean =>
@@ -401,9 +402,9 @@ export class Faults {
     const ageMs = 1_000 + rng.int(4_000);
     this.#after(ageMs, () => {
       const now = world.clock.now();
-      if (node.isGone || now - this.#lastLossAt < restoreMs || !this.#isCalm() || !this.#canSpare(node))
+      if (node.isGone || now - this.#lastLossAt < restoreMs || !this.#isCalm() || !canSpare(world, node))
         return;
-      if (!this.#isFullyReplicated()) return;
+      if (!isFullyReplicated(world)) return;
       this.#powerOff(node);
       this.#rolledBackAt = this.#lastLossAt = now;
       world.trace(`disk of ${node.name} is rolled back by ${ageMs}`);
@@ -413,40 +414,12 @@ export class Faults {
     return false;
   }
 
-  /** Returns whether every voter has every committed entry, so that a majority has them without any one disk. */
-  #isFullyReplicated(): boolean {
-    return this.#world.live
-      .flatMap(({ agent }) => agent?.cohorts().filter(({ isLeader }) => isLeader) ?? [])
-      .map((leader) => leader.status())
-      .every(({ voters, match, commitIndex }) => voters.every((id) => (match.get(id) ?? 0) >= commitIndex));
-  }
-
   /** Returns whether all remaining nodes are up and connected. */
   #isCalm(): boolean {
     return (
       this.#partitions.isConnected &&
       this.#staying.every(({ agent, life }) => agent !== undefined && !life.isStopped)
     );
-  }
-
-  #canSpare(node: SimulatedNode): boolean {
-    const gone = new Set(this.#world.nodes.filter(({ isGone }) => isGone).map(({ id }) => id));
-    const leading = new Set<string>();
-    for (const other of this.#world.live)
-      for (const member of other.agent?.cohorts() ?? []) {
-        const { voters } = member.status();
-        if (voters.some((id) => gone.has(id)) || voters.length < 3) return false;
-        // A voter that has not received the cohort's state yet cannot make up for the loss of another voter.
-        const holders = this.#world.live.filter(
-          ({ id, agent }) =>
-            voters.includes(id) &&
-            agent?.cohorts().some((own) => own.id === member.id && own.state !== undefined),
-        );
-        if (holders.length < voters.length) return false;
-        if (member.isLeader) leading.add(member.id);
-      }
-    // Without a leader, it is unknown which nodes a cohort needs.
-    return (node.agent?.cohorts() ?? []).every(({ id }) => leading.has(id));
   }
 }
 

@@ -37,11 +37,16 @@ export function noLeaderProblem(
   tried: ReadonlyMap<NodeId, string>,
   failure?: RouteFailure,
 ): Problem {
+  const deployment = deploymentName(record);
+  const recover =
+    record.declaration?.spec.guarantee === "exclusive"
+      ? advise`power off the lost machines and run ${{ kind: "recover-exclusive", deployment }}`
+      : advise`recover from the remaining members: ${{ kind: "recover", deployment }}`;
   if (failure?.isStale === true) {
     return {
       code: "conflict",
       message: `${record.namespace}/${record.name} was deleted, or its state moved to other nodes, during the request`,
-      next: "run the command again",
+      ...advise`run the command again; if the error persists, the voters have lost its state, so ${recover}`,
     };
   }
   const up = record.voters.filter((id) => view.member(id)?.status === "alive").length;
@@ -51,11 +56,6 @@ export function noLeaderProblem(
   const mayBeDone = failure?.mayBeDone === true;
   const list = briefly({ kind: "list-deployments", namespace: record.namespace });
   const later = advise`this change may still take effect once the voters reconnect: check with ${list}`;
-  const deployment = deploymentName(record);
-  const recover =
-    record.declaration?.spec.guarantee === "exclusive"
-      ? advise`power off the lost machines and run ${{ kind: "recover-exclusive", deployment }}`
-      : advise`recover from the remaining members: ${{ kind: "recover", deployment }}`;
   return {
     code,
     message:

@@ -1,0 +1,55 @@
+/** Bugs of nodes that return after a partition, a stalled disk or a restore. */
+import type { Regression } from "./regression.ts";
+
+const member = "node/cohorts/cohort-member.ts";
+const stalledLeader = "./sim/cohorts/stalled-leader.test.ts";
+const returningNode = "./sim/scheduling/returning-node.test.ts";
+
+export const returningNodes: readonly Regression[] = [
+  {
+    bug: "a restored sole voter overwrites the entries of the voters that joined later",
+    patches: [{ file: member, original: "this.#soleVoterCheck?.allows(node) ?? true", replacement: "true" }],
+    testFile: "./sim/cohorts/former-sole-voter.test.ts",
+    testName: "a former sole voter overwrites no entry",
+  },
+  {
+    bug: "a leader with a stalled disk shows an outdated deployment as current",
+    patches: [{ file: member, original: " && !this.isStalledLeader", replacement: "" }],
+    testFile: stalledLeader,
+    testName: "reads a deployment from the new leader",
+  },
+  {
+    bug: "a leader with a stalled disk serves an outdated document",
+    patches: [
+      { file: "node/documents/document-members.ts", original: "servesReads", replacement: "isCurrentLeader" },
+    ],
+    testFile: stalledLeader,
+    testName: "reads a document from the new leader",
+  },
+  {
+    bug: "a leader with a stalled disk exports outdated metrics",
+    patches: [{ file: "node/requests/fleet-requests.ts", original: "!isStalledLeader", replacement: "true" }],
+    testFile: stalledLeader,
+    testName: "exports no outdated metrics",
+  },
+  {
+    bug: "a joining node takes the slot of an absent node's everywhere replica",
+    patches: [
+      { file: "core/cohort/scheduling/everywhere.ts", original: " || elsewhere.has(slot)", replacement: "" },
+    ],
+    testFile: returningNode,
+    testName: "does not take the slot",
+  },
+  {
+    bug: "the leader awards a returning node's slot again before that node has reported its replica",
+    patches: [
+      {
+        file: "core/cohort/scheduling/reinstatement.ts",
+        original: "[...going, ...waiting]",
+        replacement: "going",
+      },
+    ],
+    testFile: returningNode,
+    testName: "its offer arrives before its report",
+  },
+];
