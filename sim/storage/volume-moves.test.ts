@@ -1,3 +1,7 @@
+/**
+ * Moves volumes under continuous writes, with power loss and partitions at each step. No replica may run on a
+ * volume that lacks earlier writes.
+ */
 import { expect, test } from "bun:test";
 import { assert, defined } from "../../src/model/assert.ts";
 import { isOver, type MoveRequest, type MoveView } from "../../src/model/storage/volume-move.ts";

@@ -100,6 +100,7 @@ export type PreparationResponse =
   | { readonly kind: "refusal"; readonly refusal: Refusal }
   | { readonly kind: "fault"; readonly detail: Cause; readonly image?: string };
 
+/** The driver delivers `role`, `config`, `committed` and `restored` in the order in which Raft produces them. */
 export type CohortInput =
   /** The nodes that a `search` found are in the view. `coverage` is the share of the nodes that responded. */
   | { readonly kind: "searched"; readonly coverage: number }

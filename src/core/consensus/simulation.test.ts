@@ -1,3 +1,7 @@
+/**
+ * Checks C1, C3 to C6 and C8 of docs/internals/protocols/consensus.md under faults, that a group recovers and
+ * quiesces afterwards, and that a quiesced group replaces a lost leader.
+ */
 import { expect, test } from "bun:test";
 import { createRng } from "../rng.ts";
 import { seeds } from "../../../test/rounds.ts";

@@ -1,3 +1,7 @@
+/**
+ * Checks the invariants of docs/internals/protocols/endpoints.md under lost and reordered messages,
+ * partitions, restarts, leader changes, and deployments that are deleted and created again.
+ */
 import { describe, expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import { seeds } from "../../../test/rounds.ts";

@@ -1,3 +1,4 @@
+/** Checks M2 to M5 of docs/internals/protocols/moving.md, with a fault at each step on either node. */
 import { expect, test } from "bun:test";
 import { defined } from "../../model/assert.ts";
 import type { Move } from "../../model/storage/volume-move.ts";

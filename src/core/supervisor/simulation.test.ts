@@ -1,3 +1,7 @@
+/**
+ * Runs random replicas on a simulated node. Steps are slow, fail or report the wrong result, containers exit
+ * or become unhealthy, mounts break or hang, and the agent dies or loses power between any two effects.
+ */
 import { expect, test } from "bun:test";
 import { seeds } from "../../../test/rounds.ts";
 import { SimulatedNode } from "./testing/simulated-node.ts";
