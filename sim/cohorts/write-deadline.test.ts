@@ -96,7 +96,7 @@ test("concurrent first writes succeed with an RTT of 400 ms, partial views and N
   );
   const outcomes = await world.settle(Promise.all(responses), writeDeadlineMs);
   expect(outcomes?.map(codeOf)).toEqual(responses.map(() => "ok"));
-}, 60_000);
+});
 
 test("the checker reports a late answer, and a step that never ends", async () => {
   await bootWorld({ seed: 5, nodes: 1 });

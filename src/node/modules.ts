@@ -1,6 +1,6 @@
 /**
  * Constructs a node's modules and wires them together, without starting them.
- * A module that depends on one constructed later gets a callback, which looks it up when called.
+ * A constructor gets only modules that exist already. A later module registers with an earlier one.
  */
 import { machineHosts } from "../model/fleet/websocket-address.ts";
 import type { FleetApi } from "../api/fleet.ts";
@@ -18,14 +18,13 @@ import { Access } from "./fleet/trust/access.ts";
 import type { Reachability } from "./fleet/reachability/reachability.ts";
 import type { RelayTransport } from "./peers/relay-transport.ts";
 import { indexRefOf } from "./fleet/directory/cohort-records.ts";
-import { Directory, type DirectoryPorts } from "./fleet/directory/directory.ts";
+import { Directory } from "./fleet/directory/directory.ts";
 import { runPendingCall } from "./cohorts/peer-calls.ts";
 import { currentSnapshot } from "./fleet/membership/current-snapshot.ts";
 import { pushPullMethod, type Membership } from "./fleet/membership/membership.ts";
 import type { Discovery } from "./fleet/discovery/discovery.ts";
-import { openFleet, type OpenedFleet } from "./fleet/open-fleet.ts";
+import { openFleet } from "./fleet/open-fleet.ts";
 import type { Routing } from "./fleet/discovery/routing.ts";
-import type { CohortMember } from "./cohorts/cohort-member.ts";
 import { CohortSubscriptions } from "./cohorts/subscriptions.ts";
 import { CohortMembers, type CohortMembersPorts } from "./cohorts/cohort-members.ts";
 import { openRequests, type Requests } from "./requests/requests.ts";
@@ -62,9 +61,10 @@ import { runtimeBitsOf } from "../model/runtimes/advertised.ts";
 import { RemoteMounter } from "./promises/mounts/remote-mounter.ts";
 import { CsiVolumes } from "./csi/csi-volumes.ts";
 import { Documents } from "./documents/documents.ts";
-import { openLoadedImages } from "./images/loaded/open-loaded-images.ts";
-import type { LoadedImages } from "./images/loaded/loaded-images.ts";
+import { LoadedImages } from "./images/loaded/loaded-images.ts";
 import { PendingWrites } from "./cohorts/routing/write-deadline.ts";
+import { DeploymentReads } from "./requests/deployments/deployment-reads.ts";
+import { listDeployments } from "./requests/deployments/list-records.ts";
 
 /** Callbacks from the modules to the agent. */
 export interface ModuleEvents {
@@ -127,11 +127,11 @@ export class Modules {
     const metered = { ...dependencies, ...this.meters.ports };
     const { entropy } = metered;
     this.condition = new OwnCondition({ ...metered, changed: agent.conditionChanged }, options);
-    this.runtimes = new OwnRuntimes({ ...metered, changed: () => this.metaGossip.changed() }, options.policy);
+    this.runtimes = new OwnRuntimes(metered, options.policy);
     const { availability, labelsAndTaints } = this.condition;
     this.turn = new Turn({ ...metered, storeChanged: (isFailing) => this.condition.storeChanged(isFailing) });
     const seed = (): number => new DataView(entropy.bytes(4).slice().buffer).getUint32(0);
-    const opened = this.#openFleet(metered, seed);
+    const opened = openFleet(metered, options, seed);
     const { peers, discovery, transport, membership } = opened;
     this.transport = opened.relayTransport;
     this.membership = membership;
@@ -148,27 +148,25 @@ export class Modules {
     const directory = (this.directory = this.#createDirectory(seed()));
     this.#subscriptions = new CohortSubscriptions({ ...ports, fleet });
     const cohortMembers = (this.cohortMembers = this.#createCohortMembers({ policy, fleet }));
-    this.loadedImages = openLoadedImages(this, options);
+    const reads = new DeploymentReads({ ...ports, peers, cohortMembers, view });
+    this.loadedImages = this.#createLoadedImages(reads);
     const data = openData({ ...ports, directory, peers, membership: this.membership }, options.id);
     this.registeredVolumes = data.volumes;
-    const portsOfOthers: PromiseTableDriverPorts["portsOfOthers"] = (deployment, wanted) =>
-      this.network?.portsOfOthers(deployment, wanted) ?? [];
     const cohortRecordOf = async (id: string): Promise<CohortRecord | undefined> =>
       directory.cohortRecordOf(id);
-    this.promiseTable = this.#createTable({ ...data, portsOfOthers, cohortRecordOf });
-    this.promiseTable.mounts.register(new RemoteMounter(ports));
-    this.metaGossip = this.#createMetaGossip();
-    this.cloneDetector = this.#createCloneDetector();
-    this.blobSharing = this.#createBlobSharing(dependencies);
-    this.images = this.#createImages();
-    this.reporter = this.#createReporter(cohortRecordOf);
     const recordPorts = { ...ports, cohortMembers, cohortRecordOf, membership, peers, directory };
-    this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
-    this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.access = new Access(recordPorts);
     // Image layers are unpacked with empty files in place of device nodes while any user has the editor role.
     // All namespaces share the layers, so an editor of any namespace counts.
     ports.images.emptyDevicesWhile(() => this.access.hasEditor());
+    this.cloneDetector = this.#createCloneDetector();
+    this.promiseTable = this.#createTable({ ...data, cohortRecordOf });
+    this.promiseTable.mounts.register(new RemoteMounter(ports));
+    this.metaGossip = this.#createMetaGossip();
+    this.blobSharing = this.#createBlobSharing(dependencies);
+    this.images = this.#createImages();
+    this.endpointsDriver = new EndpointsDriver(recordPorts, { self: options.id, seed: seed() });
+    this.namespaces = new Namespaces(recordPorts, namespacesRecord(recordPorts));
     this.quotas = new Quotas({ ...recordPorts, namespaces: this.namespaces });
     this.network = this.#createNetwork();
     const parts = {
@@ -183,11 +181,12 @@ export class Modules {
       labelsAndTaints,
       runtimes: this.runtimes,
     };
-    this.replication = this.#createReplication(parts);
+    this.replication = this.#createReplication(parts, reads);
     const isSearching = (): boolean => this.membership.isSearching;
     const writes = (this.writes = new PendingWrites(ports.clock));
     const bootstrapPorts = { ...parts, writes, policy, fleet, isSearching, nodeImages: this.images };
     this.recovery = new Recovery(bootstrapPorts, { recoverAfterMs: options.recoverAfterMs });
+    this.reporter = this.#createReporter(cohortRecordOf);
     this.stores = new Stores({ ...bootstrapPorts, recovery: this.recovery });
     this.documents = new Documents(bootstrapPorts);
     const mayBeClone = (): boolean => this.cloneDetector.mayBeClone;
@@ -196,7 +195,6 @@ export class Modules {
     this.requests = openRequests(
       {
         ...bootstrapPorts,
-        portsOfOthers,
         replication: this.replication,
         reachability: this.reachability,
         quotas: this.quotas,
@@ -208,7 +206,6 @@ export class Modules {
         recovery: this.recovery,
         recover: (...of) => this.recovery.recoverManually(...of),
         otherMetrics: () => [...this.meters.families(), this.blobSharing.metric(), ...ports.processMetrics()],
-        refuseMoving: (volume) => this.volumeMoves.refuseMoving(volume),
         down: agent.down,
       },
       options,
@@ -218,8 +215,7 @@ export class Modules {
     this.volumeMoves = new VolumeMoves({ ...parts, fleet, deployments, change });
     this.configs = new Configs({ ...bootstrapPorts, deployments, repository });
     this.watchService = this.#createWatchService(view);
-    peers.handleRaw(cloneCheckMethod, async (from, payload) => this.cloneDetector.respond(from, payload));
-    peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
+    this.#register();
   }
 
   /** Returns the snapshot of the fleet that is passed to cohorts. */
@@ -233,19 +229,81 @@ export class Modules {
     return this.#snapshot();
   }
 
-  #openFleet(ports: AgentPorts, seed: () => number): OpenedFleet {
-    const changed = (): void => {
-      this.network?.fleetChanged();
-      this.#agent.scheduleFleetChanged();
+  /** Registers later modules with earlier ones. Listeners and checks are called in the order given here. */
+  #register(): void {
+    const {
+      cohortMembers,
+      promiseTable,
+      endpointsDriver,
+      metaGossip,
+      network,
+      recovery,
+      volumeMoves,
+      peers,
+    } = this;
+    this.runtimes.listen(() => metaGossip.changed());
+    this.loadedImages.listen(() => metaGossip.changed());
+    this.reachability.listen(() => network?.fleetChanged());
+    this.reachability.listen(this.#agent.scheduleFleetChanged);
+    this.directory.onDeposed(({ group }, winner) => recovery.deposed(group, winner));
+    this.cloneDetector.onOriginal(() => promiseTable.renumberReports());
+    this.requests.localVolumes.addRemovalCheck((volume) => volumeMoves.refuseMoving(volume));
+
+    const callPorts = {
+      peers,
+      logger: this.ports.logger,
+      settled: endpointsDriver.settled.bind(endpointsDriver),
     };
-    return openFleet({ ...ports, changed }, this.#options, seed);
+    cohortMembers.register({
+      send: (group, messages) => this.requests.raftTransport.send(group, messages),
+      pendingCall: (member, call) => void runPendingCall(callPorts, member, call),
+      confirm: async (member) => recovery.confirm(member),
+      overruled: (known) => recovery.overruled(known),
+    });
+    for (const listener of [this.#subscriptions, endpointsDriver, this.configs.poller, this.watchService])
+      cohortMembers.onStep((member) => listener.stepped(member));
+
+    promiseTable.onReport((report, cohort) =>
+      this.reporter.submit(this.meters.restarts.observe(report), cohort),
+    );
+    const { awards } = promiseTable;
+    awards.addAdmissionCheck({
+      refusal: (terms) => volumeMoves.fence.forwarded(terms),
+      finalRefusal: (terms) => volumeMoves.fence.postponed(terms),
+    });
+    awards.addAdmissionCheck({ refusal: (terms) => this.csi.refuseAward(terms) });
+    if (network !== undefined) {
+      awards.addAdmissionCheck({
+        takenPorts: (deployment, ports) => network.portsOfOthers(deployment, ports),
+      });
+      promiseTable.registerNetwork(network);
+    }
+
+    peers.handleRaw(cloneCheckMethod, async (from, payload) => this.cloneDetector.respond(from, payload));
+    peers.handleRaw(pushPullMethod, async (_from, payload) => this.membership.receivePushPull(payload));
+  }
+
+  #createLoadedImages(reads: DeploymentReads): LoadedImages {
+    const { peers, directory, membership, cohortMembers } = this;
+    const ports = { ...this.ports, peers, directory, membership, cohortMembers };
+    return new LoadedImages(
+      {
+        ...ports,
+        fleet: () => this.fleetSnapshot(),
+        deployments: () => listDeployments(ports, undefined, (record) => reads.read(record)),
+        desiredPins: () =>
+          cohortMembers
+            .all()
+            .flatMap(({ state }) =>
+              state?.status === "active" ? (state.pins.get(state.templateHash) ?? []) : [],
+            ),
+      },
+      this.#options,
+    );
   }
 
   #createTable(
-    dependencies: Pick<
-      PromiseTableDriverPorts,
-      "volumes" | "volumeLocations" | "portsOfOthers" | "cohortRecordOf"
-    >,
+    dependencies: Pick<PromiseTableDriverPorts, "volumes" | "volumeLocations" | "cohortRecordOf">,
   ): PromiseTableDriver {
     const { availability, labelsAndTaints } = this.condition;
     const questions = {
@@ -259,12 +317,7 @@ export class Modules {
         ...dependencies,
         turn: this.turn,
         loads: this.loadedImages.resolver,
-        forwarded: (terms) => this.volumeMoves.fence.forwarded(terms),
-        csiRefusal: (terms) => this.csi.refuseAward(terms),
-        postponed: (terms) => this.volumeMoves.fence.postponed(terms),
-        sharesPorts: () => this.network?.block !== undefined,
         ...(this.ports.discovery.isPartial && { promisesMax: smallBlockPromisesMax }),
-        namesAt: async () => this.network?.dnsServerAddress(),
         nodeAddress: () => {
           const hosts = machineHosts(this.ports.transport.addresses());
           return hosts.find((host) => !host.includes(":")) ?? hosts[0] ?? "127.0.0.1";
@@ -274,7 +327,6 @@ export class Modules {
         isOutageExcused: () => availability.current === "draining",
         isClosed: () => availability.current !== "open",
         labelsAndTaints: () => labelsAndTaints.current,
-        report: (report, cohort) => this.reporter.submit(this.meters.restarts.observe(report), cohort),
         changed: () => {
           this.#subscriptions.promisesChanged(this.promiseTable);
           this.#agent.promiseTableChanged();
@@ -286,36 +338,18 @@ export class Modules {
   }
 
   #createDirectory(seed: number): Directory {
-    const deposed: DirectoryPorts["deposed"] = ({ group }, winner) => this.recovery.deposed(group, winner);
-    const ports = { ...this.ports, turn: this.turn, peers: this.peers, deposed };
+    const ports = { ...this.ports, turn: this.turn, peers: this.peers };
     return new Directory(ports, { self: this.#options.id, seed });
   }
 
   #createCohortMembers(dependencies: Pick<CohortMembersPorts, "policy" | "fleet">): CohortMembers {
-    const { logger } = this.ports;
-    const peers = this.peers;
-    const directory = this.directory;
     const ports = { ...this.ports, ...dependencies, turn: this.turn };
-    const settled = async (member: CohortMember, timeoutMs: number) =>
-      this.endpointsDriver.settled(member, timeoutMs);
     return new CohortMembers(
       {
         ...ports,
-        peers,
-        send: (group, messages) => this.requests.raftTransport.send(group, messages),
-        pendingCall: (member, pendingCall) =>
-          void runPendingCall({ peers, logger, settled }, member, pendingCall),
+        peers: this.peers,
         search: (member, effect) => void this.#subscriptions.search(member, effect),
-        publishRecord: (record) => directory.announce(record),
-        retire: (member) => void this.cohortMembers.drop(member.id),
-        overruled: (known) => this.recovery.overruled(known),
-        stepped: (member) => {
-          this.#subscriptions.stepped(member);
-          this.endpointsDriver.stepped(member);
-          this.configs.poller.stepped(member);
-          this.watchService.stepped(member);
-        },
-        confirm: async (member) => this.recovery.confirm(member),
+        publishRecord: (record) => this.directory.announce(record),
       },
       { self: this.#options.id, log: this.#options.log },
     );
@@ -374,9 +408,12 @@ export class Modules {
 
   #createReplication(
     parts: Omit<ReplicationParts, "deploymentsOf" | "access" | "network">,
+    reads: DeploymentReads,
   ): Replication | undefined {
-    const deploymentsOf = (namespace: string) => this.requests.deployments.listAwaitingLeaders(namespace);
-    const { access, network } = this;
+    const { access, network, directory, cohortMembers } = this;
+    const ports = { ...this.ports, directory, cohortMembers };
+    const deploymentsOf = (namespace: string) =>
+      listDeployments(ports, namespace, (record) => reads.readAwaitingLeader(record));
     return openReplication({ ...parts, deploymentsOf, access, network }, this.#options);
   }
 
@@ -419,7 +456,6 @@ export class Modules {
         ...this.ports,
         transport: this.transport,
         cloneDetected: this.#agent.cloneDetected,
-        isOriginal: () => this.promiseTable.renumberReports(),
       },
       this.#options,
     );

@@ -41,17 +41,12 @@ test("a create that fails on a full disk leaves nothing behind once space is ava
       entropy: new SystemEntropy(),
       policy: createSpreadPolicy(createRng(1)),
       fleet: () => ({ alive: [], suspect: [], dead: [] }),
-      send: () => {},
       peers: { call: () => Promise.reject(new Error("no network")) },
-      pendingCall: () => {},
       publishRecord: () => {},
-      retire: () => {},
-      overruled: () => undefined,
-      stepped: () => {},
-      confirm: async () => true,
     },
     { self, log: logDefaults },
   );
+  groups.register({ send: () => {}, pendingCall: () => {}, overruled: () => {}, confirm: async () => true });
   disk.isFull = true;
   const snapshot = defined(bootstrapState([self], new Uint8Array()).snapshot, "a snapshot");
   const outcome = groups.bootstrap(record, snapshot, self).then(

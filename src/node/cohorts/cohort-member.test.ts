@@ -243,21 +243,19 @@ describe("data written by a newer release", () => {
     const cohortMembers = new CohortMembers(
       {
         ...{ turn, clock, logger, store: disk, policy: createSpreadPolicy(createRng(1)) },
-        ...{
-          send: () => {},
-          peers: { call: () => Promise.reject(new Error("no network")) },
-          pendingCall: () => {},
-          publishRecord: () => {},
-          retire: () => {},
-        },
-        overruled: () => undefined,
-        stepped: () => {},
-        confirm: async () => true,
+        peers: { call: () => Promise.reject(new Error("no network")) },
+        publishRecord: () => {},
         entropy: { bytes: (count) => new Uint8Array(count) },
         fleet: () => ({ alive: [], suspect: [], dead: [] }),
       },
       { self, log: logDefaults },
     );
+    cohortMembers.register({
+      send: () => {},
+      pendingCall: () => {},
+      overruled: () => {},
+      confirm: async () => true,
+    });
     await cohortMembers.load();
     await turn.idle();
     expect(cohortMembers.all().map(({ id, standing }) => [id, standing.kind])).toEqual([

@@ -22,10 +22,17 @@ import { CohortMember, type CohortMemberPorts } from "./cohort-member.ts";
 import { Joining } from "./joining.ts";
 import type { LogOptions } from "../log-options.ts";
 
-export interface CohortMembersPorts extends Omit<CohortMemberPorts, "resetMember"> {
+export interface CohortMembersPorts extends Omit<
+  CohortMemberPorts,
+  "resetMember" | "retire" | "stepped" | keyof MemberHandlers
+> {
   readonly store: Store;
   readonly entropy: Entropy;
   readonly fleet: () => Members;
+}
+
+/** The functions that cohort members need from the modules that are built on them. */
+export interface MemberHandlers extends Pick<CohortMemberPorts, "send" | "pendingCall" | "confirm"> {
   /** Called when a majority of the cohort's voters have lost state that this node had. */
   readonly overruled: (known: CohortState) => void;
 }
@@ -45,6 +52,8 @@ export class CohortMembers {
    * Members whose data on disk cannot be decoded. Recreating such a member would lose acknowledged log entries.
    */
   readonly #unreadable = new Set<GroupId>();
+  readonly #stepListeners: ((member: CohortMember) => void)[] = [];
+  #handlers: MemberHandlers | undefined;
   #createdCount = 0;
   #isClosed = false;
 
@@ -52,6 +61,16 @@ export class CohortMembers {
     this.#ports = ports;
     this.#options = options;
     this.news = new FleetUpdates({ clock: ports.clock, cohortMembers: () => this.#members.values() });
+  }
+
+  /** Must be called before the first member is loaded or created. */
+  register(handlers: MemberHandlers): void {
+    this.#handlers = handlers;
+  }
+
+  /** Calls `listener` whenever a member's state or role may have changed, in the order of registration. */
+  onStep(listener: (member: CohortMember) => void): void {
+    this.#stepListeners.push(listener);
   }
 
   /** Opens every member that is on disk. */
@@ -187,7 +206,7 @@ export class CohortMembers {
   #resetMember({ id, record, state }: CohortMember, isOverruled: boolean): void {
     const member = this.#members.get(id);
     if (member === undefined) return;
-    if (isOverruled && state !== undefined) this.#ports.overruled(state);
+    if (isOverruled && state !== undefined) this.#handlers?.overruled(state);
     member.close();
     this.#members.delete(id);
     const value = encode({ charter: record });
@@ -276,7 +295,15 @@ export class CohortMembers {
     assert(!this.#members.has(record.group), "a group is opened once");
     const seed = new DataView(this.#ports.entropy.bytes(4).slice().buffer).getUint32(0);
     const member = new CohortMember(
-      { ...this.#ports, resetMember: (...of) => this.#resetMember(...of) },
+      {
+        ...this.#ports,
+        ...defined(this.#handlers, "the registered handlers"),
+        resetMember: (...of) => this.#resetMember(...of),
+        retire: ({ id }) => void this.drop(id),
+        stepped: (stepped) => {
+          for (const listener of this.#stepListeners) listener(stepped);
+        },
+      },
       {
         ...this.#options,
         seed,

@@ -7,7 +7,7 @@ import { RelayTransport } from "../peers/relay-transport.ts";
 import { openDiscovery } from "./discovery/open-discovery.ts";
 import { gossipedMeta } from "./membership/fleet-state.ts";
 import { Membership } from "./membership/membership.ts";
-import { Reachability, type ReachabilityPorts } from "./reachability/reachability.ts";
+import { Reachability } from "./reachability/reachability.ts";
 
 export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   /** Reaches members behind NAT too. */
@@ -18,11 +18,7 @@ export interface OpenedFleet extends ReturnType<typeof openDiscovery> {
   readonly reachability: Reachability;
 }
 
-export function openFleet(
-  given: AgentPorts & Pick<ReachabilityPorts, "changed">,
-  options: AgentOptions,
-  seed: () => number,
-): OpenedFleet {
+export function openFleet(given: AgentPorts, options: AgentOptions, seed: () => number): OpenedFleet {
   const outOfView = options.viewSize === undefined ? undefined : "alive";
   const transport: NatTransport = new NatTransport(
     {

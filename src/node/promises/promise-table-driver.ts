@@ -35,7 +35,11 @@ import { MachineLane } from "../turn/machine-lane.ts";
 import type { Work } from "../turn/turn.ts";
 import { ProblemLeases } from "./leases/problem-leases.ts";
 import { Reloads } from "./instances/config-reloads.ts";
-import type { PromiseTableDriverOptions, PromiseTableDriverPorts } from "./promise-table-ports.ts";
+import type {
+  PromiseTableDriverOptions,
+  PromiseTableDriverPorts,
+  ReplicaNetwork,
+} from "./promise-table-ports.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 import type { ProbeResult } from "../../ports/prober.ts";
 import { SleepSteps } from "./instances/sleep-steps.ts";
@@ -69,6 +73,8 @@ export class PromiseTableDriver {
   #unwatchHolds: (() => void) | undefined;
   readonly #failed = new FailedDeployments();
   readonly #reservations: Reservations;
+  readonly #reportListeners: ((report: InstanceReport, cohort: CohortRef) => void)[] = [];
+  #network: ReplicaNetwork | undefined;
   #isStopping = false;
   #changeWaiters: (() => void)[] = [];
   #emptyWaiters: (() => void)[] = [];
@@ -103,8 +109,9 @@ export class PromiseTableDriver {
     this.mounts = new MountSteps({ ...ports, feed, get: (promise) => this.get(promise) });
     const { sockets, mounts } = this;
     this.#scratch = new ScratchDirectories(ports);
+    const namesAt = async (): Promise<string | undefined> => this.#network?.dnsServerAddress();
     this.#steps = new InstanceSteps(
-      { ...ports, probes: this.#probes, scratchDirectories: this.#scratch, sockets, mounts },
+      { ...ports, probes: this.#probes, scratchDirectories: this.#scratch, sockets, mounts, namesAt },
       options,
     );
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
@@ -127,6 +134,15 @@ export class PromiseTableDriver {
       summary: (taken) => this.summary(taken),
       feedWith: (make) => this.#lane.feedWith(make),
     });
+  }
+
+  registerNetwork(network: ReplicaNetwork): void {
+    this.#network = network;
+  }
+
+  /** Calls `listener` with each status report that is due for a cohort's leader. */
+  onReport(listener: (report: InstanceReport, cohort: CohortRef) => void): void {
+    this.#reportListeners.push(listener);
   }
 
   /**
@@ -197,7 +213,7 @@ export class PromiseTableDriver {
       kept: this.#reservations.all,
       preemptedFor: this.#reservations.preemptedBy(lines),
       takenPorts,
-      sharesPorts: this.#ports.sharesPorts(),
+      sharesPorts: this.#network?.block !== undefined,
       isClosed: this.#ports.isClosed(),
       hasDisk: this.#ports.store.hasFreeSpace(),
       isUnreliable: this.outages.isUnreliable,
@@ -451,8 +467,11 @@ export class PromiseTableDriver {
     withOutput(this.#ports, report, this.get(report.promise));
 
   #report(report: InstanceReport, cohort: CohortRef): void {
-    if (!hasOutput(report, this.get(report.promise))) return this.#ports.report(report, cohort);
-    void this.withOutput(report).then((complete) => this.#ports.report(complete, cohort));
+    const send = (complete: InstanceReport): void => {
+      for (const listener of this.#reportListeners) listener(complete, cohort);
+    };
+    if (!hasOutput(report, this.get(report.promise))) return send(report);
+    void this.withOutput(report).then(send);
   }
 
   #settled(): void {

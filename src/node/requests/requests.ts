@@ -32,6 +32,7 @@ export interface Requests {
   readonly deployments: DeploymentRequests;
   readonly containers: Containers;
   readonly volumes: VolumesApi;
+  readonly localVolumes: Pick<NodeVolumes, "addRemovalCheck">;
   readonly quotas: QuotaRequests;
   readonly network: NetworkRequests;
   readonly fleet: FleetRequests;
@@ -56,9 +57,11 @@ export function openRequests(dependencies: RequestsPorts, options: AgentOptions)
       ),
   };
   installHandlers(ports);
+  const localVolumes = new NodeVolumes(ports);
   return {
     deployments,
-    volumes: withCsiVolumes(new NodeVolumes(ports), ports.csiVolumes.requests, deployments),
+    localVolumes,
+    volumes: withCsiVolumes(localVolumes, ports.csiVolumes.requests, deployments),
     quotas: new QuotaRequests({ ...ports, gate: deployments.gate }),
     containers: new Containers(ports, options),
     network: new NetworkRequests(ports, options),

@@ -66,8 +66,6 @@ export interface DirectoryPorts extends ForwarderPorts {
   readonly turn: Turn;
   readonly store: Store;
   readonly logger: Logger;
-  /** Called when a deployment's record on this node is superseded by the record of another lineage. */
-  readonly deposed: (loser: CohortRecord, winner: CohortRecord) => void;
 }
 
 /**
@@ -99,6 +97,7 @@ export class Directory {
   readonly #gets = new Map<number, (reply: Reply) => void>();
   readonly #puts = new Map<number, (done: PutDone | undefined) => void>();
   readonly #claims = new Map<number, (outcome: ClaimOutcome) => void>();
+  readonly #deposedListeners: ((loser: CohortRecord, winner: CohortRecord) => void)[] = [];
   readonly #listeners = new Map<string, () => void>();
   #nextRequest = 1;
   /** The extra timeout for high-latency links that was last passed to the state machine. */
@@ -366,6 +365,11 @@ export class Directory {
     this.#listeners.set(key, listener);
   }
 
+  /** Calls `listener` when a cohort record on this node is superseded by the record of another lineage. */
+  onDeposed(listener: (loser: CohortRecord, winner: CohortRecord) => void): void {
+    this.#deposedListeners.push(listener);
+  }
+
   /** See `DirectoryMachine.directoryNodesOf`. A larger `count` adds the next live nodes. */
   directoryNodesOf(key: string, count?: number): readonly NodeId[] {
     return this.#machine.directoryNodesOf(key, count);
@@ -476,7 +480,7 @@ export class Directory {
         if (effect.event.kind === "record-misplaced") this.#scheduleHandOver();
         if (effect.event.kind === "record-changed") this.#listeners.get(effect.event.record.key)?.();
         if (effect.event.kind === "lineage-deposed")
-          this.#ports.deposed(effect.event.loser, effect.event.winner);
+          for (const listener of this.#deposedListeners) listener(effect.event.loser, effect.event.winner);
         return;
     }
   }

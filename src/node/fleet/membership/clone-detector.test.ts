@@ -19,10 +19,10 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
       logger,
       transport: { call: async (_to, _method, payload) => call(payload) },
       cloneDetected: (of) => output.push(`copy of ${of}`),
-      isOriginal: () => output.push("original"),
     },
     { id, addresses: [address] },
   );
+  cloneDetector.onOriginal(() => output.push("original"));
   now = upForMs;
   return { cloneDetector, said: output };
 }

@@ -19,7 +19,7 @@ const timeoutMs = 1_000;
 const uptimeToleranceMs = 2_000;
 
 const startSchema = v.object({ address: v.string(), upForMs: v.number() });
-const verdictSchema = v.object({ isCopy: v.boolean() });
+const verdictSchema = v.object({ cloneDetected: v.boolean() });
 type Start = v.InferOutput<typeof startSchema>;
 
 export interface CloneDetectorPorts {
@@ -28,20 +28,16 @@ export interface CloneDetectorPorts {
   readonly logger: Logger;
   /** Called if this machine is a clone of the machine at the given address. */
   readonly cloneDetected: (of: Address) => void;
-  /**
-   * Called if this machine is the original. The agent must then gossip its membership record again, to
-   * override the clone's.
-   */
-  readonly isOriginal: () => void;
 }
 
 export class CloneDetector {
+  readonly #listeners: (() => void)[] = [];
   readonly #ports: CloneDetectorPorts;
   readonly #self: { readonly id: NodeId; readonly address: Address };
   readonly #startedAt: number;
   /** The request of the check in progress. */
   #request: Uint8Array | undefined;
-  #isCopy = false;
+  #cloneDetected = false;
 
   constructor(
     ports: CloneDetectorPorts,
@@ -52,9 +48,14 @@ export class CloneDetector {
     this.#startedAt = ports.clock.now();
   }
 
+  /** Calls `listener` when a check has found a clone of this machine. */
+  onOriginal(listener: () => void): void {
+    this.#listeners.push(listener);
+  }
+
   /** True if this machine is the clone, or a check is still in progress. */
   get mayBeClone(): boolean {
-    return this.#isCopy || this.#request !== undefined;
+    return this.#cloneDetected || this.#request !== undefined;
   }
 
   /**
@@ -69,7 +70,7 @@ export class CloneDetector {
       const response = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
         timeoutMs,
       });
-      this.#settle(decodeAs(verdictSchema, response).isCopy, addresses[0] ?? "");
+      this.#settle(decodeAs(verdictSchema, response).cloneDetected, addresses[0] ?? "");
     } catch (error) {
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {
@@ -88,20 +89,20 @@ export class CloneDetector {
     if (this.#request?.toHex() === payload.toHex())
       throw new Error("the clone check has reached its own sender");
     const other = decodeAs(startSchema, payload);
-    const isCopy = isFirst(this.#start(), other);
-    this.#settle(!isCopy, other.address);
-    return encode({ isCopy });
+    const cloneDetected = isFirst(this.#start(), other);
+    this.#settle(!cloneDetected, other.address);
+    return encode({ cloneDetected });
   }
 
   #start(): Start {
     return { address: this.#self.address, upForMs: this.#ports.clock.now() - this.#startedAt };
   }
 
-  #settle(isCopy: boolean, other: Address): void {
+  #settle(cloneDetected: boolean, other: Address): void {
     const { logger } = this.#ports;
-    if (isCopy) {
-      if (!this.#isCopy) this.#ports.cloneDetected(other);
-      this.#isCopy = true;
+    if (cloneDetected) {
+      if (!this.#cloneDetected) this.#ports.cloneDetected(other);
+      this.#cloneDetected = true;
       return;
     }
     logger.warn(
@@ -110,7 +111,7 @@ export class CloneDetector {
         at: other,
       },
     );
-    this.#ports.isOriginal();
+    for (const listener of this.#listeners) listener();
   }
 }
 

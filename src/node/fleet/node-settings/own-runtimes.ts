@@ -9,12 +9,12 @@ export interface OwnRuntimesPorts {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly detectRuntimes?: DetectRuntimes;
-  readonly changed: () => void;
 }
 
 const pollIntervalMs = 10_000;
 
 export class OwnRuntimes {
+  readonly #listeners: (() => void)[] = [];
   readonly #ports: OwnRuntimesPorts;
   readonly #policy: NodePolicy | undefined;
   #current: readonly RuntimeLabel[] | undefined;
@@ -33,7 +33,7 @@ export class OwnRuntimes {
 
   /** Checks the machine now, and schedules the next check. */
   refresh(): void {
-    const { clock, logger, detectRuntimes, changed } = this.#ports;
+    const { clock, logger, detectRuntimes } = this.#ports;
     if (detectRuntimes === undefined || this.#isClosed) return;
     const again = (): void => this.refresh();
     this.#cancel?.();
@@ -43,7 +43,12 @@ export class OwnRuntimes {
     const runtimes = this.#current.join();
     if (before === undefined || before === runtimes) return;
     logger.info("runtimes of this node have changed", { runtimes });
-    changed();
+    for (const listener of this.#listeners) listener();
+  }
+
+  /** Calls `listener` after a runtime was installed or removed. */
+  listen(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   close(): void {

@@ -34,8 +34,6 @@ export interface ReachabilityPorts extends PersistedRecordPorts {
   readonly membership: Pick<Membership, "record" | "listen" | "own" | "through">;
   readonly discovery: Pick<Discovery, "isPartial" | "subscribe">;
   readonly keyring: Pick<Keyring, "isForgotten">;
-  /** Called once this node's gossip record has changed. */
-  readonly changed: () => void;
 }
 
 type ReachabilityOptions = Pick<
@@ -44,6 +42,7 @@ type ReachabilityOptions = Pick<
 >;
 
 export class Reachability {
+  readonly #listeners: (() => void)[] = [];
   readonly reachable: ReachableMembers;
   readonly #ports: ReachabilityPorts;
   readonly #options: ReachabilityOptions;
@@ -123,6 +122,11 @@ export class Reachability {
   /** Notes that a member has sent something over a connection. */
   received(from: NodeId): void {
     if (this.reachable.get(from) !== undefined) this.#reachedAt = this.#ports.clock.now();
+  }
+
+  /** Calls `listener` once this node's gossip record has new relays. */
+  listen(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   close(): void {
@@ -219,7 +223,9 @@ export class Reachability {
   }
 
   #announce(relays: readonly PeerAddress[] | undefined): void {
-    this.#ports.membership.own.setRelays(relays, this.#ports.changed);
+    this.#ports.membership.own.setRelays(relays, () => {
+      for (const listener of this.#listeners) listener();
+    });
     this.#ports.discovery.subscribe("relays", relays?.map(({ id }) => id) ?? []);
     this.#record.saveInBackground(() => relays?.map(({ id }) => id));
   }

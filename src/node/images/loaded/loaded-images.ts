@@ -24,7 +24,7 @@ import { LoadRecord, type LoadRecordPorts } from "./load-record.ts";
 import { LoadResolver } from "./load-resolver.ts";
 import { locateAll } from "../../fleet/listings.ts";
 
-export type LoadedImagesPorts = LoadRecordPorts &
+export type LoadedImagesPorts = Omit<LoadRecordPorts, "recordChanged"> &
   Omit<ImageHoldersPorts, "record" | "resolver"> & {
     readonly deployments: () => Promise<readonly ListedDeployment[]>;
   };
@@ -35,6 +35,7 @@ const deleteTimeoutMs = 10_000;
 const settlePollMs = 100;
 
 export class LoadedImages {
+  readonly #listeners: (() => void)[] = [];
   readonly record: LoadRecord;
   readonly resolver: LoadResolver;
   readonly holders: ImageHolders;
@@ -47,7 +48,7 @@ export class LoadedImages {
     this.#options = options;
     const recordChanged = (): void => {
       this.holders.watch();
-      ports.recordChanged();
+      for (const listener of this.#listeners) listener();
     };
     const record = (this.record = new LoadRecord({ ...ports, recordChanged }));
     const resolver = (this.resolver = new LoadResolver({ ...ports, record }, options.architecture));
@@ -66,6 +67,11 @@ export class LoadedImages {
   /** Whether this node gossips `hasLoadedImages`. */
   get isAdvertised(): boolean {
     return this.record.index.entries.length > 0;
+  }
+
+  /** Calls `listener` after the fleet's record of loaded images has changed. */
+  listen(listener: () => void): void {
+    this.#listeners.push(listener);
   }
 
   close(): void {

@@ -5,7 +5,7 @@
 import { causeText } from "../../../model/causes/cause.ts";
 import type { SupervisorInput } from "../../../core/supervisor/protocol.ts";
 import type { PromiseTableSummary, TakenPort } from "../../../core/placement/promise-table.ts";
-import type { NodeId, PromiseId } from "../../../model/ids.ts";
+import type { DeploymentId, NodeId, PromiseId } from "../../../model/ids.ts";
 import type { Refusal } from "../../../model/scheduling/offers.ts";
 import type { CohortRef, PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portNeedsOf, sharedVolumesOf } from "../../../model/deployment/template.ts";
@@ -13,6 +13,17 @@ import { admissible } from "./admission.ts";
 import type { Reservations } from "./reservations.ts";
 import { takenPorts } from "./offers.ts";
 import type { AwardPorts } from "../promise-table-ports.ts";
+import type { PortSpec } from "../../../model/deployment/spec.ts";
+
+/** Another module's conditions for new promises. */
+export interface AdmissionCheck {
+  /** Returns those of the ports that other deployments own on this node. */
+  readonly takenPorts?: (deployment: DeploymentId, ports: readonly PortSpec[]) => readonly TakenPort[];
+  /** Runs before the promise's shared volumes are claimed. */
+  readonly refusal?: (terms: PromiseTerms) => Promise<Refusal | undefined>;
+  /** Runs in the step that admits the promise, so its result cannot be outdated. */
+  readonly finalRefusal?: (terms: PromiseTerms) => Refusal | undefined;
+}
 
 /** The part of the promise table that awards need. */
 export interface AwardedTable {
@@ -32,6 +43,7 @@ export interface Admission {
 
 export class Awards {
   readonly #ports: AwardPorts;
+  readonly #checks: AdmissionCheck[] = [];
   readonly #promiseTable: AwardedTable;
   /**
    * The `resolve` callbacks of the awards that are waiting for the supervisor's admission result, oldest
@@ -42,6 +54,15 @@ export class Awards {
   constructor(ports: AwardPorts, promiseTable: AwardedTable) {
     this.#ports = ports;
     this.#promiseTable = promiseTable;
+  }
+
+  /** Checks run in the order of registration, and the first refusal counts. */
+  addAdmissionCheck(check: AdmissionCheck): void {
+    this.#checks.push(check);
+  }
+
+  portsOfOthers(deployment: DeploymentId, ports: readonly PortSpec[]): readonly TakenPort[] {
+    return this.#checks.flatMap((check) => check.takenPorts?.(deployment, ports) ?? []);
   }
 
   /**
@@ -58,13 +79,14 @@ export class Awards {
     const programs = await takenPorts(this.#ports.fabric, this.#promiseTable.summary(), ports);
     const deployment = promises[0]?.deployment;
     const taken =
-      deployment === undefined ? programs : [...programs, ...this.#ports.portsOfOthers(deployment, ports)];
+      deployment === undefined ? programs : [...programs, ...this.portsOfOthers(deployment, ports)];
     const refusals = await this.#claimVolumes(promises);
     const admitted = await new Promise<ReadonlySet<PromiseId>>((resolve) => {
       this.#promiseTable.feedWith(() => {
         for (const one of promises) {
-          const refusal =
-            this.#promiseTable.has(one.id) || refusals.has(one.id) ? undefined : this.#ports.postponed(one);
+          if (this.#promiseTable.has(one.id)) continue;
+          let refusal = refusals.get(one.id);
+          for (const check of this.#checks) refusal ??= check.finalRefusal?.(one);
           if (refusal !== undefined) refusals.set(one.id, refusal);
         }
         const summary = (): PromiseTableSummary => this.#promiseTable.summary(taken);
@@ -92,11 +114,10 @@ export class Awards {
     const refusals = new Map<PromiseId, Refusal>();
     for (const terms of promises) {
       if (this.#promiseTable.has(terms.id)) continue;
-      const { forwarded, volumeLocations } = this.#ports;
-      const refusal =
-        (await forwarded(terms)) ??
-        (await this.#ports.csiRefusal(terms)) ??
-        (await volumeLocations.claim(sharedVolumesOf(terms), terms.deployment));
+      let refusal: Refusal | undefined;
+      for (const check of this.#checks)
+        if (check.refusal !== undefined) refusal ??= await check.refusal(terms);
+      refusal ??= await this.#ports.volumeLocations.claim(sharedVolumesOf(terms), terms.deployment);
       if (refusal !== undefined) refusals.set(terms.id, refusal);
     }
     return refusals;

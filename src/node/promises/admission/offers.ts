@@ -22,7 +22,6 @@ import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
 import type { VolumeStore } from "../../../ports/volume-store.ts";
 import type { VolumeLocations } from "../../fleet/directory/volume-locations.ts";
-import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 import { Preparations, type PreparationsPorts } from "./image-prepull.ts";
 import { withStorage } from "./storage-offer.ts";
 import type { StorageNeed } from "../../../model/storage/replication.ts";
@@ -35,9 +34,11 @@ import { csiNeedsOf } from "../../../model/storage/csi.ts";
 import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
 import type { Store } from "../../../ports/store.ts";
 import type { Place } from "../../../model/scheduling/place.ts";
+import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
+    readonly awards: { portsOfOthers(deployment: string, ports: readonly PortSpec[]): readonly TakenPort[] };
     summary(takenPorts?: readonly TakenPort[]): PromiseTableSummary;
     entries(): readonly PromiseEntryView[];
     get(promise: PromiseId): { readonly terms: PromiseTerms } | undefined;
@@ -52,7 +53,6 @@ export interface OffersPorts extends PreparationsPorts {
   readonly fabric: Pick<Fabric, "portHolder">;
   readonly machineNetwork: { readonly interfaces: () => readonly InterfaceAddress[] };
   readonly membership: { readonly own: { readonly isOutboundOnly: boolean } };
-  readonly portsOfOthers: PromiseTableDriverPorts["portsOfOthers"];
   readonly runtimes: PromiseTableDriverPorts["runtimes"];
   readonly volumeLocations: Pick<VolumeLocations, "elsewhere">;
   readonly volumes: Pick<VolumeStore, "firstMissingPath">;
@@ -185,11 +185,14 @@ export class Offers {
     }: Pick<PlacementRequest, "deployment" | "ports" | "runtime" | "hasData">,
     except?: string,
   ): Promise<PromiseTableSummary> {
-    const { promiseTable, fabric, portsOfOthers, runtimes, store } = this.#ports;
+    const { promiseTable, fabric, runtimes, store } = this.#ports;
     // The user may have installed the runtime since the last poll.
     if (runtime !== undefined) runtimes.refresh();
     const programs = await takenPorts(fabric, promiseTable.summary(), ports, except);
-    const summary = promiseTable.summary([...programs, ...portsOfOthers(deployment, ports)]);
+    const summary = promiseTable.summary([
+      ...programs,
+      ...promiseTable.awards.portsOfOthers(deployment, ports),
+    ]);
     // A replica that has filled its reservation must not be refused because of its own data.
     return hasData === true ? summary : { ...summary, availableDiskBytes: store.availableBytes() };
   }

@@ -32,8 +32,6 @@ export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Throws ProblemError while the volume is being moved to or from this node. */
-  readonly refuseMoving: (volume: MoveSetVolume) => void;
   readonly dataAbandonment: Pick<DataAbandonment, "volumeRemoved">;
 }
 
@@ -41,6 +39,7 @@ const findVolumeHint = advise`${{ kind: "list-volumes" }} lists the volumes of a
 
 export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
+  readonly #removalChecks: ((volume: MoveSetVolume) => void)[] = [];
   readonly #copies: NodeCopies;
 
   constructor(ports: NodeVolumesPorts) {
@@ -56,6 +55,11 @@ export class NodeVolumes implements VolumesApi {
     ports.peers.handle(methods.shareVolume, async (_from, { deployment, volume }) => ({
       isShared: await this.#share(deployment, volume),
     }));
+  }
+
+  /** `check` throws ProblemError to refuse the removal of a volume, or its conversion into a shared one. */
+  addRemovalCheck(check: (volume: MoveSetVolume) => void): void {
+    this.#removalChecks.push(check);
   }
 
   async listAll(selection: NodeSelection = {}): Promise<VolumesView> {
@@ -183,7 +187,7 @@ export class NodeVolumes implements VolumesApi {
   #refuseUsed(key: VolumeKey, volume: string): void {
     const { namespace, name } = key;
     const { owner, of } = ownerOf(key, volume);
-    this.#ports.refuseMoving({ owner: { deployment: owner, namespace }, volume });
+    for (const check of this.#removalChecks) check({ owner: { deployment: owner, namespace }, volume });
     const user = this.#userOf(owner, volume);
     if (user !== undefined)
       throw new ProblemError({
@@ -209,7 +213,7 @@ export class NodeVolumes implements VolumesApi {
    */
   async #share(deployment: DeploymentId, volume: SharedVolume): Promise<boolean> {
     const [namespace = "", name = ""] = volume.split("/");
-    this.#ports.refuseMoving({ owner: { deployment, namespace }, volume: name });
+    for (const check of this.#removalChecks) check({ owner: { deployment, namespace }, volume: name });
     return withProblemErrors(this.#ports.volumes.share(deployment, name, sharedOwner(namespace, name)));
   }
 
