@@ -2,7 +2,7 @@ import type { Patch } from "./patch.ts";
 
 /** A bug, the patches that undo its fix, and the scripted test that must then fail. */
 export interface Regression {
-  /** What goes wrong without the fix. No two rows have the same text. */
+  /** The wrong behaviour without the fix. No two rows have the same text. */
   readonly bug: string;
   /** Usually one patch. Independent parts of a fix get a row each. */
   readonly patches: readonly Patch[];
