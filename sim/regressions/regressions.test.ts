@@ -75,14 +75,11 @@ async function runWithoutFix(row: Regression): Promise<{ errorTypes: string[]; o
 if (!isLong) console.log("skipped: the regression tests run without their fixes in ./check.sh long");
 else if (!isRoot) console.log("skipped: the regressions whose tests are in test/ need root");
 
-for (const row of regressions)
-  test.skipIf(!isLong || (row.testFile.startsWith("./test/") && !isRoot))(
-    `a test fails if ${row.bug}`,
-    async () => {
-      const { errorTypes, output } = await runWithoutFix(row);
-      expect(
-        errorTypes.filter((type) => !accidentalErrors.has(type)),
-        output,
-      ).not.toEqual([]);
-    },
-  );
+for (const row of isLong ? regressions : [])
+  test.skipIf(row.testFile.startsWith("./test/") && !isRoot)(`a test fails if ${row.bug}`, async () => {
+    const { errorTypes, output } = await runWithoutFix(row);
+    expect(
+      errorTypes.filter((type) => !accidentalErrors.has(type)),
+      output,
+    ).not.toEqual([]);
+  });
