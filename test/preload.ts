@@ -8,3 +8,13 @@ setDefaultTimeout(rounds(600_000, 2_400_000));
 
 // All property tests use the run's seed.
 fc.configureGlobal({ seed: runSeed });
+
+// Tests assert file modes, which must not depend on the developer's umask.
+process.umask(0o022);
+
+// Requests to the tests' own servers must bypass the developer's proxy. Downloads of packages still need it.
+if (Object.keys(process.env).some((name) => /^(https?|all)_proxy$/i.test(name))) {
+  const hosts = process.env["no_proxy"] || process.env["NO_PROXY"];
+  if (hosts !== "*")
+    process.env["no_proxy"] = process.env["NO_PROXY"] = `localhost,127.0.0.1,::1,${hosts ?? ""}`;
+}

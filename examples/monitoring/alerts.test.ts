@@ -3,6 +3,7 @@ import { expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { hasPrograms } from "../../test/integration/machine-needs.ts";
 import type { Doubles } from "../../sim/world/world.ts";
 import { metricsText } from "../../src/server/http/metrics-text.ts";
 import { MusterClient } from "../../src/client/muster-client.ts";
@@ -11,8 +12,7 @@ import { createMemoryNode, type MemoryNode } from "../../test/memory-node.ts";
 
 const rulesPath = join(import.meta.dir, "alerts.yml");
 const rules = readFileSync(rulesPath, "utf8");
-const hasPromtool = Bun.which("promtool") !== null;
-if (!hasPromtool) console.log("skipped, not on this machine: promtool");
+const hasPromtool = hasPrograms("the alert rules", ["promtool"]);
 
 interface Timeline {
   /**

@@ -9,8 +9,8 @@ import { patchedSource } from "./patch.ts";
 import type { Regression } from "./regression.ts";
 import { regressions } from "./rows.ts";
 
-const root = new URL("../../", import.meta.url).pathname;
-const preload = new URL("./preload.ts", import.meta.url).pathname;
+const root = Bun.fileURLToPath(new URL("../../", import.meta.url));
+const preload = Bun.fileURLToPath(new URL("./preload.ts", import.meta.url));
 const isRoot = process.getuid?.() === 0;
 /** These errors indicate a broken patch or a hang, and not a test that detects the bug. */
 const accidentalErrors = new Set(["ReferenceError", "SyntaxError", "TypeError", "TimeoutError"]);

@@ -4,7 +4,7 @@ import { isLong, seeds } from "../../test/rounds.ts";
 import { mutants } from "./mutants.ts";
 import { replicationStorm } from "./storm.ts";
 
-const script = new URL("./run-mutant.ts", import.meta.url).pathname;
+const script = Bun.fileURLToPath(new URL("./run-mutant.ts", import.meta.url));
 const timeoutMs = 600_000;
 
 if (!isLong) console.log("skipped: the replication mutants run in ./check.sh long");

@@ -2,6 +2,7 @@ import { afterAll, describe, expect, test } from "bun:test";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { hasPrograms } from "../../test/integration/machine-needs.ts";
 import { completionScript, shells } from "./usage/completion-scripts.ts";
 import { completionTree, type CompletionCommand } from "./usage/completion-tree.ts";
 import type { CliContext } from "./terminal/console.ts";
@@ -267,8 +268,7 @@ async function proposals(shell: (typeof shells)[number], line: string): Promise<
 
 describe("completion", () => {
   for (const shell of shells) {
-    const isThere = Bun.which(shell) !== null;
-    if (!isThere) console.log(`completion of ${shell} is left out: ${shell} is not installed`);
+    const isThere = hasPrograms(`completion in ${shell}`, [shell]);
     test.skipIf(!isThere)(`in ${shell} offers commands, options and values`, async () => {
       expect(await proposals(shell, "muster sc")).toEqual(["scale"]);
       expect(await proposals(shell, "muster --data-dir /x sta")).toEqual(["stats", "status"]);

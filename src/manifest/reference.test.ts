@@ -1,3 +1,4 @@
+/** Tests `muster explain` and the manifest reference, and applies each of their examples. */
 import { describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import { parseManifests } from "../applying/manifests.ts";

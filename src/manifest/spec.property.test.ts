@@ -1,4 +1,8 @@
-/** Property tests: any spec round-trips through all of its representations. */
+/**
+ * Property tests: any spec round-trips through all of its representations. These are the manifest, the API
+ * request, the wire form and the encoded bytes. Equivalent notations have the same hash, and every spec that
+ * the API accepts reaches a peer intact.
+ */
 import { exactBytes } from "../format/bytes.ts";
 import { formatCpu } from "../format/cpu.ts";
 import { formatDuration } from "../format/duration.ts";

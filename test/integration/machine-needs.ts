@@ -15,23 +15,29 @@ export function ociPrograms(): readonly string[] {
   return always;
 }
 
-/** Returns the OCI runtimes for slow suites, which the quick run tests only with the default runtime. */
+/** Returns the OCI runtimes for slow suites, which the normal run tests only with the default runtime. */
 export function ociProgramsOfRun(): readonly string[] {
   return isLong ? ociPrograms() : ["runc"];
 }
 
 export const networkPrograms = ["ip", "nft", "nsenter", "busybox"];
 
+/** Returns true for root if all programs are installed. Otherwise acts as `hasPrograms` does. */
+export function canRun(what: string, programs: readonly string[]): boolean {
+  return checkPrerequisites(what, programs, process.getuid?.() === 0 ? [] : ["they need root"]);
+}
+
 /**
- * Returns true if all prerequisites are met. Otherwise prints why the tests of `what` are skipped, or throws
+ * Returns true if all programs are installed. Otherwise prints why the tests of `what` are skipped, or throws
  * if `CI` is set.
  */
-export function canRun(what: string, programs: readonly string[]): boolean {
+export function hasPrograms(what: string, programs: readonly string[]): boolean {
+  return checkPrerequisites(what, programs, []);
+}
+
+function checkPrerequisites(what: string, programs: readonly string[], unmet: readonly string[]): boolean {
   const missing = programs.filter((program) => Bun.which(program) === null);
-  const reasons = [
-    ...(process.getuid?.() === 0 ? [] : ["they need root"]),
-    ...(missing.length === 0 ? [] : [`not installed: ${missing.join(", ")}`]),
-  ];
+  const reasons = [...unmet, ...(missing.length === 0 ? [] : [`not installed: ${missing.join(", ")}`])];
   if (reasons.length === 0) return true;
   if (process.env["CI"] === "true") throw new Error(`${what}: ${reasons.join("; ")}`);
   console.warn(`skipped ${what}: ${reasons.join("; ")}`);

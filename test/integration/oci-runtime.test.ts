@@ -262,7 +262,7 @@ describe.if(runsHere)("oci runtime on this machine", () => {
   });
 
   test("the leftovers of an agent killed during create can always be removed", async () => {
-    const script = new URL("./oci-create-victim.ts", import.meta.url).pathname;
+    const script = Bun.fileURLToPath(new URL("./oci-create-victim.ts", import.meta.url));
     const volume = join(rig.directory, "volume");
     mkdirSync(volume);
     writeFileSync(join(volume, "kept"), "kept\n");

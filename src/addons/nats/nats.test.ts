@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect, nanos } from "@nats-io/transport-node";
 import { freePort } from "../../../test/contract/free-port.ts";
-import { canRun } from "../../../test/integration/machine-needs.ts";
+import { hasPrograms } from "../../../test/integration/machine-needs.ts";
 import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
 import { waitFor } from "../../../test/wait-for.ts";
 import { MusterClient } from "../../client/muster-client.ts";
@@ -24,7 +24,7 @@ test("a server URL with credentials is rejected", () => {
   for (const one of ["nats://ann:pw@a", "http://a", "a:99999", "a,"]) expect(fault?.(one)).toBeString();
 });
 
-describe.skipIf(!canRun("the nats add-on", ["nats-server"]))("with a server", () => {
+describe.skipIf(!hasPrograms("the nats add-on", ["nats-server"]))("with a server", () => {
   let node: MemoryNode;
   let server: Bun.Subprocess;
   let port: number;

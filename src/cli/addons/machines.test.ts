@@ -60,9 +60,8 @@ test("an editor or viewer of all namespaces cannot read the log of a hook's run"
 
 test("the example hook is a valid, stopped deployment", async () => {
   await node.muster("secret set cloud-token -n muster", "abc");
-  expect(await node.muster(`apply -f ${import.meta.dir}/../../../examples/cloud/hook.yaml`)).toMatchObject({
-    code: 0,
-  });
+  const manifest = await Bun.file(`${import.meta.dir}/../../../examples/cloud/hook.yaml`).text();
+  expect(await node.muster("apply -f -", manifest)).toMatchObject({ code: 0 });
   expect((await client.inspect({ ...self, name: "cloud" })).desired).toBe(0);
 });
 

@@ -32,7 +32,8 @@ test("a hook runs although its limits exceed the free capacity", async () => {
 
 test("a hook with a secret gets it from its deployment", async () => {
   await node.muster("secret set token", "abc");
-  const flags = `--env-from TOKEN=token --secret ${import.meta.path}:/key --entrypoint exit`;
+  await Bun.write(`${node.directory}/key`, "a key");
+  const flags = `--env-from TOKEN=token --secret ${node.directory}/key:/key --entrypoint exit`;
   expect(await call("secrets", flags, { args: ["0"] })).toMatchObject({ exitCode: 0 });
 });
 

@@ -3,6 +3,7 @@ import { X509Certificate } from "node:crypto";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { hasPrograms } from "../../../test/integration/machine-needs.ts";
 import { createFleet, bootstrapFleet } from "./bootstrap-fleet.ts";
 import { loadIdentity } from "./identity.ts";
 import { nodeIdOfKey } from "./keys.ts";
@@ -33,8 +34,7 @@ test("the runtime parses the root and node certificates and verifies the chain",
   expect(new Date(root.validTo).getUTCFullYear()).toBe(2056);
 });
 
-const hasOpenssl = Bun.which("openssl") !== null;
-if (!hasOpenssl) console.warn("skipped openssl's view of certificates: it is not installed");
+const hasOpenssl = hasPrograms("openssl's check of certificates", ["openssl"]);
 
 test.skipIf(!hasOpenssl)("openssl verifies the certificates under the strict rules of RFC 5280", async () => {
   const directory = mkdtempSync(join(tmpdir(), "muster-certificates-"));

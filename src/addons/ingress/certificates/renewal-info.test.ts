@@ -1,4 +1,5 @@
 import { expect, test } from "bun:test";
+import { hasPrograms } from "../../../../test/integration/machine-needs.ts";
 import { selfSigned } from "../self-signed.ts";
 import { certificateId, earliestRenewalMs, isPollDue, withRenewalInfo } from "./renewal-info.ts";
 import { dayMs } from "./served.ts";
@@ -14,15 +15,18 @@ const ordered = {
 };
 const days = (start: number, end: number) => ({ window: { startMs: start * dayMs, endMs: end * dayMs } });
 
-test("the certificate ID consists of the authority key ID and the serial with its sign byte", () => {
-  const words =
-    "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=a -set_serial 0x87654321 " +
-    "-addext subjectKeyIdentifier=fbff01 -addext authorityKeyIdentifier=keyid:always";
-  expect(certificateId(Bun.spawnSync(["openssl", ...words.split(" ")]).stdout.toString())).toBe(
-    "-_8B.AIdlQyE",
-  );
-  expect([certificateId(selfSigned("no key ID")), certificateId("no PEM")]).toEqual([undefined, undefined]);
-});
+test.skipIf(!hasPrograms("certificate IDs", ["openssl"]))(
+  "the certificate ID consists of the authority key ID and the serial with its sign byte",
+  () => {
+    const words =
+      "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /CN=a -set_serial 0x87654321 " +
+      "-addext subjectKeyIdentifier=fbff01 -addext authorityKeyIdentifier=keyid:always";
+    expect(certificateId(Bun.spawnSync(["openssl", ...words.split(" ")]).stdout.toString())).toBe(
+      "-_8B.AIdlQyE",
+    );
+    expect([certificateId(selfSigned("no key ID")), certificateId("no PEM")]).toEqual([undefined, undefined]);
+  },
+);
 
 test("the renewal time is picked once per window, and leaves a quarter of the lifetime", () => {
   const first = withRenewalInfo(ordered, days(40, 42), 0, 0.5);

@@ -2,6 +2,7 @@ import { afterAll, expect, test } from "bun:test";
 import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";
+import { hasPrograms } from "../../../../test/integration/machine-needs.ts";
 import type { CliContext } from "../../terminal/console.ts";
 import { runCli } from "../../run-cli.ts";
 import { systemdUnit, unitMark } from "./service-unit.ts";
@@ -98,9 +99,7 @@ test("flags that up would reject are rejected at install time, not by a restart 
   expect(existsSync(unit)).toBe(false);
 });
 
-const analyze = Bun.which("systemd-analyze");
-if (analyze === null) console.log("systemd's own check of the unit is left out: there is no systemd-analyze");
-test.skipIf(analyze === null)(
+test.skipIf(!hasPrograms("systemd's check of the unit", ["systemd-analyze"]))(
   "systemd-analyze accepts the unit, and arguments are quoted correctly",
   async () => {
     const unit = join(directory, "checked.service");

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, expect, test } from "bun:test";
 import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { hasPrograms } from "../../../../../test/integration/machine-needs.ts";
 import { runSeed } from "../../../../../test/rounds.ts";
 import { createRng } from "../../../../core/rng.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
@@ -119,7 +120,8 @@ test("a compressed archive is decompressed, or the error names its compression f
   await writeJson("index.json", { schemaVersion: 2, manifests: [descriptor] });
   const tar = join(directory, "a.tar");
   expect(await Bun.spawn(["tar", "-C", layout, "-cf", tar, "."]).exited).toBe(0);
-  for (const program of ["gzip", "zstd", "xz", "bzip2"].filter((one) => Bun.which(one) !== null)) {
+  for (const program of ["gzip", "zstd", "xz", "bzip2"]) {
+    if (!hasPrograms(`archives packed with ${program}`, [program])) continue;
     const packed = await pack(program, tar);
     expect(await load(packed)).toEqual(["reg.example/packed:1"]);
     await writeFile(packed, (await Bun.file(packed).bytes()).subarray(0, 200));

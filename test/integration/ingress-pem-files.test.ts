@@ -1,12 +1,13 @@
+/** Tests the parsing and upload of certificates and keys, in the forms that openssl writes. */
 import { afterAll, beforeAll, expect, test } from "bun:test";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { createMemoryNode, type MemoryNode } from "../../../test/memory-node.ts";
-import { ingressKey } from "../../model/ingress/status.ts";
-import { readPair } from "../../addons/ingress/certificates/pem.ts";
-import { keyOf } from "../../addons/ingress/certificates/stored.ts";
-import { MusterClient } from "../../client/muster-client.ts";
+import { createMemoryNode, type MemoryNode } from "../memory-node.ts";
+import { ingressKey } from "../../src/model/ingress/status.ts";
+import { readPair } from "../../src/addons/ingress/certificates/pem.ts";
+import { keyOf } from "../../src/addons/ingress/certificates/stored.ts";
+import { MusterClient } from "../../src/client/muster-client.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-pem-"));
 const file = (name: string): string => readFileSync(join(directory, name), "utf8");

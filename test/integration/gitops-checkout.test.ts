@@ -11,12 +11,12 @@ import {
 } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { GitRepository } from "../../../test/git-repository.ts";
-import type { Values } from "../addon.ts";
-import { fetchScript } from "./checkout.ts";
-import { readCommit } from "./declarations.ts";
-import { fetchVariables, gitops } from "./gitops.ts";
-import { sparseCheckOut } from "./sparse.ts";
+import { GitRepository } from "../git-repository.ts";
+import type { Values } from "../../src/addons/addon.ts";
+import { fetchScript } from "../../src/addons/gitops/checkout.ts";
+import { readCommit } from "../../src/addons/gitops/declarations.ts";
+import { fetchVariables, gitops } from "../../src/addons/gitops/gitops.ts";
+import { sparseCheckOut } from "../../src/addons/gitops/sparse.ts";
 
 const directory = mkdtempSync(join(tmpdir(), "muster-git-"));
 const repository = new GitRepository(join(directory, "shop"));
