@@ -1,15 +1,21 @@
 #!/usr/bin/env bash
-# Installs missing tools, and then runs the checks that every change must pass: types, format, lint, build, tests, simulation, end-to-end.
+# Runs the checks that every change must pass, and installs the tools that they need.
 #
+#   ./check.sh quick          types, format, lint, project rules, unit tests and a sample of simulations, as any user
+#   ./check.sh                every check, as root; where labs cannot run, only the quick checks
 #   ./check.sh [NAME...]      only the named checks; ./check.sh --list prints the names
 #   ./check.sh long [NAME...] many rounds, production timers under load, and a random seed; see docs/internals/testing.md
 #   FLEETS=5000 ./check.sh    the number of additional simulated fleets
-#   CI=true ./check.sh        fail instead of skipping a test when a tool is missing
+#   CI=true ./check.sh        fail instead of skipping a test when root or a tool is missing
 #
 # The last line is "N passed, N failed"; the exit code is 0 when nothing failed and something passed.
 set -euo pipefail
+source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
 checks=(types format lint simulation fleets build cross house unit contract integration e2e)
+quick_checks=(types format lint house unit sample)
+# The simulation tests in the `sample` check.
+sample_files=(./sim/{cohorts/{bootstrap,voters},deployments/{rollout,configs},fleet/join,network/dns,scheduling/draining,storage/{locks,copy-planned-work}}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
 parts=(upgrade ingress failover data network vm runtime soak commands)
 declare -A part_pattern=(
@@ -23,25 +29,60 @@ declare -A part_pattern=(
   [soak]='/soak\.'
   [commands]='.'
 )
-names=("${checks[@]}" "${parts[@]}")
-if [ "${1:-}" = --list ]; then
-  printf '%s\n' "${names[@]}"
-  exit 0
-fi
+names=(quick sample "${checks[@]}" "${parts[@]}")
+case ${1:-} in
+  --list) printf '%s\n' "${names[@]}" && exit 0 ;;
+  -h | --help) sed -n '1d; /^#/!q; s/^# \?//p' check.sh && exit 0 ;;
+esac
 if [ "${1:-}" = long ]; then
   export LONG=${LONG:-1} RUN_SEED=${RUN_SEED:-$((RANDOM * 32768 + RANDOM + 1))}
   shift
 fi
 for name in "$@"; do
-  [[ " ${names[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${names[*]}" >&2; exit 2; }
+  [[ $name != *" "* && " ${names[*]} " == *" $name "* ]] || { printf 'error: no check is called %s; there are: %s\n' "$name" "${names[*]}" >&2; exit 2; }
 done
 
-# Checks that run no tests do not need the test tools, such as extra shells and systemd.
-with_tests=no
-for name in "${@:-all}"; do
-  case $name in types | format | lint | build) ;; *) with_tests=yes ;; esac
+# CI and the long run must not pass with fewer tests than they were asked for.
+is_strict() { [ "${CI:-}" = true ] || [ "${LONG:-0}" != 0 ]; }
+
+no_labs=$(why_no_labs)
+left_out=
+if [ "$#" = 0 ] && [ -n "$no_labs" ]; then
+  ! is_strict || fail "cannot run every check: $no_labs. ./check.sh quick needs no lab"
+  for name in "${checks[@]}"; do [[ " ${quick_checks[*]} " == *" $name "* ]] || left_out+=" $name"; done
+  left_out="only the quick checks run: $no_labs"$'\n'"    left out:$left_out"
+  say "$left_out"
+  set -- quick
+fi
+if [ "$#" = 0 ]; then set -- "${checks[@]}"; fi
+
+# Decide which system programs to install: none, those of an agent, or also those of the tests.
+with_agent=no with_tests=no
+for name in "$@"; do
+  case $name in
+    quick | sample | types | format | lint | house) ;;
+    # A few of these tests are skipped without a system program.
+    unit | simulation) if is_root && is_strict; then with_tests=yes; fi ;;
+    fleets) require_writable dist ;;
+    build)
+      require_writable dist
+      if is_root; then with_agent=yes; else say "without root, the programs that an agent needs are not installed; muster doctor lists them"; fi
+      ;;
+    cross)
+      is_root || fail "cannot run cross: installing the emulator needs root; use sudo"
+      with_tests=yes
+      ;;
+    *)
+      [ -z "$no_labs" ] || fail "cannot run $name: $no_labs. ./check.sh quick needs no lab"
+      with_tests=yes
+      ;;
+  esac
 done
-source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
+if [ "$with_agent" = yes ] || [ "$with_tests" = yes ]; then source scripts/system-tools.sh; fi
+install_bun_and_packages
+
+# Colour codes would hide the test runner's counts from this script.
+unset FORCE_COLOR
 
 # Compressing the Debian package, and decompressing it for each installation, costs about a minute of CPU time.
 [ "${LONG:-0}" != 0 ] || export DEB_COMPRESSION=none
@@ -54,6 +95,8 @@ logs=$(mktemp -d)
 background=()
 # On exit, kill each background job and its process group, if it has one.
 trap 'kill -- $(jobs -p | sed "p; s/^/-/") 2>/dev/null || true; rm -rf "$logs"' EXIT
+# Without this trap, the next check would start if the current one handles Ctrl-C itself.
+trap 'exit 130' INT
 
 # Records a check's counts and duration for the final summary.
 record() {
@@ -90,7 +133,7 @@ errors() {
 count_step() {
   local name=$1 log=$logs/$1 code seconds
   read -r code seconds <"$log.result"
-  [ "$code" = 0 ] || causes+=("$(tail -n 20 "$log" | cut -c 1-300)")
+  [ "$code" = 0 ] || causes+=("--- $name" "$(tail -n 20 "$log" | cut -c 1-300)")
   record "$name" $((code == 0)) $((code != 0)) 0 "$seconds"
 }
 
@@ -105,7 +148,7 @@ count_suite() {
   grep -q '^Ran [0-9]* tests\{0,1\} across' "$log" || code=1
   [ "$pass" -gt 0 ] || code=1
   if [ "$code" != 0 ] && [ "$fail" = 0 ]; then fail=1; fi
-  [ "$fail" = 0 ] || causes+=("$(errors)")
+  [ "$fail" = 0 ] || causes+=("--- $name" "$(errors)")
   record "$name" "$pass" "$fail" "$(counted skip)" "$seconds"
 }
 
@@ -114,14 +157,16 @@ suite() { execute "$@" && count_suite "$1"; }
 
 # Starts a step or suite in the background at low priority. Use it for checks in virtual time, which tolerate slow scheduling.
 in_background() {
-  local kind=$1 name=$2
+  local kind=$1 name=$2 niceness=0
   shift 2
+  # Only root can restore the priority later.
+  ! is_root || niceness=10
   say "$name: in the background"
   # With job control, the subshell and its children get a process group of their own.
   set -m
   (
     startedAt=$SECONDS code=0
-    nice -n 10 "$@" </dev/null >"$logs/$name" 2>&1 || code=$?
+    nice -n "$niceness" "$@" </dev/null >"$logs/$name" 2>&1 || code=$?
     echo "$code $((SECONDS - startedAt))" >"$logs/$name.result"
   ) &
   set +m
@@ -153,8 +198,19 @@ part_of() {
 bun_test=(bun test --timeout $((${LONG:-0} > 0 ? 2400000 * LONG : 600000)))
 
 run() {
-  local file
+  local file check
   case $1 in
+    quick)
+      # Thousands of lines for passed tests would push an earlier failure off the screen.
+      bun_test+=(--dots)
+      # Many unit tests wait for timers, and no simulation in the background uses that time.
+      unit_workers=$(($(nproc) + 1))
+      for check in "${quick_checks[@]}"; do run "$check"; done
+      ;;
+    sample)
+      suite scenarios "${bun_test[@]}" --parallel --no-isolate "${sample_files[@]}"
+      step storms bun sim/main.ts --seeds 3
+      ;;
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;
     lint) step lint bun run --silent lint ;;
@@ -163,7 +219,7 @@ run() {
     # Builds the binary for the other CPU architecture, and runs it in an emulator.
     cross) step cross bun run scripts/build.ts --target "$other" ;;
     # The leading ./ makes each argument a path. Without it, bun test uses a filter that also matches files elsewhere.
-    unit) suite unit "${bun_test[@]}" --parallel --no-isolate ./src ./examples ;;
+    unit) suite unit "${bun_test[@]}" --parallel${unit_workers:+=$unit_workers} --no-isolate ./src ./examples ;;
     house) suite house "${bun_test[@]}" ./test/*.test.ts ./test/releases ;;
     simulation) in_background suite simulation "${bun_test[@]}" --aot ./sim ;;
     fleets) in_background step fleets bun --no-orphans scripts/fleets.ts ;;
@@ -205,10 +261,10 @@ run_real() {
 }
 
 real=()
+unit_workers=
 other=arm64
 [ "$(uname -m)" != aarch64 ] || other=x64
 
-if [ "$#" = 0 ]; then set -- "${checks[@]}"; fi
 for name in "$@"; do run "$name"; done
 run_real
 end_background
@@ -217,6 +273,7 @@ end_background
 [ "${#causes[@]}" = 0 ] || { say "what failed, and why" && printf '%s\n' "${causes[@]}"; }
 printf '\n'
 printf '%s\n' "${summary[@]}"
+[ -z "$left_out" ] || { echo && say "$left_out"; }
 [ -z "${RUN_SEED:-}" ] || printf '\nRUN_SEED=%s repeats the random choices of this run\n' "$RUN_SEED"
 printf '\n%d passed, %d failed\n' "$passed" "$failed"
 [ "$failed" = 0 ] && [ "$passed" -gt 0 ]

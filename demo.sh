@@ -15,6 +15,10 @@ for argument in "$@"; do
   esac
 done
 source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
+no_labs=$(why_no_labs)
+[ -z "$no_labs" ] || fail "cannot run the demo: $no_labs"
+source scripts/system-tools.sh
+install_bun_and_packages
 
 registry=10.99.255.254:5000
 export MUSTER_LAB=demo

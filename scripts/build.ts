@@ -137,9 +137,10 @@ async function check(binary: string, architecture: "x64" | "arm64"): Promise<str
     join(root, "node_modules"),
     ...command,
   ];
-  const isRoot = process.getuid?.() === 0 && Bun.which("unshare") !== null;
+  // Root in an unprivileged container cannot create a mount namespace either.
+  const canHide = Bun.which("unshare") !== null && Bun.spawnSync(["unshare", "--mount", "true"]).success;
   try {
-    return (await run(isRoot ? hidden : command)).trim();
+    return (await run(canHide ? hidden : command)).trim();
   } catch (error) {
     if (emulator !== undefined && String(error).includes("ld-linux"))
       return unchecked(`there is no C library of ${machine} in ${libraries}`);

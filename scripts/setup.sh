@@ -1,7 +1,7 @@
-# Installs missing tools, from Debian, npm and (for the Kubernetes tests) conda-forge. Sourced by demo.sh and check.sh.
-# Afterwards, the pinned Bun version is first on PATH, and node_modules matches the lock file.
-# Everything except Debian packages is installed in the repository's .tools and node_modules.
+# The functions with which check.sh and demo.sh examine the machine, and install Bun and the npm packages.
+# They work for any user, and install only into the clone's .tools and node_modules.
 
+unset CDPATH
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cd "$root"
 tools="$root/.tools"
@@ -15,296 +15,102 @@ fail() {
   exit 1
 }
 
-[ "$(uname -s)" = Linux ] || fail "this needs Linux"
-[ "$(id -u)" = 0 ] || fail "this needs root (network namespaces, containers): run it with sudo"
+[ "$(uname -s)" = Linux ] || fail "Muster and its tests need Linux, and this is $(uname -s); use a Linux virtual machine"
+
+# Programs that root installs or builds must be readable by the clone's owner, and by the users in a lab.
+umask 022
 
 # After a plain `su`, root's PATH lacks the directories of runc and nft.
 export PATH="$tools/bin:$PATH:/usr/local/sbin:/usr/sbin:/sbin"
 
 has() { command -v "$1" >/dev/null 2>&1; }
+is_root() { [ "$(id -u)" = 0 ]; }
 
-# busybox must be statically linked, because the test images contain no C library.
-has_static_busybox() { has busybox && ! head -c 4096 "$(command -v busybox)" | grep -q ld-linux; }
-
-apt() { NEEDRESTART_SUSPEND=1 DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"; }
-
-apt_is_fresh=no
-refresh_apt() {
-  [ "$apt_is_fresh" = no ] || return 0
-  # Ignore errors from unrelated apt sources. The installation fails later if a package is unavailable.
-  apt update || say "apt-get update complained; going on"
-  apt_is_fresh=yes
+# Prints why this process cannot run labs, and what to do. Prints nothing if it can.
+why_no_labs() {
+  local advice="use a virtual machine or a privileged container" name output
+  is_root || { echo "labs need root for network namespaces and containers; use sudo" && return; }
+  for name in setpriv unshare findmnt; do
+    has "$name" || { echo "$name is missing; install util-linux" && return; }
+  done
+  output=$(LC_ALL=C setpriv --dump --dump | sed -n 's/^Effective capabilities: //p')
+  for name in sys_admin net_admin; do
+    [[ ,$output, == *,$name,* ]] || { echo "labs need the capability $name, which root lacks here; $advice" && return; }
+  done
+  output=$(unshare --net --mount true 2>&1) || { echo "labs need network and mount namespaces ($output); $advice" && return; }
+  # Both versions of cgroups work.
+  while read -r name; do
+    [ ! -w "$name" ] || return 0
+  done <<<"$(findmnt --list --noheadings --types cgroup,cgroup2 --output TARGET)"
+  echo "labs need a writable cgroup file system in /sys/fs/cgroup; $advice"
 }
 
-# Installs packages without starting their services.
-install_packages() {
-  has apt-get || fail "there is no apt-get; install these yourself: $*"
-  say "installing Debian packages: $*"
-  refresh_apt
-  (
-    policy=/usr/sbin/policy-rc.d
-    if [ ! -e "$policy" ]; then
-      trap 'rm -f "$policy"' EXIT
-      printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod 755 "$policy"
-    fi
-    # This command must be last, because it sets the subshell's exit code.
-    apt install -y --no-install-recommends -o Dpkg::Options::=--force-confold "$@" >/dev/null
-  ) || fail "apt-get could not install: $*"
+# Creates a directory in the clone, or fails if this user cannot write to it.
+require_writable() {
+  mkdir -p "$1" 2>/dev/null && [ -w "$1" ] ||
+    fail "this user cannot write to $root/$1; use a clone of your own, or run: sudo chown -R $(id -u) $(printf %q "$root")"
 }
 
-# Extracts a package's program without installing its service. Extra arguments name the files to extract instead of usr/bin/PROGRAM.
-unpack_program() {
-  local package=$1 program=$2
-  shift 2
-  has apt-get || fail "there is no apt-get; install $program yourself"
-  say "unpacking $program into .tools"
-  refresh_apt
-  local work
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    # apt downloads as the user _apt, which needs write access here.
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" &&
-      apt download "$package" &&
-      dpkg-deb --extract "$package"_*.deb tree &&
-      for file in "${@:-usr/bin/$program}"; do
-        [ ! -e "tree/$file" ] || install -D -m 755 "tree/$file" "$tools/bin/${file##*/}" || exit
-      done &&
-      [ -x "$tools/bin/$program" ]
-  ) || fail "$program could not be fetched from Debian"
-}
-
-# Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests.
-download_vm_kernel() {
-  has apt-get || fail "there is no apt-get; put a Debian cloud kernel package at $tools/vm-kernel.deb yourself"
-  say "downloading a guest kernel into .tools"
-  refresh_apt
-  local work package
-  package=$(LC_ALL=C apt-cache depends "linux-image-cloud-$(dpkg --print-architecture)" | awk '/Depends: linux-image/ {print $2}')
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download "$package" && install -D -m 644 ./*.deb "$tools/vm-kernel.deb"
-  ) || fail "the guest kernel could not be fetched from Debian"
-}
-
-# Extracts PostgreSQL and MariaDB for test/e2e/database-image.ts, and installs only their libraries.
-# Installing the servers would create accounts, databases and services.
-unpack_databases() {
-  [ ! -d "$tools/databases" ] || return 0
-  has apt-get || fail "there is no apt-get; extract Debian's PostgreSQL and MariaDB into $tools/databases yourself"
-  say "unpacking PostgreSQL and MariaDB into .tools"
-  refresh_apt
-  local work major packages
-  major=$(LC_ALL=C apt-cache depends postgresql | sed -n 's/^ *Depends: postgresql-\([0-9]*\)$/\1/p')
-  packages=("postgresql-$major" "postgresql-client-$major" mariadb-server-core mariadb-client-core)
-  # The images need neither PostgreSQL's JIT compiler nor MariaDB's client plugins.
-  # shellcheck disable=SC2046
-  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" |
-    sed -n '/libllvm\|libmariadb/d; s/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download "${packages[@]}" && rm -rf "$tools/databases.new" && mkdir -p "$tools" &&
-      for file in ./*.deb; do dpkg-deb --extract "$file" "$tools/databases.new" || exit; done &&
-      mv -T "$tools/databases.new" "$tools/databases"
-  ) || fail "PostgreSQL and MariaDB could not be fetched from Debian"
-}
-
-# Extracts cloud-init for its schema check, and installs only its Python libraries.
-# Never install the package: its services would reconfigure this machine at the next boot.
-unpack_cloud_init() {
-  has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
-  say "unpacking cloud-init into .tools"
-  refresh_apt
-  # shellcheck disable=SC2046
-  install_packages --no-upgrade $(LC_ALL=C apt-cache depends cloud-init | sed -n 's/^ *Depends: \(python3-[^ ]*\)$/\1/p')
-  local work
-  work=$(mktemp -d)
-  (
-    trap 'rm -rf "$work"' EXIT
-    chown _apt "$work" 2>/dev/null || true
-    cd "$work" && apt download cloud-init && rm -rf "$tools/cloud-init.new" && mkdir -p "$tools" &&
-      dpkg-deb --extract cloud-init_*.deb "$tools/cloud-init.new" && mv -T "$tools/cloud-init.new" "$tools/cloud-init"
-  ) || fail "cloud-init could not be fetched from Debian"
-}
-
-# Installs the Kubernetes clients and the reference API server. Without them their tests are skipped, or fail in CI.
-# After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
-install_kubernetes_tools() {
-  local packages=(kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16)
-  local stamp=$tools/kubernetes-versions work=$tools/conda.new
-  [ "$(cat "$stamp" 2>/dev/null)" != "${packages[*]}" ] || return 0
-  if ! has micromamba; then
-    say "micromamba is missing; install it to run the tests that need kubectl, Helm, k9s or kube-apiserver"
-    return 0
+# Downloads the archive of an npm package (NAME VERSION) into the current directory.
+download_npm_package() {
+  local registry=${npm_config_registry:-${NPM_CONFIG_REGISTRY:-https://registry.npmjs.org}}
+  local url=${registry%/}/$1/-/${1##*/}-$2.tgz
+  # npm comes first, because it knows the user's mirror. Its private cache needs no writable home directory.
+  if has npm; then
+    npm pack --cache "$PWD/cache" --loglevel=error --no-update-notifier "$1@$2" >/dev/null
+  elif has curl; then
+    curl --fail --silent --show-error --location --connect-timeout 30 --output package.tgz "$url"
+  else
+    wget --no-verbose --timeout 30 --tries 2 --output-document package.tgz "$url"
   fi
-  say "installing from conda-forge into .tools: ${packages[*]}"
-  (
-    trap 'rm -rf "$work"' EXIT
-    # The programs need only the C library. A private HOME keeps root-owned files out of the user's.
-    rm -rf "$work" && mkdir -p "$work" "$tools/bin" &&
-      HOME=$work micromamba create --yes --quiet --no-deps --root-prefix "$work/root" --prefix "$work/env" \
-        --override-channels --channel conda-forge "${packages[@]}" >/dev/null &&
-      mv -f "$work"/env/bin/{kubectl,helm,k9s,kube-apiserver,etcd} "$tools/bin/" &&
-      echo "${packages[*]}" >"$stamp"
-  ) || say "micromamba could not install them, so the tests that need them cannot run"
 }
 
-# Installs the Bun binary from the npm package for this architecture, without running install scripts.
+# Installs the given version of Bun from the npm package for this architecture.
 install_bun() {
-  local package
+  local version=$1 package work advice="or put Bun $1 on PATH"
   case "$(uname -m)" in
     x86_64) package=@oven/bun-linux-x64 ;;
     aarch64) package=@oven/bun-linux-aarch64 ;;
     *) fail "Bun runs on x86_64 and aarch64, not on $(uname -m)" ;;
   esac
-  say "installing Bun $bun_version from npm into .tools"
-  has npm || install_packages npm
-  mkdir -p "$tools/bin"
-  # Use a private cache. Under sudo, npm would leave root-owned files in the user's cache.
-  npm install --prefix "$tools" --cache "$tools/npm-cache" --no-save --ignore-scripts --no-audit --no-fund \
-    --loglevel=error "$package@$bun_version" >/dev/null || fail "npm could not install $package@$bun_version"
-  rm -rf "$tools/npm-cache"
-  ln -sf "../node_modules/$package/bin/bun" "$tools/bin/bun"
+  has npm || has curl || has wget || fail "downloading Bun needs curl, wget or npm; install one of them, $advice"
+  require_writable .tools/bin
+  say "installing Bun $version from npm into .tools"
+  work=$(mktemp -d -p "$tools/bin")
+  (
+    trap 'rm -rf "$work"' EXIT
+    cd "$work" && download_npm_package "$package" "$version" && tar -xzf ./*.tgz --no-same-owner package/bin/bun &&
+      chmod 755 package/bin/bun && mv -f package/bin/bun "$tools/bin/bun"
+  ) || fail "$package@$version could not be downloaded; check the network, set https_proxy or npm_config_registry, $advice"
   ln -sf bun "$tools/bin/bunx"
-}
-
-missing=()
-need() { has "$1" || missing+=("$2"); }
-need runc runc
-need conmon conmon
-need apparmor_parser apparmor
-need catatonit catatonit
-need nft nftables
-need ip iproute2
-need sysctl procps
-need mount mount
-need unshare util-linux
-need nsenter util-linux
-need umoci umoci
-need skopeo skopeo
-need curl curl
-has_static_busybox || missing+=(busybox-static)
-# Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
-if [ "${with_tests:-no}" = yes ]; then
-  need crun crun
-  # MicroVMs.
-  if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
-  need mkfs.erofs erofs-utils
-  need lz4 lz4
-  need as binutils
-  need xz xz-utils
-  # The WebAssembly test programs and the example are compiled from C.
-  need clang clang
-  need wasm-ld lld
-  [ -e /usr/lib/wasm32-wasi/libc.a ] || missing+=(wasi-libc)
-  compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/wasi/*wasm32.a' >/dev/null || missing+=(libclang-rt-dev-wasm32)
-  need openssl openssl
-  # The image for examples/outages is built from Debian's Python.
-  [ -x /usr/bin/python3 ] || missing+=(python3)
-  # A stateful server for tests of multi-service applications. This package has the binary without the service.
-  need redis-cli redis-tools
-  # A database for the volume move tests.
-  need sqlite3 sqlite3
-  # musl resolves DNS names differently from glibc.
-  need musl-gcc musl-tools
-  need zsh zsh
-  need fish fish
-  need systemd-analyze systemd
-  # The test machine's kernel may lack WireGuard.
-  need wg wireguard-tools
-  need wireguard-go wireguard-go
-  # An HTTP proxy for the WebSocket transport. This package has the binary without the service.
-  need tinyproxy tinyproxy-bin
-  # The builder for `apply --build`.
-  need buildah buildah
-  # Tools to build the packages, and the minimal Debian system in which they are tested.
-  need dh debhelper
-  need help2man help2man
-  need mmdebstrap mmdebstrap
-  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
-  need npm npm
-  need git git
-  need ssh openssh-client
-  need chromium chromium
-  # The ingress proxy. install_packages keeps its service from starting.
-  need haproxy haproxy
-  # A certificate authority for tests, with a DNS server.
-  need pebble pebble
-  # The load generator for bench/ingress.ts.
-  need wrk wrk
-  [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
-  # An emulator and a C library for the other CPU architecture.
-  if [ "$(uname -m)" = x86_64 ]; then
-    need qemu-aarch64 qemu-user
-    [ -e /usr/aarch64-linux-gnu/lib ] || missing+=(libc6-arm64-cross)
-  else
-    need qemu-x86_64 qemu-user
-    [ -e /usr/x86_64-linux-gnu/lib ] || missing+=(libc6-amd64-cross)
-  fi
-  # gVisor is not packaged for every architecture or Debian release. Its tests report when it is missing.
-  if ! has runsc && has apt-cache; then
-    [ "${#missing[@]}" -eq 0 ] || refresh_apt
-    if apt-cache show runsc >/dev/null 2>&1; then missing+=(runsc); fi
-  fi
-fi
-[ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
-if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
-
-# Installs the programs for replicated volumes. The daemon's package depends on the Debian release.
-install_replication() {
-  local missing=()
-  has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
-  need nbdfuse libnbd-bin
-  need fusermount3 fuse3
-  need socat socat
-  need mkfs.ext4 e2fsprogs
-  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
-}
-[ "${with_tests:-no}" = no ] || install_replication
-has docker-registry || unpack_program docker-registry docker-registry
-[ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
-[ "${with_tests:-no}" = no ] || unpack_databases
-[ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
-[ "${with_tests:-no}" = no ] || install_kubernetes_tools
-[ "${with_tests:-no}" = no ] || has promtool || unpack_program prometheus promtool
-[ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
-[ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
-[ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
-# The tests start containerd and Docker only in private namespaces.
-if [ "${with_tests:-no}" = yes ]; then
-  { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
-  if ! has dockerd; then
-    refresh_apt
-    # shellcheck disable=SC2046
-    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
-    # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
-    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
-  fi
-  # From Debian 13, the client is a separate package.
-  has docker || unpack_program docker-cli docker
-fi
-# Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
-if [ "${with_tests:-no}" = yes ] && ! has sshd; then
-  unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
-  # shellcheck disable=SC2046
-  install_packages $(apt-cache depends openssh-server | sed -n 's/^ *Depends: \(lib\(wrap\|wtmpdb\)[^ ]*\)$/\1/p')
-fi
-
-bun_version=$(sed -n 's/.*"packageManager": "bun@\([^"]*\)".*/\1/p' package.json)
-[ -n "$bun_version" ] || fail "package.json does not say which Bun it wants"
-if [ "$(bun --version 2>/dev/null || true)" != "$bun_version" ]; then
-  install_bun
   hash -r
-fi
-[ "$(bun --version)" = "$bun_version" ] || fail "Bun $bun_version could not be installed"
+  [ "$(bun --version)" = "$version" ] || fail "$package does not run on this machine; delete .tools/bin/bun, and put another build of Bun $version on PATH"
+}
 
-# Make Bun trust the system's CA certificates, as npm does, so that it works behind a corporate proxy.
-export NODE_EXTRA_CA_CERTS="${NODE_EXTRA_CA_CERTS:-/etc/ssl/certs/ca-certificates.crt}"
-if [ ! -d node_modules ]; then say "installing the packages of bun.lock"; fi
-BUN_INSTALL_CACHE_DIR="${BUN_INSTALL_CACHE_DIR:-$tools/bun-cache}" bun install --frozen-lockfile --silent ||
-  fail "the packages of bun.lock could not be installed"
+# After sudo, gives the clone's owner the directories that a later run without root writes to.
+restore_ownership() {
+  is_root && [ ! -O "$root" ] || return 0
+  mkdir -p dist node_modules .tools/{bin,bun-cache}
+  # Some file systems that a virtual machine shares with its host refuse chown.
+  chown --quiet --no-dereference --reference="$root" dist .tools .tools/bin || true
+  chown --quiet --recursive --reference="$root" node_modules .tools/bun-cache || true
+}
+
+# Puts the pinned version of Bun on PATH, and makes node_modules match the lock file.
+install_bun_and_packages() {
+  local version output certificates=/etc/ssl/certs/ca-certificates.crt
+  # Make Bun and npm trust the system's CA certificates, so that they work behind a corporate proxy.
+  [ ! -e "$certificates" ] || export NODE_EXTRA_CA_CERTS=${NODE_EXTRA_CA_CERTS:-$certificates}
+  version=$(sed -n 's/.*"packageManager": "bun@\([^"]*\)".*/\1/p' package.json)
+  [ -n "$version" ] || fail "package.json has no Bun version in packageManager"
+  [ "$(bun --version 2>/dev/null || true)" = "$version" ] || install_bun "$version"
+  if [ -x node_modules ] && [ ! -w node_modules ]; then
+    say "this user cannot write to node_modules, so its packages are not updated"
+    return
+  fi
+  [ -d node_modules ] || say "installing the packages of bun.lock"
+  require_writable node_modules
+  output=$(BUN_INSTALL_CACHE_DIR=${BUN_INSTALL_CACHE_DIR:-$tools/bun-cache} bun install --frozen-lockfile 2>&1) ||
+    fail "the packages of bun.lock could not be installed:"$'\n'"$output"
+  restore_ownership
+}

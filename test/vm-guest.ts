@@ -7,10 +7,10 @@ import { tryLock } from "../src/linux/file-lock.ts";
 
 const root = join(import.meta.dir, "..");
 
-/** Returns the path of Debian's cloud kernel package, which scripts/setup.sh downloads. */
+/** Returns the path of Debian's cloud kernel package, which scripts/system-tools.sh downloads. */
 export function kernelPackage(): string {
   const path = join(root, ".tools/vm-kernel.deb");
-  if (!existsSync(path)) throw new Error(`${path} is missing; run ./check.sh types to download it`);
+  if (!existsSync(path)) throw new Error(`${path} is missing; run ./check.sh vm to download it`);
   return realpathSync(path);
 }
 

@@ -27,7 +27,7 @@ async function setup(): Promise<RuntimeHarness> {
   };
 }
 
-// Every test boots a guest. The quick run has integration/vm-runtime.test.ts, whose tests share a few.
+// Every test boots a guest. The normal run has integration/vm-runtime.test.ts, whose tests share a few.
 if (isLong && canRun("container runtime contract: vm", vmPrograms)) {
   runContainerRuntimeSuite("vm", setup, "vm");
   runContainerSleepSuite("vm", setup, "vm");

@@ -1,4 +1,4 @@
-/** Chooses the tests of the container contract suites. The quick run has only a sample for runtimes that are costly to test. */
+/** Chooses the tests of the container contract suites. The normal run has only a sample for runtimes that are costly to test. */
 import { test } from "bun:test";
 import { isLong } from "../rounds.ts";
 

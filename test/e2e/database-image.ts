@@ -1,5 +1,5 @@
 /**
- * An image with Debian's unmodified PostgreSQL, MariaDB and SQLite. scripts/setup.sh extracts the servers.
+ * An image with Debian's unmodified PostgreSQL, MariaDB and SQLite. scripts/system-tools.sh extracts the servers.
  *
  * For each database, `NAME-serve` runs the server on /data, `NAME-sql` runs the SQL on its standard input, and
  * `NAME-check` prints "ok" if the data is intact.

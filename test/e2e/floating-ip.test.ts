@@ -1,4 +1,8 @@
-/** The floating-ip add-on in a lab. The tests build on each other, and the slow faults run only in the long run. */
+/**
+ * The floating-ip add-on in a lab. The tests build on each other, and the slow faults run only in the long
+ * run. A drain and a power cut move the addresses. The long run adds the ingress, an upgrade, a killed agent,
+ * a partition and a hook.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { copyFile, mkdir, readFile, rm } from "node:fs/promises";
 import { join } from "node:path";

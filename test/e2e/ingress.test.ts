@@ -1,6 +1,6 @@
 /**
  * Tests of the ingress in a lab of three. Pebble issues certificates so short-lived that they are renewed
- * during the run.
+ * during the run. Requests continue while replicas, proxies and a machine go down.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";

@@ -2,6 +2,9 @@
  * Machines that join with cloud-init user data. The "cloud" is a directory with one file of user data per
  * machine, and the test plays cloud-init on an empty lab machine. Of the real cloud-init, only `schema` may
  * run, because its other commands contact metadata services.
+ *
+ * The fleet scales up and down through a hook. The long run also kills the add-on, and has it remove its own
+ * machine.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import {
@@ -120,7 +123,7 @@ describe.skipIf(!canRun("machines on demand", [...containerPrograms, `${cloudIni
 
     test("a pending replica gets exactly one machine", async () => {
       await waitFor("create runs", () => existsSync(cloud(".waiting")));
-      // A killed holder keeps the lock until its lease expires, which is too slow for the quick run.
+      // A killed holder keeps the lock until its lease expires, which is too slow for the normal run.
       if (isLong)
         for (const pid of defined(fleet.containers("machines")[0], "the add-on").pids)
           process.kill(pid, "SIGKILL");

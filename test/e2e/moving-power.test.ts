@@ -1,6 +1,6 @@
 /**
  * Tests of moving a database under constant writes while one of the two machines loses power. No acknowledged
- * row may be lost.
+ * row may be lost. The long run cuts the power at every step of the move.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { existsSync, readdirSync } from "node:fs";

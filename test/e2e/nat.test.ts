@@ -1,4 +1,8 @@
-/** Tests of a fleet in which n1 and n2 are reachable, and n3 and n4 are behind separate routers. */
+/**
+ * Tests of a fleet in which n1 and n2 are reachable, and n3 and n4 are behind separate routers. The tests
+ * break their direct path and kill their relay. The long run adds random ports, agent restarts, power cuts
+ * and blocked UDP.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

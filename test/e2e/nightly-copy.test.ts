@@ -1,4 +1,7 @@
-/** Follows the database backup guide verbatim, with Debian's PostgreSQL, MariaDB, SQLite and restic. */
+/**
+ * Follows the database backup guide verbatim, with Debian's PostgreSQL, MariaDB, SQLite and restic. Only the
+ * long run does this.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { canRun } from "../integration/machine-needs.ts";
 import { isLong } from "../rounds.ts";

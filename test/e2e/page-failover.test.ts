@@ -1,4 +1,7 @@
-/** Tests of the web dashboard on a laptop, where `muster ui --web` connects through a context. */
+/**
+ * Tests of the web dashboard on a laptop, where `muster ui --web` connects through a context. The machine
+ * that it is connected to loses power.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { notYet, waitFor } from "../wait-for.ts";
 import { missingTools } from "./binary.ts";

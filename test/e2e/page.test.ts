@@ -1,4 +1,7 @@
-/** Tests of the `muster ui --web` page in a real browser, with keyboard and mouse. */
+/**
+ * Tests of the `muster ui --web` page in a real browser, with keyboard and mouse. axe-core checks the page in
+ * both colour schemes.
+ */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";
 import type { Locator, Page } from "playwright-core";

@@ -1,4 +1,8 @@
-/** Operations on the replicated volume of a database under constant writes, in labs with lossy disks. */
+/**
+ * Operations on the replicated volume of a database under constant writes, in labs with lossy disks. The
+ * tests add, move, grow, drain, recover and remove copies. One test shows that the lab loses rows when
+ * flushes are dropped.
+ */
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync } from "node:fs";
 import { defined } from "../../src/model/assert.ts";

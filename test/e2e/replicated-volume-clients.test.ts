@@ -1,4 +1,7 @@
-/** Tests a failover with files that were never synced, and with a client that awaits a reply. */
+/**
+ * Tests a failover with files that were never synced, and with a client that awaits a reply. Only the long
+ * run does this.
+ */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 /**
  * PostgreSQL, MariaDB and SQLite on a replicated volume, while machines with lossy disks lose power or are
- * partitioned. With `LONG=1`, there are 30 power losses and 5 partitions. The quick run has only PostgreSQL.
- * The times are printed, not asserted.
+ * partitioned. With `LONG=1`, there are 30 power losses and 5 partitions. The normal run has only PostgreSQL.
+ * The times are printed, not asserted. Every acknowledged row must survive.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { median } from "../../bench/node/measure.ts";

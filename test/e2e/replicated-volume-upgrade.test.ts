@@ -1,7 +1,8 @@
 /**
- * A replicated PostgreSQL of the base release is upgraded under writes, one machine at a time, on disks that lose
- * unsynced writes. The tests are consecutive steps, and each checks every acknowledged row. Only the long run
- * has them. The pauses and restarts are printed, not asserted, because they depend on the host's load.
+ * A replicated PostgreSQL of the base release is upgraded under writes, one machine at a time, on disks that
+ * lose unsynced writes. The tests are consecutive steps, and each checks every acknowledged row. Only the
+ * long run has them. The pauses and restarts are printed, not asserted, because they depend on the host's
+ * load. The steps include downgrades, and failovers in both directions between the releases.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import type { Lab } from "../../src/lab/lab.ts";

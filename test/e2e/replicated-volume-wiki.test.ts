@@ -1,6 +1,6 @@
 /**
  * The unchanged examples/wiki.yaml while machines lose power, with the stand-in images of example-images.ts.
- * The reserved space of the copies costs the host nothing on lossy disks.
+ * The reserved space of the copies costs the host nothing on lossy disks. Only the long run has this test.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 /**
  * Tests of one application with every add-on: problems reach `ps`, a webhook and an alert, and a restore
- * follows the guide.
+ * follows the guide. The problems are a failing certificate, a rejected commit and a missed backup.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { canRun } from "../integration/machine-needs.ts";

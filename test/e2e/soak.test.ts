@@ -1,6 +1,20 @@
 /**
  * One fleet with every feature, upgraded from the base release and then kept under overlapping faults. The
  * tests build on each other. After the first one, no command changes the fleet.
+ *
+ * Four machines start with the ingress, GitOps and a cron job, and are upgraded one at a time. The fleet then
+ * gains a machine behind NAT, a floating IP, a service that scales to zero, a VM, and a Helm release with a
+ * replicated PostgreSQL.
+ *
+ * Each round begins with a Helm upgrade and a Git commit. Two or three overlapping faults of up to 40 s
+ * follow: power cuts that lose unsynced writes, killed or paused agents, partitions, killed containers and
+ * drains. Every twelfth round cuts the power of all machines. Clients outside the fleet send HTTPS requests
+ * to the floating IP throughout, and insert one row per second.
+ *
+ * A write must succeed after each round and in each period of three minutes, and the cron job must run no due
+ * time twice. At the end, PostgreSQL has every acknowledged row and two current copies, the last commit and
+ * Helm release are live, every service responds, and one machine has the floating IP. `ps` shows no problem,
+ * and agrees with the metrics and the running processes.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { release as hostKernel } from "node:os";

@@ -1,6 +1,7 @@
 /**
  * A machine that reaches nothing but an HTTP proxy joins a fleet. n2 is behind tinyproxy, and n1 has a
- * WebSocket address behind HAProxy. The long run adds n3 without such an address, and n4 with one.
+ * WebSocket address behind HAProxy. The long run adds n3 without such an address, and n4 with one. The long
+ * run also cuts power to the relays.
  */
 import { afterAll, beforeAll, describe, expect, test } from "bun:test";
 import { readFileSync, writeFileSync } from "node:fs";

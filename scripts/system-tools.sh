@@ -1,0 +1,258 @@
+# Installs the programs that agents and labs need, and with `with_tests=yes` also those of the tests. Needs root.
+# They come from Debian and (for the Kubernetes tests) conda-forge. Most servers are only unpacked into .tools.
+# check.sh and demo.sh source this file after setup.sh.
+
+# busybox must be statically linked, because the test images contain no C library.
+has_static_busybox() { has busybox && ! head -c 4096 "$(command -v busybox)" | grep -q ld-linux; }
+
+apt() { NEEDRESTART_SUSPEND=1 DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@"; }
+
+apt_is_fresh=no
+refresh_apt() {
+  [ "$apt_is_fresh" = no ] || return 0
+  # Ignore errors from unrelated apt sources. The installation fails later if a package is unavailable.
+  apt update || say "apt-get update complained; going on"
+  apt_is_fresh=yes
+}
+
+# Installs packages without starting their services.
+install_packages() {
+  has apt-get || fail "there is no apt-get; install these yourself: $*"
+  say "installing Debian packages: $*"
+  refresh_apt
+  (
+    policy=/usr/sbin/policy-rc.d
+    if [ ! -e "$policy" ]; then
+      trap 'rm -f "$policy"' EXIT
+      printf '#!/bin/sh\nexit 101\n' >"$policy" && chmod 755 "$policy"
+    fi
+    # This command must be last, because it sets the subshell's exit code.
+    apt install -y --no-install-recommends -o Dpkg::Options::=--force-confold "$@" >/dev/null
+  ) || fail "apt-get could not install: $*"
+}
+
+# Extracts a package's program without installing its service. Extra arguments name the files to extract instead of usr/bin/PROGRAM.
+unpack_program() {
+  local package=$1 program=$2
+  shift 2
+  has apt-get || fail "there is no apt-get; install $program yourself"
+  say "unpacking $program into .tools"
+  refresh_apt
+  local work
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    # apt downloads as the user _apt, which needs write access here.
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" &&
+      apt download "$package" &&
+      dpkg-deb --extract "$package"_*.deb tree &&
+      for file in "${@:-usr/bin/$program}"; do
+        [ ! -e "tree/$file" ] || install -D -m 755 "tree/$file" "$tools/bin/${file##*/}" || exit
+      done &&
+      [ -x "$tools/bin/$program" ]
+  ) || fail "$program could not be fetched from Debian"
+}
+
+# Downloads Debian's cloud kernel, from which test/vm-guest.ts builds the guest of the microVM tests.
+download_vm_kernel() {
+  has apt-get || fail "there is no apt-get; put a Debian cloud kernel package at $tools/vm-kernel.deb yourself"
+  say "downloading a guest kernel into .tools"
+  refresh_apt
+  local work package
+  package=$(LC_ALL=C apt-cache depends "linux-image-cloud-$(dpkg --print-architecture)" | awk '/Depends: linux-image/ {print $2}')
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download "$package" && install -D -m 644 ./*.deb "$tools/vm-kernel.deb"
+  ) || fail "the guest kernel could not be fetched from Debian"
+}
+
+# Extracts PostgreSQL and MariaDB for test/e2e/database-image.ts, and installs only their libraries.
+# Installing the servers would create accounts, databases and services.
+unpack_databases() {
+  [ ! -d "$tools/databases" ] || return 0
+  has apt-get || fail "there is no apt-get; extract Debian's PostgreSQL and MariaDB into $tools/databases yourself"
+  say "unpacking PostgreSQL and MariaDB into .tools"
+  refresh_apt
+  local work major packages
+  major=$(LC_ALL=C apt-cache depends postgresql | sed -n 's/^ *Depends: postgresql-\([0-9]*\)$/\1/p')
+  packages=("postgresql-$major" "postgresql-client-$major" mariadb-server-core mariadb-client-core)
+  # The images need neither PostgreSQL's JIT compiler nor MariaDB's client plugins.
+  # shellcheck disable=SC2046
+  install_packages --no-upgrade $(LC_ALL=C apt-cache depends "${packages[@]}" |
+    sed -n '/libllvm\|libmariadb/d; s/^ *Depends: \(lib[^ ]*\)$/\1/p' | sort -u)
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download "${packages[@]}" && rm -rf "$tools/databases.new" && mkdir -p "$tools" &&
+      for file in ./*.deb; do dpkg-deb --extract "$file" "$tools/databases.new" || exit; done &&
+      mv -T "$tools/databases.new" "$tools/databases"
+  ) || fail "PostgreSQL and MariaDB could not be fetched from Debian"
+}
+
+# Extracts cloud-init for its schema check, and installs only its Python libraries.
+# Never install the package: its services would reconfigure this machine at the next boot.
+unpack_cloud_init() {
+  has apt-get || fail "there is no apt-get; extract Debian's cloud-init into $tools/cloud-init yourself"
+  say "unpacking cloud-init into .tools"
+  refresh_apt
+  # shellcheck disable=SC2046
+  install_packages --no-upgrade $(LC_ALL=C apt-cache depends cloud-init | sed -n 's/^ *Depends: \(python3-[^ ]*\)$/\1/p')
+  local work
+  work=$(mktemp -d)
+  (
+    trap 'rm -rf "$work"' EXIT
+    chown _apt "$work" 2>/dev/null || true
+    cd "$work" && apt download cloud-init && rm -rf "$tools/cloud-init.new" && mkdir -p "$tools" &&
+      dpkg-deb --extract cloud-init_*.deb "$tools/cloud-init.new" && mv -T "$tools/cloud-init.new" "$tools/cloud-init"
+  ) || fail "cloud-init could not be fetched from Debian"
+}
+
+# Installs the Kubernetes clients and the reference API server. Without them their tests are skipped, or fail in CI.
+# After a change of the Kubernetes version, run scripts/generate-kubernetes-types.ts.
+install_kubernetes_tools() {
+  local packages=(kubernetes-client=1.34.3 kubernetes-server=1.34.3 kubernetes-helm=4.2.0 k9s=0.50.18 etcd=3.4.16)
+  local stamp=$tools/kubernetes-versions work=$tools/conda.new
+  [ "$(cat "$stamp" 2>/dev/null)" != "${packages[*]}" ] || return 0
+  if ! has micromamba; then
+    say "micromamba is missing; install it to run the tests that need kubectl, Helm, k9s or kube-apiserver"
+    return 0
+  fi
+  say "installing from conda-forge into .tools: ${packages[*]}"
+  (
+    trap 'rm -rf "$work"' EXIT
+    # The programs need only the C library. A private HOME keeps root-owned files out of the user's.
+    rm -rf "$work" && mkdir -p "$work" "$tools/bin" &&
+      HOME=$work micromamba create --yes --quiet --no-deps --root-prefix "$work/root" --prefix "$work/env" \
+        --override-channels --channel conda-forge "${packages[@]}" >/dev/null &&
+      mv -f "$work"/env/bin/{kubectl,helm,k9s,kube-apiserver,etcd} "$tools/bin/" &&
+      echo "${packages[*]}" >"$stamp"
+  ) || say "micromamba could not install them, so the tests that need them cannot run"
+}
+
+missing=()
+need() { has "$1" || missing+=("$2"); }
+need runc runc
+need conmon conmon
+need apparmor_parser apparmor
+need catatonit catatonit
+need nft nftables
+need ip iproute2
+need sysctl procps
+need mount mount
+need unshare util-linux
+need nsenter util-linux
+need umoci umoci
+need skopeo skopeo
+need curl curl
+has_static_busybox || missing+=(busybox-static)
+# Tools that only the tests need: other runtimes, and the shells and programs that validate generated files.
+if [ "${with_tests:-no}" = yes ]; then
+  need crun crun
+  # MicroVMs.
+  if [ "$(uname -m)" = x86_64 ]; then need qemu-system-x86_64 qemu-system-x86; else need qemu-system-aarch64 qemu-system-arm; fi
+  need mkfs.erofs erofs-utils
+  need lz4 lz4
+  need as binutils
+  need xz xz-utils
+  # The WebAssembly test programs and the example are compiled from C.
+  need clang clang
+  need wasm-ld lld
+  [ -e /usr/lib/wasm32-wasi/libc.a ] || missing+=(wasi-libc)
+  compgen -G '/usr/lib/llvm-*/lib/clang/*/lib/wasi/*wasm32.a' >/dev/null || missing+=(libclang-rt-dev-wasm32)
+  need openssl openssl
+  need zstd zstd
+  need bzip2 bzip2
+  # The image for examples/outages is built from Debian's Python.
+  [ -x /usr/bin/python3 ] || missing+=(python3)
+  # A stateful server for tests of multi-service applications. This package has the binary without the service.
+  need redis-cli redis-tools
+  # A database for the volume move tests.
+  need sqlite3 sqlite3
+  # musl resolves DNS names differently from glibc.
+  need musl-gcc musl-tools
+  need zsh zsh
+  need fish fish
+  need systemd-analyze systemd
+  # The test machine's kernel may lack WireGuard.
+  need wg wireguard-tools
+  need wireguard-go wireguard-go
+  # An HTTP proxy for the WebSocket transport. This package has the binary without the service.
+  need tinyproxy tinyproxy-bin
+  # The builder for `apply --build`.
+  need buildah buildah
+  # Tools to build the packages, and the minimal Debian system in which they are tested.
+  need dh debhelper
+  need help2man help2man
+  need mmdebstrap mmdebstrap
+  [ -e /usr/share/keyrings/debian-archive-keyring.gpg ] || missing+=(debian-archive-keyring)
+  need npm npm
+  need git git
+  need ssh openssh-client
+  need chromium chromium
+  # The ingress proxy. install_packages keeps its service from starting.
+  need haproxy haproxy
+  # A certificate authority for tests, with a DNS server.
+  need pebble pebble
+  # The load generator for bench/ingress.ts.
+  need wrk wrk
+  [ -x /usr/lib/cni/ptp ] || missing+=(containernetworking-plugins)
+  # An emulator and a C library for the other CPU architecture.
+  if [ "$(uname -m)" = x86_64 ]; then
+    need qemu-aarch64 qemu-user
+    [ -e /usr/aarch64-linux-gnu/lib ] || missing+=(libc6-arm64-cross)
+  else
+    need qemu-x86_64 qemu-user
+    [ -e /usr/x86_64-linux-gnu/lib ] || missing+=(libc6-amd64-cross)
+  fi
+  # gVisor is not packaged for every architecture or Debian release. Its tests report when it is missing.
+  if ! has runsc && has apt-cache; then
+    [ "${#missing[@]}" -eq 0 ] || refresh_apt
+    if apt-cache show runsc >/dev/null 2>&1; then missing+=(runsc); fi
+  fi
+fi
+[ -e /etc/ssl/certs/ca-certificates.crt ] || missing+=(ca-certificates)
+if [ "${#missing[@]}" -gt 0 ]; then install_packages "${missing[@]}"; fi
+
+# Installs the programs for replicated volumes. The daemon's package depends on the Debian release.
+install_replication() {
+  local missing=()
+  has qemu-storage-daemon || missing+=(qemu-system-common qemu-utils)
+  need nbdfuse libnbd-bin
+  need fusermount3 fuse3
+  need socat socat
+  need mkfs.ext4 e2fsprogs
+  [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+}
+[ "${with_tests:-no}" = no ] || install_replication
+has docker-registry || unpack_program docker-registry docker-registry
+[ "${with_tests:-no}" = no ] || [ -e "$tools/vm-kernel.deb" ] || download_vm_kernel
+[ "${with_tests:-no}" = no ] || unpack_databases
+[ "${with_tests:-no}" = no ] || [ -d "$tools/cloud-init" ] || unpack_cloud_init
+[ "${with_tests:-no}" = no ] || install_kubernetes_tools
+[ "${with_tests:-no}" = no ] || has promtool || unpack_program prometheus promtool
+[ "${with_tests:-no}" = no ] || has prometheus || unpack_program prometheus prometheus
+[ "${with_tests:-no}" = no ] || has prometheus-node-exporter || unpack_program prometheus-node-exporter prometheus-node-exporter
+[ "${with_tests:-no}" = no ] || has nats-server || unpack_program nats-server nats-server usr/sbin/nats-server
+# The tests start containerd and Docker only in private namespaces.
+if [ "${with_tests:-no}" = yes ]; then
+  { has containerd && has ctr; } || unpack_program containerd containerd usr/bin/{containerd,containerd-shim-runc-v2,ctr}
+  if ! has dockerd; then
+    refresh_apt
+    # shellcheck disable=SC2046
+    install_packages iptables $(LC_ALL=C apt-cache depends docker.io | sed -n 's/^ *Depends: \(libdevmapper[^ ]*\)$/\1/p')
+    # This comes last, so that an interrupted run is repeated. The client hides a newer one, which may refuse this daemon.
+    unpack_program docker.io dockerd usr/sbin/{dockerd,docker-proxy} usr/bin/docker
+  fi
+  # From Debian 13, the client is a separate package.
+  has docker || unpack_program docker-cli docker
+fi
+# Installing the package would create an account, host keys and a service. The tests run sshd only inside lab machines.
+if [ "${with_tests:-no}" = yes ] && ! has sshd; then
+  unpack_program openssh-server sshd usr/sbin/sshd usr/lib/openssh/sshd-session usr/lib/openssh/sshd-auth
+  # shellcheck disable=SC2046
+  install_packages $(apt-cache depends openssh-server | sed -n 's/^ *Depends: \(lib\(wrap\|wtmpdb\)[^ ]*\)$/\1/p')
+fi

@@ -1,0 +1,170 @@
+/**
+ * Tests the decisions of check.sh and demo.sh. The scripts run in a scratch clone, where fake programs describe
+ * the machine, and where Bun and the installation of system tools only record their calls.
+ */
+import { afterEach, beforeEach, expect, test } from "bun:test";
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { defined } from "../src/model/assert.ts";
+import { list, root, textOf } from "./tree.ts";
+
+type Strings = Readonly<Record<string, string>>;
+
+const realPrograms =
+  "bash sed awk grep cat cut tail tee sort dirname mkdir mktemp rm mv ln cp chmod nice nproc env tar gzip";
+const fakeBun = `[ "$1" != --version ] || { echo 9.9.9; exit; }
+echo "bun $*" >>calls
+case "$*" in *"test "*) printf ' 2 pass\\nRan 2 tests across 1 file.\\n' ;; esac`;
+const labMachine: Strings = {
+  id: "echo 0",
+  uname: '[ "$1" = -s ] && echo Linux || echo x86_64',
+  setpriv: "echo 'Effective capabilities: chown,net_admin,sys_admin'",
+  unshare: "true",
+  findmnt: "pwd",
+  bun: fakeBun,
+};
+const user: Strings = { id: "echo 1000" };
+const oldBun: Strings = { ...user, bun: "echo 1.0.0" };
+
+let clone: string;
+const at = (path: string): string => join(clone, path);
+
+beforeEach(() => {
+  clone = mkdtempSync(join(tmpdir(), "muster scripts "));
+  for (const path of ["check.sh", "demo.sh", ".ci/run", "scripts/setup.sh"])
+    cpSync(join(root, path), at(path));
+  // Where sbin is a link to bin, the script would find the real npm or curl.
+  writeFileSync(at("scripts/setup.sh"), textOf("scripts/setup.sh").replaceAll(/:[/a-z]*\/sbin/g, ""));
+  writeFileSync(at("scripts/system-tools.sh"), 'echo "system tools, with_tests=$with_tests" >>calls');
+  writeFileSync(at("package.json"), '{ "packageManager": "bun@9.9.9" }');
+  mkdirSync(at("bin"));
+  for (const name of realPrograms.split(" "))
+    symlinkSync(defined(Bun.which(name) ?? undefined, name), at(`bin/${name}`));
+});
+afterEach(() => rmSync(clone, { recursive: true }));
+
+interface Result {
+  readonly code: number;
+  readonly out: string;
+  readonly errors: string;
+  readonly calls: string;
+}
+
+/** Runs a script. `programs` maps names to shell scripts, which replace those of a machine that can run labs. */
+function run(command: string, programs: Strings = {}, env: Strings = {}): Result {
+  for (const [name, script] of Object.entries({ ...labMachine, ...programs }))
+    writeFileSync(at(`bin/${name}`), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  writeFileSync(at("calls"), "");
+  const { exitCode, stdout, stderr } = Bun.spawnSync([at("bin/bash"), ...command.split(" ")], {
+    cwd: clone,
+    env: { PATH: at("bin"), ...env },
+  });
+  return { code: exitCode, out: `${stdout}`, errors: `${stderr}`, calls: readFileSync(at("calls"), "utf8") };
+}
+
+test("without root, check.sh runs the quick checks and names the others before its last line", () => {
+  const { code, out, calls } = run("check.sh", user);
+  expect({ code, calls }).toEqual({ code: 0, calls: run("check.sh quick", user).calls });
+  expect(out).toMatch(/need root.*\n +left out: simulation fleets .* e2e\n\n10 passed, 0 failed\n$/);
+});
+
+test.each([
+  ["check.sh quick simulation fleets build", user, undefined],
+  [".ci/run unit", user, undefined],
+  ["check.sh types format lint house unit simulation fleets", {}, undefined],
+  [".ci/run quick", {}, undefined],
+  ["check.sh build", { unshare: "false" }, "no"],
+  [".ci/run unit", {}, "yes"],
+  ["check.sh long simulation", {}, "yes"],
+  [".ci/run", {}, "yes"],
+])("%s with %j installs only the system tools that it needs", (command, programs, withTests) => {
+  const { code, calls } = run(command, programs);
+  expect([code, /with_tests=(.*)/.exec(calls)?.[1]]).toEqual([0, withTests]);
+});
+
+test.each([
+  ["need root", user],
+  ["need Linux", { uname: "echo Darwin" }],
+  ["capability sys_admin", { setpriv: "echo 'Effective capabilities: net_admin'" }],
+  ["capability net_admin", { setpriv: "echo 'Effective capabilities: sys_admin'" }],
+  ["namespaces (not permitted)", { unshare: "echo not permitted >&2; false" }],
+  ["writable cgroup", { findmnt: "false" }],
+])('a command that needs a lab fails with "%s" before it installs anything', (reason, programs) => {
+  for (const command of ["demo.sh", ".ci/run", "check.sh long", "check.sh types e2e", "check.sh network"])
+    expect(run(command, programs)).toEqual({
+      code: 1,
+      out: "",
+      errors: expect.stringContaining(reason),
+      calls: "",
+    });
+});
+
+test("a failed quick check is repeated at the end, and fails the run", () => {
+  const { code, out } = run("check.sh quick", {
+    bun: `[ "$3" != lint ] || { echo a.ts:1; exit 1; }\n${fakeBun}`,
+  });
+  expect(code).toBe(1);
+  expect(out).toMatch(/what failed, and why\n.*lint.*\na\.ts:1\n[^]*\n9 passed, 1 failed\n$/);
+});
+
+test("no further check starts after Ctrl-C", () => {
+  const { code, calls } = run("check.sh quick", { bun: `[ "$1" != fmt ] || kill -INT $PPID\n${fakeBun}` });
+  expect(code).toBe(130);
+  expect(calls).not.toContain("lint");
+});
+
+test("every file in the sample of simulations exists", () => {
+  // The test runner ignores a missing file if another one exists.
+  const files = defined(run("check.sh sample").calls.match(/sim\/\S+\.test\.ts/g) ?? undefined, "the sample");
+  expect(list(...files)).toEqual(files.toSorted());
+});
+
+test("the workflow schedules every part of the long run", () => {
+  const parts = defined(/^parts=\((.*)\)/m.exec(textOf("check.sh"))?.[1], "the parts").split(" ");
+  const workflow = readFileSync(join(root, ".github/workflows/check.yml"), "utf8");
+  expect(parts.filter((part) => !workflow.includes(`"${part}"`))).toEqual([]);
+});
+
+test.each(["npm", "curl", "wget"])(
+  "%s downloads the pinned Bun once, if PATH has another version",
+  async (name) => {
+    await Bun.Archive.write(
+      at("bun.tgz"),
+      { "package/bin/bun": `#!/bin/sh\n${fakeBun}` },
+      { compress: "gzip" },
+    );
+    const programs = { ...oldBun, [name]: 'echo "download $*" >>"$CLONE/calls"; cp "$CLONE/bun.tgz" .' };
+    const env = { CLONE: clone, npm_config_registry: "http://mirror.test/" };
+    const source =
+      name === "npm"
+        ? "@oven/bun-linux-x64@9.9.9"
+        : "http://mirror.test/@oven/bun-linux-x64/-/bun-linux-x64-9.9.9.tgz";
+    expect(run("check.sh types", programs, env)).toMatchObject({
+      code: 0,
+      calls: expect.stringContaining(source),
+    });
+    expect(run("check.sh types", programs, env).calls).toStartWith("bun install");
+  },
+);
+
+test("without a program for downloads, the error names the alternatives", () => {
+  expect(run("check.sh quick", oldBun).errors).toContain(
+    "needs curl, wget or npm; install one of them, or put Bun 9.9.9 on PATH",
+  );
+});
+
+test("a damaged download of Bun leaves no file behind", () => {
+  const { errors } = run("check.sh quick", { ...oldBun, curl: "echo '<html>' >package.tgz" });
+  expect(errors).toContain("could not be downloaded");
+  expect(readdirSync(at(".tools/bin"))).toEqual([]);
+});
