@@ -219,7 +219,7 @@ export type CohortInput =
   | ({ readonly kind: "members" } & Members)
   /**
    * Whether a learner's log is close enough to the leader's for promotion to voter. Sent when `caughtUp`
-   * changes.
+   * changes, even if nothing is committed, and for each learner when this member becomes leader.
    */
   | {
       readonly kind: "peer-progress";
