@@ -19,7 +19,7 @@ const timeoutMs = 1_000;
 const uptimeToleranceMs = 2_000;
 
 const startSchema = v.object({ address: v.string(), upForMs: v.number() });
-const verdictSchema = v.object({ cloneDetected: v.boolean() });
+const verdictSchema = v.object({ isCopy: v.boolean() });
 type Start = v.InferOutput<typeof startSchema>;
 
 export interface CloneDetectorPorts {
@@ -37,7 +37,7 @@ export class CloneDetector {
   readonly #startedAt: number;
   /** The request of the check in progress. */
   #request: Uint8Array | undefined;
-  #cloneDetected = false;
+  #isCopy = false;
 
   constructor(
     ports: CloneDetectorPorts,
@@ -55,7 +55,7 @@ export class CloneDetector {
 
   /** True if this machine is the clone, or a check is still in progress. */
   get mayBeClone(): boolean {
-    return this.#cloneDetected || this.#request !== undefined;
+    return this.#isCopy || this.#request !== undefined;
   }
 
   /**
@@ -70,7 +70,7 @@ export class CloneDetector {
       const response = await transport.call({ id: this.#self.id, addresses }, cloneCheckMethod, own, {
         timeoutMs,
       });
-      this.#settle(decodeAs(verdictSchema, response).cloneDetected, addresses[0] ?? "");
+      this.#settle(decodeAs(verdictSchema, response).isCopy, addresses[0] ?? "");
     } catch (error) {
       logger.debug("no other machine with this identity", { at: addresses.join(", "), error: String(error) });
     } finally {
@@ -89,20 +89,20 @@ export class CloneDetector {
     if (this.#request?.toHex() === payload.toHex())
       throw new Error("the clone check has reached its own sender");
     const other = decodeAs(startSchema, payload);
-    const cloneDetected = isFirst(this.#start(), other);
-    this.#settle(!cloneDetected, other.address);
-    return encode({ cloneDetected });
+    const isCopy = isFirst(this.#start(), other);
+    this.#settle(!isCopy, other.address);
+    return encode({ isCopy });
   }
 
   #start(): Start {
     return { address: this.#self.address, upForMs: this.#ports.clock.now() - this.#startedAt };
   }
 
-  #settle(cloneDetected: boolean, other: Address): void {
+  #settle(isCopy: boolean, other: Address): void {
     const { logger } = this.#ports;
-    if (cloneDetected) {
-      if (!this.#cloneDetected) this.#ports.cloneDetected(other);
-      this.#cloneDetected = true;
+    if (isCopy) {
+      if (!this.#isCopy) this.#ports.cloneDetected(other);
+      this.#isCopy = true;
       return;
     }
     logger.warn(
