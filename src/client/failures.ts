@@ -12,10 +12,14 @@ export class Interrupted extends Error {
 export class AgentUnreachable extends Error {
   override readonly name = "AgentUnreachable";
   readonly problem: Problem;
+  /** Whether no agent listens on a local socket. */
+  readonly isAbsent: boolean;
   /** `why` is the problem, or the path of a local socket. */
   constructor(why: Problem | string, options?: { cause?: unknown }) {
-    const problem = typeof why === "string" ? socketProblem(why) : why;
+    const isAbsent = typeof why === "string" && !isForbidden(why);
+    const problem = typeof why === "string" ? socketProblem(why, !isAbsent) : why;
     super(problem.message, options);
+    this.isAbsent = isAbsent;
     this.problem = problem;
   }
 }
@@ -23,8 +27,8 @@ export class AgentUnreachable extends Error {
 /** The agent accepted the request, and then exited or hung. */
 export class AgentUnresponsive extends ProblemError {}
 
-function socketProblem(socketPath: string): Problem {
-  return isForbidden(socketPath)
+function socketProblem(socketPath: string, isDenied: boolean): Problem {
+  return isDenied
     ? {
         code: "unreachable",
         message: `this user may not open the agent's socket ${socketPath}`,

@@ -105,7 +105,7 @@ export class MemoryRuntime implements ContainerRuntime {
     if (status.phase !== "running" || isFrozen) throw notRunning(id);
     const program = this.#machine.programOf(request.args);
     if (!program.exists)
-      return endedSession(`${request.args[0] ?? ""}: not found`, request.terminal !== undefined);
+      return endedSession(`${request.args[0] ?? ""}: not found`, request.terminal !== undefined, true);
     return new MemoryExecSession({ clock: this.#machine.clock }, program);
   }
 

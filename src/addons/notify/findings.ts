@@ -8,8 +8,8 @@ import { details, formatPlainSymptom, formatProblem, hintsOf } from "../../forma
 import { counted } from "../../format/counting.ts";
 import { shortId, type DeploymentName, type NodeId } from "../../model/ids.ts";
 import { isDeath } from "../../format/timeline/causes.ts";
-import { incidentsOf } from "../../format/timeline/incidents.ts";
 import { problemsOfWatched } from "../../model/problems/diagnosis.ts";
+import { outcomeOfDeath } from "../../format/timeline/incidents.ts";
 import type { DeploymentView, NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
@@ -167,10 +167,8 @@ export function replicaOutcomesOf(
 ): readonly string[] {
   const names = (id: NodeId): string => state.machines.get(id)?.name ?? shortId(id);
   const outcomes = affected.toSorted().flatMap((deployment) => {
-    const incident = incidentsOf(state.histories.get(deployment) ?? [], names).findLast(
-      ({ kind, headline }) => kind === "death" && headline.split(/[ ,]/).includes(names(node)),
-    );
-    return incident === undefined ? [] : { deployment, fate: incident.headline.replace(/^.*? died: /, "") };
+    const fate = outcomeOfDeath(state.histories.get(deployment) ?? [], node, names);
+    return fate === undefined ? [] : { deployment, fate };
   });
   return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, group]) => {
     const named = group.slice(0, 8).map(({ deployment }) => deployment);

@@ -1,4 +1,6 @@
 /** Finds the line of the files that has caused a refusal by the agent. */
+import type { CauseCode } from "../../model/causes/table.ts";
+import { findCause } from "../../model/causes/parse.ts";
 import type { FileObject } from "../../kubernetes/files/file-object.ts";
 import { keyOf, type Diagnostic, type KubernetesObject } from "../../kubernetes/object.ts";
 import type { CheckedChange } from "../../kubernetes/objects/dry-run.ts";
@@ -6,12 +8,13 @@ import { podSpecPath } from "../../kubernetes/objects/records.ts";
 import { valueAt } from "../../kubernetes/schema/json.ts";
 import { hasCode } from "../../model/problems/problem.ts";
 
-/** Words in the agent's message, and the pod field that they refer to. */
-const causes: readonly (readonly [RegExp, string])[] = [
-  [/gvisor/i, "runtimeClassName"],
-  [/ with(out)? /, "nodeSelector"],
-  [/ with(out)? /, "nodeName"],
-  [/ with(out)? /, "affinity"],
+/** Causes in the agent's message, and the pod fields that they refer to. */
+const causes: readonly (readonly [readonly CauseCode[], readonly string[]])[] = [
+  [["runtime-missing", "runtime-refused", "vm-not-prepared"], ["runtimeClassName"]],
+  [
+    ["label-missing", "label-present", "anti-affinity"],
+    ["nodeSelector", "nodeName", "affinity"],
+  ],
 ];
 
 /** In a plan, a refusal that depends on the fleet's machines is only a note. */
@@ -39,8 +42,8 @@ export function refusalDiagnostics(
 }
 
 function pathOf(object: KubernetesObject | undefined, message: string): readonly string[] {
-  const paths = causes.flatMap(([words, field]) =>
-    object && words.test(message) ? [[...podSpecPath(object), field]] : [],
+  const paths = causes.flatMap(([codes, fields]) =>
+    object && findCause(message, ...codes) ? fields.map((field) => [...podSpecPath(object), field]) : [],
   );
   return paths.find((path) => valueAt(object, ...path) !== undefined) ?? ["metadata", "name"];
 }

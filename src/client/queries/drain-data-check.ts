@@ -8,7 +8,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { uncheckedDataProblem, unnamedDataProblem } from "../../model/storage/unnamed-data.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { unresponsiveNodes } from "./unresponsive-nodes.ts";
-import { dataReason, heldOn } from "../waiting/drained.ts";
+import { heldOn } from "../waiting/drained.ts";
 
 /**
  * Rejects if a replica that would leave the machine has files in an unnamed volume. Also rejects if the check
@@ -34,7 +34,7 @@ export async function refuseUnnamedData(
   const [first] = holders;
   if (first === undefined) return;
   const { going, staying } = heldOn(first.node, await client.deployments(undefined), promises);
-  const moved = staying.filter(({ reason }) => movesData && reason === dataReason);
+  const moved = staying.filter(({ hasData }) => movesData && hasData);
   const leaving = new Set([...going, ...moved].map(({ replica }) => replica));
   const problem = unnamedDataProblem(
     `draining ${first.nodeName}`,

@@ -12,6 +12,8 @@ export interface Held {
   readonly replica: string;
   /** Why the replica stays or cannot be scheduled. Undefined while it is moving. */
   readonly reason?: string;
+  /** Set if only its data keeps the replica on the node, so that a volume move would free it. */
+  readonly hasData?: true;
 }
 
 export interface HeldThere {
@@ -20,8 +22,6 @@ export interface HeldThere {
   /** Replicas that keep running until the node goes down. */
   readonly staying: readonly Held[];
 }
-
-export const dataReason = "has its data there";
 
 /**
  * Returns the replicas on the node with the ID `node`. If a deployment's cohort does not respond, the
@@ -54,11 +54,12 @@ export function heldOn(
       if (view.copies?.some((slot) => slot.replica === replica) === true) continue;
       if (at !== node || phase === "broken" || phase === "stopped") continue;
       const hasMoved = view.homes?.some((home) => home.replica === replica && home.node !== node) === true;
-      const why = hasMoved && phase === "completed" ? "has ended there" : reasonToStay(view);
+      const why = hasMoved && phase === "completed" ? { reason: "has ended there" } : reasonToStay(view);
       const held = { replica: `${deploymentName(view)}/${replica}` };
-      const [reason = why] =
-        why === undefined ? view.unplaced.map((line) => formatSchedulingReasons([line])) : [];
-      (why === undefined ? going : staying).push(reason === undefined ? held : { ...held, reason });
+      const [unplaced] = view.unplaced;
+      if (why !== undefined) staying.push({ ...held, ...why });
+      else
+        going.push(unplaced === undefined ? held : { ...held, reason: formatSchedulingReasons([unplaced]) });
     }
   }
   return { going, staying };
@@ -92,11 +93,13 @@ function heldCopy(
   };
 }
 
-function reasonToStay({ spec }: DeploymentView): string | undefined {
+function reasonToStay({ spec }: DeploymentView): Omit<Held, "replica"> | undefined {
   const { template } = spec;
-  if (template.csi !== undefined) return "is the node's CSI driver";
+  if (template.csi !== undefined) return { reason: "is the node's CSI driver" };
   // A replica of a deployment that runs on every node belongs to this node, and simply stops.
   if (isEverywhere(spec.place) || canOverlap(template)) return undefined;
-  if (template.restart === "never") return "runs once";
-  return keepsData(template) ? dataReason : "writes to the host or uses one of its devices";
+  if (template.restart === "never") return { reason: "runs once" };
+  return keepsData(template)
+    ? { reason: "has its data there", hasData: true }
+    : { reason: "writes to the host or uses one of its devices" };
 }

@@ -16,6 +16,8 @@ export interface Headline extends Pick<Incident, "kind" | "isBad"> {
   readonly words: string;
   /** How often the described event occurred. Defaults to 1. */
   readonly times?: number;
+  /** For a death: the part of `words` that says what became of the replicas. */
+  readonly outcome?: string;
 }
 
 interface Material {
@@ -93,10 +95,12 @@ function ofDeaths({ events, lanes, names, stuck }: Material): Headline | undefin
     return `${counted(alike.length, "replica")} ${fate !== "lost" ? where : stuck === undefined ? "lost" : "not scheduled"}`;
   });
   const recovered = lastOf(events, "founded") === undefined ? [] : ["recovered after quorum loss"];
+  const outcome = [...recovered, ...parts].join(", ");
   return {
     kind: "death",
+    outcome,
     isBad: fates.some(({ fate }) => fate === "lost" || fate === "failing on"),
-    words: `${nodesOf(deaths, names)} died: ${[...recovered, ...parts].join(", ")}`,
+    words: `${nodesOf(deaths, names)} died: ${outcome}`,
   };
 }
 

@@ -1,4 +1,5 @@
 /** Turns a deployment's history into incidents: the timeline that the CLI and both dashboards show. */
+import type { NodeId } from "../../model/ids.ts";
 import { isSleepEvent, type HistoryEvent } from "../../model/cohort/event.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { isDeath } from "./causes.ts";
@@ -66,4 +67,18 @@ function sleepEntry(event: HistoryEvent, names: NodeNames): Incident {
     steps: [{ afterMs: 0, kind: event.kind, words: sanitize(event.cause) }],
     lanes: [],
   };
+}
+
+/** Returns what became of the replicas after the node's last death, such as `1 replica moved to n3`. */
+export function outcomeOfDeath(
+  history: readonly HistoryEvent[],
+  node: NodeId,
+  names: NodeNames,
+): string | undefined {
+  const group = groupEvents(history.filter((event) => !isSleepEvent(event))).findLast(({ moments }) =>
+    moments.some((event) => event.node === node && isDeath(event)),
+  );
+  const outcome =
+    group && headlineOf(group, { lanes: lanesOf(group.moments, names), names, lost: new Set() }).outcome;
+  return outcome && sanitize(outcome);
 }

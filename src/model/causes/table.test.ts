@@ -4,7 +4,7 @@ import { rounds, runSeed } from "../../../test/rounds.ts";
 import { cpuMsOf } from "../../../test/cpu-time.ts";
 import { otherDeployment, withheld } from "../permissions/redaction.ts";
 import { causeText, type Cause } from "./cause.ts";
-import { eventReason, parseExit, storedForms } from "./parse.ts";
+import { eventReason, parseExit, storedForms, findCause } from "./parse.ts";
 import { createRedaction, privateKinds, redactCauses, type CauseReader } from "./redact.ts";
 import { cohortRows } from "./rows/cohorts.ts";
 import { replicaRows } from "./rows/replicas.ts";
@@ -68,6 +68,15 @@ test("every name in a list of preempting deployments is redacted", () => {
   expect(redactCauses(text, editor)).toBe(
     `made room for ${otherDeployment}; shop/b; ${otherDeployment}; and 2 more`,
   );
+});
+
+test("findCause finds a quoted cause, but not one that a program has printed", () => {
+  const error = causeText("copy-older");
+  const quoted = causeText("last-copy-unusable", { node: "n1", error, next: "abandon it; or repair it" });
+  expect(findCause(quoted, "copy-older")?.text).toBe(error);
+  expect(
+    findCause(causeText("exited-with-output", { code: 1, output: error }), "copy-older"),
+  ).toBeUndefined();
 });
 
 /** The redaction of 0.3.0, for a viewer of the namespace `shop`. */

@@ -62,9 +62,7 @@ export interface SavedDocument extends DocumentSpec {
   readonly epoch: number;
 }
 
-export const documentLabelPrefix = "the document ";
-
 /** Names a document in a message. */
 export function formatDocument({ namespace, name }: DocumentKey): string {
-  return `${documentLabelPrefix}${namespace}/${name}`;
+  return `the document ${namespace}/${name}`;
 }

@@ -2,6 +2,7 @@
  * Handover before a node leaves the fleet. A deployment that would lose quorum without the node gets other
  * voters and, if necessary, another leader.
  */
+import type { CohortRecord } from "../../model/cohort/cohort-record.ts";
 import { advise, briefly } from "../../model/problems/advice-text.ts";
 import type { NodeId } from "../../model/ids.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
@@ -14,8 +15,7 @@ import { requestView } from "./routing/view-request.ts";
 import type { CohortMember } from "./cohort-member.ts";
 import type { CohortMembers } from "./cohort-members.ts";
 import type { Peers } from "../peers/peers.ts";
-import { formatCohortName, storeLabelPrefix } from "../../model/storage/store.ts";
-import { documentLabelPrefix } from "../../model/storage/document.ts";
+import { formatCohortName, isStore } from "../../model/storage/store.ts";
 
 export interface HandoverPorts {
   readonly clock: Clock;
@@ -36,10 +36,10 @@ const requestTimeoutMs = 400;
 /**
  * Waits until this node leads no group and is no longer a voter of any group that needs it for quorum. This
  * function only waits: each leader already knows that the node is leaving, and replaces it as a voter or
- * transfers leadership away from it. On timeout, returns the names of the deployments that would lose quorum
+ * transfers leadership away from it. On timeout, returns the records of the deployments that would lose quorum
  * permanently.
  */
-export async function handOver(ports: HandoverPorts): Promise<readonly string[]> {
+export async function handOver(ports: HandoverPorts): Promise<readonly CohortRecord[]> {
   const { clock, logger, cohortMembers, peers, fleet } = ports;
   // A node whose disk refuses writes does not count as up, because it may not have stored any of the log yet.
   const isUp = (node: NodeId): boolean =>
@@ -64,19 +64,19 @@ export async function handOver(ports: HandoverPorts): Promise<readonly string[]>
     logger.warn("handover timed out: no other node took over the deployment's log", {
       deployment: deploymentName(record),
     });
-  return remaining.filter((member) => needed.has(member)).map(({ record }) => formatCohortName(record));
+  return remaining.filter((member) => needed.has(member)).map(({ record }) => record);
 }
 
 /** Returns the error for a node that cannot leave because deployments need its vote. */
-export function neededProblem(node: string, deployments: readonly string[]): Problem {
-  const [first = ""] = deployments;
-  const which = deployments.length === 1 ? first : `${first} and ${deployments.length - 1} more`;
+export function neededProblem(node: string, first: CohortRecord, moreCount: number): Problem {
+  const name = formatCohortName(first);
+  const which = moreCount === 0 ? name : `${name} and ${moreCount} more`;
   return {
     code: "no-quorum",
     message: `${node} has not left: too few other voters are up, so ${which} would lose quorum and could not be changed or deleted`,
-    ...(first.startsWith(documentLabelPrefix)
+    ...(first.documentName !== undefined
       ? { next: "start the machines that are down and run the command again; use --force to leave anyway" }
-      : advise`start the machines that are down and run the command again, or see ${briefly(first.startsWith(storeLabelPrefix) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: first })}; use --force to leave anyway`),
+      : advise`start the machines that are down and run the command again, or see ${briefly(isStore(first) ? { kind: "list-stores" } : { kind: "show-cohort", deployment: name })}; use --force to leave anyway`),
   };
 }
 

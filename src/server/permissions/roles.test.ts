@@ -177,6 +177,21 @@ test("an error never suggests editor access to the namespace muster", async () =
   expect((await viewer.muster("ps -n muster")).errors).toContain("--role viewer -n shop -n muster");
 });
 
+/** Reads a stream without the client, which would add an event's missing fields itself. */
+async function firstLineWith({ socketPath }: User, path: string, text: string): Promise<string | undefined> {
+  const { body } = await fetch(`http://muster/v1/${path}`, { unix: socketPath });
+  let received = "";
+  for await (const chunk of body ?? []) {
+    received += Buffer.from(chunk).toString();
+    const line = received
+      .split("\n")
+      .slice(0, -1)
+      .find((one) => one.includes(text));
+    if (line !== undefined) return line;
+  }
+  return undefined;
+}
+
 test("a viewer cannot read a probe's output", async () => {
   const times = {
     initialDelayMs: 0,
@@ -194,6 +209,14 @@ test("a viewer cannot read a probe's output", async () => {
   );
   for (const words of ["events shop/ill", "inspect shop/ill --json", "promises --json"])
     expect((await viewer.muster(words)).out).not.toContain("FATAL");
+  for (const [user, output] of [
+    [viewer, "muster-withheld"],
+    [editor, "FATAL"],
+  ] as const)
+    for (const path of ["deployments/shop/ill/events", "watch?kinds=event"]) {
+      const line = await firstLineWith(user, path, '"reason":"probe-failed"');
+      expect(line).toContain(`"message":"liveness probe failed: exited with 1: ${output}`);
+    }
   await root.client.delete(spec);
 });
 

@@ -61,10 +61,9 @@ export async function execInContainer(
         : spawnWithTerminal(command, request.terminal, isRelay);
     pid = await startedPid(directory, pidFile, local.exited);
     if (pid === undefined) {
-      const failure = await startFailure(id, local, request.args[0] ?? "");
-      if (failure.info.code !== "bad-command") throw failure;
+      const session = await failedSession(id, local, request);
       removeTree(directory);
-      return endedSession(failure.info.detail, request.terminal !== undefined);
+      return session;
     }
     const started = pid;
     const inside = options.killInside?.(started);
@@ -124,21 +123,22 @@ async function startedPid(
   }
 }
 
-async function startFailure(id: string, local: LocalProcess, program: string): Promise<RuntimeError> {
+/** Returns the session of a command that cannot be executed. Throws if the exec failed for another reason. */
+async function failedSession(id: string, local: LocalProcess, request: ExecRequest): Promise<ExecSession> {
+  const isTerminal = request.terminal !== undefined;
   const decoder = new TextDecoder();
   let output = "";
   for await (const chunk of local.output) output += decoder.decode(chunk.data);
   // When gVisor cannot load a program, it closes the output streams before it can print its error message.
-  if (output === "" && (await local.exited) === endedBySigpipe)
-    return describeFailure(
-      id,
-      "exec",
-      causeText("exec-failed", { error: `"${program}": not found, or not executable` }),
-    );
+  if (output === "" && (await local.exited) === endedBySigpipe) {
+    const error = `"${request.args[0] ?? ""}": not found, or not executable`;
+    return endedSession(causeText("exec-failed", { error }), isTerminal, true);
+  }
   const failure = describeFailure(id, "exec", output.trim());
-  if (!failure.message.includes("setns process")) return failure;
+  if (failure.info.code === "bad-command") return endedSession(failure.info.detail, isTerminal);
+  if (!failure.message.includes("setns process")) throw failure;
   const hint = "exec in a container with a user namespace requires crun, or runc 1.2.2 or later";
-  return describeFailure(id, "exec", `${failure.message}: ${hint}`);
+  throw describeFailure(id, "exec", `${failure.message}: ${hint}`);
 }
 
 /** Returns the `process` section of the container's config, with the request's overrides. */

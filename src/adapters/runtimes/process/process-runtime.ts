@@ -104,7 +104,7 @@ class ProcessContainers implements ContainerKind {
 
   async exec({ paths }: MonitoredContainer, request: ExecRequest): Promise<ExecSession> {
     const plan = execRequestOf(launchRequestIn(paths), request);
-    if (!plan.ok) return endedSession(plan.detail, request.terminal !== undefined);
+    if (!plan.ok) return endedSession(plan.detail, request.terminal !== undefined, false);
     this.#execs += 1;
     const file = join(paths.directory, `exec-${process.pid}-${this.#execs}`);
     return startExec([...this.#options.launchCommand, file], file, plan.request, request);

@@ -99,9 +99,10 @@ export function nextStep(facts: NameFacts, all: OrderContext): Step {
   const { host, ordered, selfCheck } = facts;
   const { nowMs } = all;
   if (ordered?.authority === all.authority && nowMs < ordered.renewAtMs) return {};
-  const permanentReason = whyUnissuable(host, all) ?? (ordered === undefined ? all.full : undefined);
+  const unissuable = whyUnissuable(host, all);
+  const permanentReason = unissuable ?? (ordered === undefined ? all.full : undefined);
   const attempt = facts.attempt?.authority === all.authority ? facts.attempt : undefined;
-  if (permanentReason !== undefined && (attempt?.pending === undefined || permanentReason !== all.full))
+  if (permanentReason !== undefined && (attempt?.pending === undefined || unissuable !== undefined))
     return { obstacle: permanentReason };
   const name = { ...facts, attempt };
   const step = orderStep(name, all);

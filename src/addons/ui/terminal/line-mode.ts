@@ -129,8 +129,8 @@ function nameFact(row: NameRow): Fact {
   const endMs = certificate?.served?.notAfterMs;
   const certificateText =
     endMs === undefined ? "; its certificate is pending" : `; its certificate expires on ${formatDay(endMs)}`;
-  const where = formatTarget(row);
-  const text = `${name} routes ${where.startsWith("nowhere ") ? "" : "to "}${where}${certificate === undefined ? "" : certificateText}.`;
+  const isRouted = row.takenBy === undefined && row.kind !== "closed";
+  const text = `${name} routes ${isRouted ? "to " : ""}${formatTarget(row)}${certificate === undefined ? "" : certificateText}.`;
   return { key: text, text, removalText: `${name} is no longer a host of ${deployment}.` };
 }
 

@@ -5,7 +5,7 @@ import { isKnown } from "../../../model/deployment/listed-deployment.ts";
 import { refuseUnnamedData } from "../../../client/queries/drain-data-check.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { DrainWatch } from "../../../client/waiting/drain-watch.ts";
-import { dataReason, heldOn, type HeldThere } from "../../../client/waiting/drained.ts";
+import { heldOn, type HeldThere } from "../../../client/waiting/drained.ts";
 import { CommandFailure } from "../../../client/failures.ts";
 import type { MusterClient } from "../../../client/muster-client.ts";
 import { poll, type WaitOptions } from "../../../client/waiting/wait.ts";
@@ -167,7 +167,7 @@ function formatDrained({ name }: NodeAvailability, held: HeldThere | undefined):
     staying.length === 0
       ? ""
       : `these replicas keep running there until the machine stops:\n${staying.join("")}`;
-  const hasData = held.staying.some(({ reason }) => reason === dataReason);
+  const hasData = held.staying.some((one) => one.hasData);
   const advice = hasData ? `muster node drain ${name} --move-data moves their data too\n` : "";
   return `${name} is drained, and accepts no new replicas until you run muster node uncordon ${name}\n${rest}${advice}`;
 }

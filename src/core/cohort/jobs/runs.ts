@@ -1,5 +1,5 @@
 /** A job's list of runs: how runs are queued, started and ended, and which ones are kept. */
-import { asCause, causeText, type Cause } from "../../../model/causes/cause.ts";
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { defined } from "../../../model/assert.ts";
 import { byField } from "../../../model/cohort/event.ts";
 import { runsKept, type JobSpec, type Run, type RunCause, type RunResult } from "../../../model/jobs/job.ts";
@@ -130,7 +130,7 @@ export function promote(draft: Draft): void {
 
 /** Ends a run. The promises of its unfinished attempts are then released. */
 export function closeRun(draft: Draft, number: number, result: RunResult, why?: Cause): void {
-  const reason = why === undefined ? {} : { reason: asCause(why.slice(0, reasonMax).toWellFormed()) };
+  const reason = why === undefined ? {} : { reason: why.slice(0, reasonMax).toWellFormed() };
   amendRun(draft, number, ({ reason: _reason, ...run }) => ({
     ...run,
     result,

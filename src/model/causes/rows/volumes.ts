@@ -45,8 +45,7 @@ export const volumeRows = {
   "copy-forgotten": "its copy of replica {replica:number} is forgotten; no data is lost",
   "differing-copy-forgotten": "its copy of replica {replica:number} is forgotten, although it differs",
   "copy-unusable": "its copy is unusable: {error:error}",
-  "last-copy-unusable":
-    'the only current copy, on {node}, is unusable: {error:error}; repair it (see "Repair an image" in docs/guides/repair-volumes.md) and run {keep:text}, or abandon it with {forget:text}',
+  "last-copy-unusable": "the only current copy, on {node}, is unusable: {error:error}; {next:text}",
   "copy-newer": "its copy is newer than the record, so the copies are compared again",
   "copy-older": "the copy is older than the deployment's record of it",
   "copy-restored": "the copy is older than the deployment's record of it, as after a restore from a snapshot",

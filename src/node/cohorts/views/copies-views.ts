@@ -132,7 +132,8 @@ function problemOf(
     const target = { deployment: deploymentName(spec), nodeName };
     const keep = commandOf({ kind: "keep-copy", ...target, ...(copies.size > 1 ? { replica } : {}) });
     const forget = commandOf({ kind: "forget-data", ...target });
-    return causeText("last-copy-unusable", { node: nodeName, error: failure, keep, forget });
+    const next = `repair it (see "Repair an image" in docs/guides/repair-volumes.md) and run ${keep}, or abandon it with ${forget}`;
+    return causeText("last-copy-unusable", { node: nodeName, error: failure, next });
   }
   const parts =
     secondary === undefined

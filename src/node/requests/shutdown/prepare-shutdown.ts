@@ -90,10 +90,10 @@ async function handWorkOver(ports: LeavingPorts, { name, isForced, forget }: Dep
     condition.leaving(false);
     throw new ProblemError(problem);
   }
-  const stuck = await handOver({ ...ports, fleet: membership });
-  if (stuck.length > 0 && !isForced) {
+  const [stuck, ...more] = await handOver({ ...ports, fleet: membership });
+  if (stuck !== undefined && !isForced) {
     condition.leaving(false);
-    throw new ProblemError(neededProblem(name, stuck));
+    throw new ProblemError(neededProblem(name, stuck, more.length));
   }
   if (!isForced) await ports.imageHolders.handOver();
   await withdrawAllReplicas(ports, peers.self, causeText("withdrawn-for-leave"));

@@ -1,7 +1,7 @@
 /** Draining a node: the buttons, the preview in the dialog, and the progress. */
 import { useState } from "preact/hooks";
 import { counted } from "../../../../format/counting.ts";
-import { dataReason, type Held } from "../../../../client/waiting/drained.ts";
+import type { Held } from "../../../../client/waiting/drained.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { DrainStatus } from "../../page-messages.ts";
 import type { NodeRow } from "../../state/view-model.ts";
@@ -113,7 +113,7 @@ function Staying({ node, status: { staying } }: { readonly node: string; readonl
     <>
       <p>These replicas stay on the node:</p>
       <HeldReplicas replicas={staying} />
-      {staying.some(({ reason }) => reason === dataReason) && (
+      {staying.some((one) => one.hasData) && (
         <p class="remark">
           To move the data too, run{" "}
           <Command text={withTarget(sanitize(`muster node drain ${node} --move-data`))} />

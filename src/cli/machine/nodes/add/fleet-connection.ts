@@ -31,8 +31,7 @@ export class FleetConnection {
   /** Rejects unless an agent responds and lets the user create invites. */
   async checkAccess(): Promise<void> {
     const { caller, role } = await this.client.self().catch((error: unknown) => {
-      if (!(error instanceof AgentUnreachable) || !error.message.startsWith("no agent is listening"))
-        throw error;
+      if (!(error instanceof AgentUnreachable) || !error.isAbsent) throw error;
       throw new AgentUnreachable({
         ...error.problem,
         next: "select your fleet with --host or --context, or start this machine's agent; if you have no fleet yet, add --new-fleet",
