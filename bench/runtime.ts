@@ -14,7 +14,7 @@ import {
 } from "../src/adapters/runtimes/monitored/bundle/layout.ts";
 import { readCgroupTree } from "../src/adapters/runtimes/monitored/cgroups/cgroups.ts";
 import { startConmon } from "../src/adapters/runtimes/monitored/conmon.ts";
-import { KeyedLock } from "../src/linux/keyed-lock.ts";
+import { KeyedMutex } from "../src/model/keyed-mutex.ts";
 import { AppArmor } from "../src/adapters/runtimes/oci/security/apparmor.ts";
 import { openMachine, type Machine } from "../src/adapters/runtimes/oci/machine.ts";
 import { fillBundle, openBundle } from "../src/adapters/runtimes/oci/make-bundle.ts";
@@ -88,7 +88,7 @@ async function bareBundle(rig: OciRig, machine: Machine, id: string): Promise<Bu
   const sandboxes = new Sandboxes({ mounts: machine.mounts, metas }, { directory: directories.sandboxes });
   const spec = rig.spec(id, sleep);
   const appArmor = new AppArmor({ log: silentLogger });
-  const ports = { machine, sandboxes, metas, fills: new KeyedLock(), appArmor, bundleCommand: [] };
+  const ports = { machine, sandboxes, metas, fills: new KeyedMutex(), appArmor, bundleCommand: [] };
   const { cgroupParent, logBytesMax, pidsMax, runtimePaths } = rig.options;
   const program = machine.program(...runtimePaths);
   const cgroup = `${cgroupParent}/${id}`;

@@ -7,7 +7,7 @@ import { existsSync } from "node:fs";
 import { mkdir, readdir, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { readIfExists } from "../../linux/files.ts";
-import { KeyedLock } from "../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { runProgram } from "../../linux/run-program.ts";
 
 /** Lists an entry's layers. The file is written last, and so marks a complete entry. */
@@ -22,7 +22,7 @@ export interface CacheEntry {
 
 export class ImageCache {
   readonly #directory: string;
-  readonly #locks = new KeyedLock();
+  readonly #locks = new KeyedMutex();
 
   constructor(directory: string) {
     this.#directory = directory;

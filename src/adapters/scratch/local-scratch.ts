@@ -1,7 +1,7 @@
 import { existsSync } from "node:fs";
 import { chmod, mkdir, readdir, rename, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { KeyedLock } from "../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { programOutput } from "../../linux/run-program.ts";
 import type { ScratchRequest, ScratchStore } from "../../ports/scratch-store.ts";
 import { checkedName } from "./scratch-name.ts";
@@ -9,7 +9,7 @@ import { checkedName } from "./scratch-name.ts";
 /** Stores scratch directories below one root: `INSTANCE/NAME`. */
 export class LocalScratch implements ScratchStore {
   readonly #root: string;
-  readonly #lock = new KeyedLock();
+  readonly #lock = new KeyedMutex();
 
   constructor(root: string) {
     this.#root = root;

@@ -12,7 +12,7 @@ import { lstat, mkdir, rename, rm, rmdir, statfs } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import { diskUsage } from "../../linux/disk-usage.ts";
 import { renameDurably, syncDirectory } from "../../linux/durable-file.ts";
-import { KeyedLock } from "../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { idPattern, type DeploymentId } from "../../model/ids.ts";
 import type { Duplex } from "../../ports/transport.ts";
 import type {
@@ -67,8 +67,8 @@ class LocalCopier implements VolumeCopier {
   readonly #volumes: LocalVolumes;
   readonly #options: LocalCopierOptions;
   /** Serializes the operations on each move, by move ID. */
-  readonly #steps = new KeyedLock();
-  readonly #removals = new KeyedLock();
+  readonly #steps = new KeyedMutex();
+  readonly #removals = new KeyedMutex();
   readonly #receiving = new Map<Duplex, { readonly move: string; readonly ended: Promise<unknown> }>();
 
   constructor(ports: { readonly volumes: LocalVolumes }, options: LocalCopierOptions) {

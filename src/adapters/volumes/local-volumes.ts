@@ -16,7 +16,7 @@ import * as v from "valibot";
 import { diskUsage } from "../../linux/disk-usage.ts";
 import { syncDirectory, writeDurably } from "../../linux/durable-file.ts";
 import { isErrno } from "../../linux/files.ts";
-import { KeyedLock } from "../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { idPattern, type DeploymentId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import {
@@ -54,7 +54,7 @@ const statTimeoutMs = 200;
 /** Stores volumes as directories below one root: `DEPLOYMENT-ID/VOLUME`. */
 export class LocalVolumes implements VolumeStore {
   readonly #root: string;
-  readonly #ownerFileLock = new KeyedLock();
+  readonly #ownerFileLock = new KeyedMutex();
   readonly #pendingStats = new Map<string, Promise<unknown>>();
 
   constructor(options: { readonly root: string }) {

@@ -16,7 +16,7 @@ import { pause } from "../../ports/clock.ts";
 import type { Logger } from "../../ports/logger.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError, type VolumeMounter } from "../promises/mounts/volume-mounter.ts";
-import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { detach } from "./attachments.ts";
 import { claimVolume, requireAliasesUnused, type Claim, type ClaimPorts } from "./claim.ts";
 import { openDriver, secretOf } from "./drivers.ts";

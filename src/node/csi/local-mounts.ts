@@ -5,7 +5,7 @@
 import * as v from "valibot";
 import type { CsiUse } from "../../ports/csi.ts";
 import { embeddedConfigSchema } from "../../wire/schemas/template.ts";
-import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { PersistedRecord, type PersistedRecordPorts } from "../turn/persisted-record.ts";
 import { ignoreNotFound, openDriver, type DriverPorts, type LocalDriver } from "./drivers.ts";
 import { digestOf, type RecordKey } from "./records.ts";

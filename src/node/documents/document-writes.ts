@@ -25,7 +25,7 @@ import { documentCohortName } from "../../wire/encoding/digest.ts";
 import { bootstrapCohort } from "../bootstrap/bootstrap-node.ts";
 import { requestChange } from "../cohorts/routing/change-request.ts";
 import { documentIndexRefOf } from "../fleet/directory/cohort-records.ts";
-import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { documentIdOf, lookUpDocument, voterNamesOf, type DocumentsPorts } from "./document-lookup.ts";
 import { readFromCohort } from "./document-members.ts";
 import { documentChanged, documentExists, tooManyDocuments, unconfirmedWrite } from "./document-messages.ts";

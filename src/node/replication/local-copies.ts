@@ -3,7 +3,7 @@ import type { DeploymentId } from "../../model/ids.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { isSameGeneration, type CopyMetadata } from "../../model/storage/replication.ts";
 import type { CopyId, StoredCopy, VolumeDirectories } from "../../ports/replicated-disks.ts";
-import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import { DiskChecks } from "./disk-checks.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 

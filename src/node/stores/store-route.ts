@@ -32,7 +32,7 @@ import { mayRespond, nodeNameOf, type FleetView } from "../cohorts/views/deploym
 import type { LookedUp } from "../fleet/directory/directory.ts";
 import { bootstrapCohort, type BootstrapPorts } from "../bootstrap/bootstrap-node.ts";
 import { missingDirectoryNodes, lookUp } from "../requests/deployments/look-up.ts";
-import { KeyedMutex } from "../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../model/keyed-mutex.ts";
 import type { Read } from "./store-members.ts";
 import {
   hasMajority,

@@ -7,7 +7,7 @@ import type { PullProgress } from "../../../model/images/image.ts";
 import { ImageError } from "../../../ports/image-store.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { Semaphore } from "../../../linux/semaphore.ts";
-import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import type { BlobStore } from "./blob-store.ts";
 import type { DiskSpace } from "./disk-space.ts";
 import type { Holds } from "./holds.ts";
@@ -91,7 +91,7 @@ export class ImagePull {
   readonly #ports: ImagePullPorts;
   readonly #options: ImagePullOptions;
   readonly #downloads: Semaphore;
-  readonly #blobLock = new KeyedLock();
+  readonly #blobLock = new KeyedMutex();
   #platform: Platform | undefined;
 
   constructor(ports: ImagePullPorts, options: ImagePullOptions) {

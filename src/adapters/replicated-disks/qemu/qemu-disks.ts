@@ -5,7 +5,7 @@
 import { existsSync, mkdirSync, realpathSync } from "node:fs";
 import { readdir } from "node:fs/promises";
 import { join } from "node:path";
-import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { errorMessage } from "../../../model/error-message.ts";
 import type { CopyMetadata, ImageFault } from "../../../model/storage/replication.ts";
 import {
@@ -51,7 +51,7 @@ export class QemuDisks implements ReplicatedDisks {
   readonly #mode: CacheMode;
   readonly #copies = new Map<CopyId, Copy>();
   /** Orders the changes of a copy's files and role. Never held while waiting for a link. */
-  readonly #locks = new KeyedLock();
+  readonly #locks = new KeyedMutex();
 
   constructor({ root, ...mode }: QemuDisksOptions) {
     mkdirSync(root, { recursive: true, mode: 0o700 });

@@ -3,7 +3,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { Readable } from "node:stream";
 import * as v from "valibot";
-import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { parseJson } from "../../../wire/encoding/json.ts";
 import { ownerOf, type DaemonOptions } from "../daemon/daemon.ts";
 import { ImageCache } from "../image-cache.ts";
@@ -22,7 +22,7 @@ export class DockerImages {
   readonly #repository: string;
   /** The entries are empty, and only record the layers of each tag. */
   readonly #cache: ImageCache;
-  readonly #imports = new KeyedLock();
+  readonly #imports = new KeyedMutex();
 
   constructor(client: DockerClient, options: DaemonOptions) {
     this.#client = client;

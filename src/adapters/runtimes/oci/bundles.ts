@@ -2,7 +2,7 @@
 import { existsSync } from "node:fs";
 import { basename } from "node:path";
 import { readIfExists } from "../../../linux/files.ts";
-import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { helpsField } from "../../../model/problems/advice.ts";
 import { RuntimeError } from "../../../ports/container-runtime.ts";
 import type { Logger } from "../../../ports/logger.ts";
@@ -36,7 +36,7 @@ export class Bundles implements BundlePorts {
   readonly machine: Machine;
   readonly sandboxes: Sandboxes;
   readonly metas: BundleMetas;
-  readonly fills = new KeyedLock();
+  readonly fills = new KeyedMutex();
   readonly appArmor: AppArmor;
   readonly bundleCommand: readonly string[];
   readonly #copyCommand: readonly string[];

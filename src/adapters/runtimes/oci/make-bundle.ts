@@ -25,7 +25,7 @@ import { lastGroup, networkSettings, ociConfig } from "./config/oci-config.ts";
 import { nestMounts } from "./mounts/nested.ts";
 import { mountOverlay } from "./mounts/overlay.ts";
 import type { RuntimeProgram } from "./runtime-program.ts";
-import type { KeyedLock } from "../../../linux/keyed-lock.ts";
+import type { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import type { Sandboxes } from "./sandbox.ts";
 import { fillVolumes, withVolumeLocks } from "./volumes/populate.ts";
 import { stageSubpaths } from "./volumes/subpaths.ts";
@@ -41,7 +41,7 @@ export interface BundlePorts {
   readonly sandboxes: Sandboxes;
   readonly metas: BundleMetas;
   /** Locks on volume paths, held while a volume is populated from an image. */
-  readonly fills: KeyedLock;
+  readonly fills: KeyedMutex;
   readonly appArmor: AppArmor;
   readonly bundleCommand: readonly string[];
 }

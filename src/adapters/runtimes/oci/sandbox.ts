@@ -11,7 +11,7 @@
  */
 import { existsSync, mkdirSync, rmSync, statfsSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { KeyedLock } from "../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { sharedMemoryBytesDefault } from "../../../model/deployment/template.ts";
 import type { BundleMetas } from "../monitored/bundle/metadata-cache.ts";
 import { listIds } from "../monitored/bundle/layout.ts";
@@ -36,7 +36,7 @@ export class Sandboxes {
   readonly #ports: SandboxesPorts;
   readonly #directory: string;
   /** Serializes the operations on each sandbox. */
-  readonly #lock = new KeyedLock();
+  readonly #lock = new KeyedMutex();
 
   constructor(ports: SandboxesPorts, options: { readonly directory: string }) {
     this.#ports = ports;

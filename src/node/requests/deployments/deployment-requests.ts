@@ -48,7 +48,7 @@ import { absenceProblem, liveRecord, lookUp, notFound } from "./look-up.ts";
 import type { FileSeal } from "../../identity/file-seal.ts";
 import type { SavedDeployment } from "../../identity/pending-restore.ts";
 import type { Recovery } from "../../bootstrap/recovery.ts";
-import { KeyedMutex } from "../../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { QuotaGate } from "../quotas/quota-gate.ts";
 import { asDeclared } from "./as-declared.ts";
 import { resolveTags, nextPins, type CurrentDeployment, type TagsPorts } from "./image-tags.ts";

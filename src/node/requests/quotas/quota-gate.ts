@@ -24,7 +24,7 @@ import type { Logger } from "../../../ports/logger.ts";
 import type { Directory } from "../../fleet/directory/directory.ts";
 import type { Quotas } from "../../fleet/quotas.ts";
 import { lookUp } from "../deployments/look-up.ts";
-import { KeyedMutex } from "../../turn/keyed-mutex.ts";
+import { KeyedMutex } from "../../../model/keyed-mutex.ts";
 import { findDemand, namespaceUse, useIn, type Finding, type NamespaceUsePorts } from "./namespace-use.ts";
 import { withNodeCount } from "../../cohorts/find-nodes.ts";
 

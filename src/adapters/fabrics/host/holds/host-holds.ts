@@ -3,7 +3,7 @@
  * the endpoint has a hold. Only the kernel stores whether the hold is open, and a lost state means closed.
  * The tables, routing rules and sockets exist only while some endpoint has a hold.
  */
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { omitUndefined } from "../../../../model/omit-undefined.ts";
 import type { Clock } from "../../../../ports/clock.ts";
@@ -41,7 +41,7 @@ export class HostHolds implements Holds {
   readonly #ports: HostHoldsPorts;
   readonly #options: { readonly key: string };
   readonly #listeners = new Set<(id: string) => void>();
-  readonly #lock = new KeyedLock();
+  readonly #lock = new KeyedMutex();
   /** When each hold last delivered queued packets. The kernel records only when the packets arrived. */
   readonly #deliveredAt = new WeakMap<EndpointRecord, number>();
   #parts: Parts | undefined;

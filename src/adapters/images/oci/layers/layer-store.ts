@@ -15,7 +15,7 @@ import { runProgram } from "../../../../linux/run-program.ts";
 import { defined } from "../../../../model/assert.ts";
 import { ImageError } from "../../../../ports/image-store.ts";
 import { Semaphore } from "../../../../linux/semaphore.ts";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { parseJson } from "../../../../wire/encoding/json.ts";
 import { renameDurably } from "../../../../linux/durable-file.ts";
 import { digestMismatch } from "../digest.ts";
@@ -50,7 +50,7 @@ export class LayerStore {
   readonly #options: LayerStoreOptions;
   readonly #present = new Set<string>();
   readonly #trash: string[] = [];
-  readonly #lock = new KeyedLock();
+  readonly #lock = new KeyedMutex();
   readonly #permits: Semaphore;
   readonly #syncs = new Rounds(() => this.#sync());
 

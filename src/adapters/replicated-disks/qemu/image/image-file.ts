@@ -3,7 +3,7 @@ import { ptr } from "bun:ffi";
 import { constants } from "node:fs";
 import { type FileHandle, open, stat, truncate } from "node:fs/promises";
 import { isErrno } from "../../../../linux/files.ts";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { freeBytesAt } from "../requirements.ts";
 import { runTool } from "../tools.ts";
 
@@ -14,7 +14,7 @@ const growthFactor = 16;
 /** A file on ext4 must be shorter than 16 TiB. */
 const spareSpanBytesMax = 8 * 2 ** 40;
 /** Concurrent reservations would count the same free space. */
-const reservations = new KeyedLock();
+const reservations = new KeyedMutex();
 
 /** Switches for tests. */
 export interface CacheMode {

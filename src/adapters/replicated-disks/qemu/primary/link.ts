@@ -9,7 +9,7 @@
  */
 import { symlinkSync } from "node:fs";
 import * as v from "valibot";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import type { Qmp } from "../../../../linux/qmp.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import { blockBytes, type LinkTarget, type MountStatus } from "../../../../ports/replicated-disks.ts";
@@ -46,7 +46,7 @@ export class Link {
   readonly #daemon: StorageDaemon;
   readonly #names: Names;
   /** `processes` is never held while waiting for the secondary, so `end` can always take it. */
-  readonly #locks = new KeyedLock();
+  readonly #locks = new KeyedMutex();
   #interruption = new AbortController();
 
   constructor(run: RunDirectory, daemon: StorageDaemon, suffix: string) {

@@ -7,7 +7,7 @@
  */
 import { renameSync } from "node:fs";
 import { dirname } from "node:path";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
 import {
   canGrowMounted,
@@ -43,7 +43,7 @@ export class PrimaryMount {
   readonly sync: FileSystemSync;
   readonly #device: BlockDevice;
   readonly #root: string;
-  readonly #locks = new KeyedLock();
+  readonly #locks = new KeyedMutex();
   #usage: ReturnType<PrimaryDisks["usage"]> | undefined;
 
   constructor(path: string) {

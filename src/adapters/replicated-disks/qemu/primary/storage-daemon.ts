@@ -8,7 +8,7 @@
 import { truncateSync } from "node:fs";
 import { open } from "node:fs/promises";
 import * as v from "valibot";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { type Qmp, withQmp } from "../../../../linux/qmp.ts";
 import { blockBytes } from "../../../../ports/replicated-disks.ts";
 import { eventArguments, openEventInput, startDaemon } from "../daemon-start.ts";
@@ -25,7 +25,7 @@ const nodesSchema = v.array(
 
 export class StorageDaemon {
   readonly #run: RunDirectory;
-  readonly #lock = new KeyedLock();
+  readonly #lock = new KeyedMutex();
   #linkCommands = 0;
 
   constructor(run: RunDirectory) {

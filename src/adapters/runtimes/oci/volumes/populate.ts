@@ -16,7 +16,7 @@ import {
 import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { isErrno } from "../../../../linux/files.ts";
-import type { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import type { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { programOutput, runProgram } from "../../../../linux/run-program.ts";
 import type { ContainerMount, ContainerSpec } from "../../../../ports/container-runtime.ts";
 import type { BundlePaths } from "../../monitored/bundle/layout.ts";
@@ -73,7 +73,7 @@ export async function fillVolumes(
 /** Locks the volumes, so that other containers that share a volume wait until it is populated. */
 export function withVolumeLocks(
   mounts: readonly ContainerMount[],
-  fills: KeyedLock,
+  fills: KeyedMutex,
   work: () => Promise<void>,
 ): Promise<void> {
   const sources = [...new Set(volumesIn(mounts).map(({ source }) => source))].toSorted();

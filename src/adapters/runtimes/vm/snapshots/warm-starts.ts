@@ -5,7 +5,7 @@
 import { chownSync, mkdirSync, readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import * as v from "valibot";
-import { KeyedLock } from "../../../../linux/keyed-lock.ts";
+import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
 import { errorMessage } from "../../../../model/error-message.ts";
 import type { Clock } from "../../../../ports/clock.ts";
 import type { Logger } from "../../../../ports/logger.ts";
@@ -56,7 +56,7 @@ export class WarmStarts {
   readonly #ports: WarmStartsPorts;
   readonly #store: SnapshotStore;
   /** By scope. */
-  readonly #locks = new KeyedLock();
+  readonly #locks = new KeyedMutex();
   /** By scope, the reason for a boot that `snapshot` has yet to report. */
   readonly #failures = new Map<string, string>();
 

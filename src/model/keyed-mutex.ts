@@ -1,5 +1,5 @@
 /** A mutex per key. Callers with the same key run one at a time, in FIFO order. */
-export class KeyedLock {
+export class KeyedMutex {
   readonly #tails = new Map<string, Promise<unknown>>();
 
   isHeld(key: string): boolean {
