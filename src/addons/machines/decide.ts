@@ -7,6 +7,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import type { NodeView } from "../../model/views.ts";
 import { isPinned, isUnneeded, pendingCount, poolBinOf, replicasToMove, versionKey } from "./capacity.ts";
 import type { Machine, Settings, State } from "./state.ts";
+import { backoffMs } from "../../model/backoff.ts";
 
 const drainTimeoutMs = 600_000;
 const backoffMsMax = 1_800_000;
@@ -97,8 +98,7 @@ export function decide(settings: Settings, state: State, seen: Observation, befo
   // After a failure, try one machine at a time.
   const isBackingOff =
     failure !== undefined &&
-    (joining.length > 0 ||
-      nowMs < failure.atMs + Math.min(backoffMsMax, settings.upAfterMs * 2 ** failure.count));
+    (joining.length > 0 || nowMs < failure.atMs + backoffMs(settings.upAfterMs, backoffMsMax, failure.count));
   if (unplaced && going?.phase === "draining") actions.unshift({ kind: "cancel-drain", machine: going });
   else if (unplaced && count >= settings.max)
     problems.push({

@@ -15,6 +15,7 @@ import type { NodeLine } from "../../model/watch/stream.ts";
 import { namespacesIn, type RunContext } from "../addon.ts";
 import { deploymentMessage, nodeMessage, type Message, type StreamPosition } from "./messages.ts";
 import { openStream, PermanentError, type Stream } from "./stream.ts";
+import { backoffMs } from "../../model/backoff.ts";
 
 /**
  * Maximum number of node events to queue in memory. Node events need a queue because nodes, unlike
@@ -70,7 +71,7 @@ export async function publishEvents(running: RunContext): Promise<void> {
         broken.abort();
         await stream?.close();
       }
-      await sleep(Math.min(5_000, 250 * 2 ** failures), signal);
+      await sleep(backoffMs(250, 5_000, failures), signal);
     }
     finished.signal.throwIfAborted();
   } finally {

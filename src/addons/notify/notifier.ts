@@ -17,6 +17,7 @@ import {
 } from "./findings.ts";
 import { messageOf, type Item, type Message } from "./message.ts";
 import type { FleetState } from "./fleet-state.ts";
+import { backoffMs } from "../../model/backoff.ts";
 
 /** The last reported state of a subject, which is a node or a deployment. */
 export interface ReportedState {
@@ -176,7 +177,7 @@ export class Notifier {
   #isDue(subject: string, { finding, sinceMs }: Waiting, nowMs: number): boolean {
     const { patienceMs } = this.#timing;
     const { times = 1, atMs = 0 } = this.#reported.get(subject) ?? {};
-    const holdMs = Math.max(patienceMs, Math.min(holdMaxMs, patienceMs * 2 ** (times - 1)));
+    const holdMs = Math.max(patienceMs, backoffMs(patienceMs, holdMaxMs, times - 1));
     if (finding.state === "well") return nowMs - sinceMs >= holdMs;
     if (this.#isReportedUnhealthy(subject) && nowMs - atMs < holdMs) return false;
     return finding.isIncident || nowMs - sinceMs >= patienceMs;

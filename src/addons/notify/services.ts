@@ -3,6 +3,7 @@
  * a header.
  */
 import { textOf, textWithin, type Message } from "./message.ts";
+import { backoffMs } from "../../model/backoff.ts";
 
 export const services = ["slack", "discord", "mattermost", "ntfy", "gotify", "json"] as const;
 export type Service = (typeof services)[number];
@@ -142,5 +143,5 @@ export function verdictOf(
   const retryAfterMs = /^\d+$/.test(header)
     ? Number(header) * 1_000
     : (header.endsWith("GMT") && Date.parse(header) - nowMs) || 0;
-  return Math.max(Math.min(backoffMaxMs, 1_000 * 2 ** failures), Math.min(retryAfterMaxMs, retryAfterMs));
+  return Math.max(backoffMs(1_000, backoffMaxMs, failures), Math.min(retryAfterMaxMs, retryAfterMs));
 }

@@ -11,6 +11,7 @@ import type { Logger } from "../../ports/logger.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import type { CohortMember } from "../cohorts/cohort-member.ts";
 import { embeddedConfigFrom, type ConfigRepository } from "./config-repository.ts";
+import { backoffMs } from "../../model/backoff.ts";
 
 export interface ConfigPollerPorts {
   readonly repository: ConfigRepository;
@@ -67,7 +68,7 @@ export class ConfigPoller {
       if (this.#watched.get(id) !== watched) return;
       if (failure === undefined) return this.#schedulePoll(configPollIntervalMs, id, watched, 0);
       logger.debug("failed to poll configs", { group: id, error: failure });
-      this.#schedulePoll(Math.min(configPollIntervalMs, retryMs * 2 ** failures), id, watched, failures + 1);
+      this.#schedulePoll(backoffMs(retryMs, configPollIntervalMs, failures), id, watched, failures + 1);
     };
     watched.cancel = clock.at(clock.now() + delayMs, () => void poll());
   }

@@ -6,6 +6,7 @@ import { ImageError } from "../../../ports/image-store.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
 import { isCertificateFailure, type RegistryCertificates } from "./registry-certificates.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 export interface RegistryHttpPorts {
   readonly certificates: RegistryCertificates;
@@ -238,7 +239,7 @@ export class RegistryHttp {
   /** Exponential backoff with full jitter, so that many nodes do not retry at the same time. */
   #jitteredMs(attempt: number): number {
     const { backoffBaseMs, backoffMaxMs } = this.#options;
-    const bound = Math.min(backoffMaxMs, backoffBaseMs * 2 ** (attempt - 1));
+    const bound = backoffMs(backoffBaseMs, backoffMaxMs, attempt - 1);
     const [high = 0, low = 0] = this.#ports.entropy.bytes(2);
     return (bound * (high * 256 + low)) / 65_536;
   }

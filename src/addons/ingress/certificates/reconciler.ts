@@ -25,6 +25,7 @@ import { dayMs, namesCovering } from "./served.ts";
 import { kinds, orderLock, thumbprintOf, type Stored } from "./stored.ts";
 import { recordOf, removeRecord, type OrderDependencies } from "./validation.ts";
 import { ingressKey } from "../../../model/ingress/status.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 export interface ManagerOptions {
   /**
@@ -304,7 +305,7 @@ class CertificateManager {
     const retryAfterMs = refusal?.waitMs;
     if (held.signal.aborted || (retryAfterMs === undefined && Date.now() < (this.#pause?.untilMs ?? 0)))
       return;
-    const waitMs = Math.max(retryAfterMs ?? 0, Math.min(2_000 * 2 ** this.#pausesInRow, 300_000));
+    const waitMs = Math.max(retryAfterMs ?? 0, backoffMs(2_000, 300_000, this.#pausesInRow));
     this.#pausesInRow += 1;
     this.#pause = { untilMs: Date.now() + waitMs, why: errorMessage(error), next: refusal?.next };
     log(`${errorMessage(error)}; retrying in ${Math.ceil(waitMs / 1_000)} s`);

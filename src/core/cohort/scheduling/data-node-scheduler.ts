@@ -13,6 +13,7 @@ import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { waitingReasons, type BoundSlot } from "./data-nodes.ts";
 import { joined, refusedData, type Reasons } from "./reasons.ts";
 import { dataNodesOf, outdatedReasons } from "../storage/copy-choice.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 interface Refused {
   readonly refusal: Refusal;
@@ -45,7 +46,7 @@ export class DataNodeScheduler {
   awardRefused(node: NodeId, refusal: Refusal, now: Instant): void {
     const attempt = (this.#refused.get(node)?.attempt ?? -1) + 1;
     const { backoffMinMs, backoffMaxMs } = this.#options;
-    const dueAt = now + Math.min(backoffMinMs * 2 ** Math.min(attempt, 30), backoffMaxMs);
+    const dueAt = now + backoffMs(backoffMinMs, backoffMaxMs, attempt);
     this.#refused.set(node, { refusal, attempt, dueAt });
   }
 

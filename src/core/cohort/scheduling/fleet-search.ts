@@ -16,8 +16,9 @@ import { desiredReplicas } from "../../../model/deployment/replica-count.ts";
 import type { Instant } from "../../machine.ts";
 import type { Controller, LeaderStep } from "../leader/leader-step.ts";
 import { isOccupying, isServing } from "../state.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
-const backoffMs = { min: 2_000, max: 5 * 60_000 };
+const retryMs = { min: 2_000, max: 5 * 60_000 };
 /** How often `everywhere` searches, and how long unused nodes stay in the view. */
 const intervalMs = 60_000;
 
@@ -48,7 +49,7 @@ export class FleetSearch implements Controller {
   finished({ state, now }: LeaderStep, coverage: number): void {
     this.isPending = false;
     this.coverage = coverage;
-    const pauseMs = Math.min(backoffMs.min * 2 ** this.#attempt++, backoffMs.max);
+    const pauseMs = backoffMs(retryMs.min, retryMs.max, this.#attempt++);
     const everywhereMs = coverage < 1 ? Math.min(pauseMs, intervalMs) : intervalMs;
     this.#nextAt = Math.min(this.#nextAt, now + (isEverywhere(state.spec.place) ? everywhereMs : pauseMs));
   }

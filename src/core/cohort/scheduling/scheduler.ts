@@ -36,6 +36,7 @@ import { isGuest } from "../../../model/storage/guest.ts";
 import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 interface Spare {
   readonly callId: number;
@@ -438,12 +439,12 @@ export class Scheduler {
   #timeoutMs(): number {
     const attempts = (this.#retry?.attempt ?? -1) + 1;
     const { callTimeoutMs, callTimeoutMaxMs } = this.#options;
-    return Math.min(callTimeoutMs * 2 ** Math.min(attempts, 10), callTimeoutMaxMs);
+    return backoffMs(callTimeoutMs, callTimeoutMaxMs, attempts);
   }
 
   #pauseMs(attempt: number): number {
     const { backoffMinMs, backoffMaxMs } = this.#options;
-    return Math.min(backoffMinMs * 2 ** Math.min(attempt, 30), backoffMaxMs);
+    return backoffMs(backoffMinMs, backoffMaxMs, attempt);
   }
 }
 

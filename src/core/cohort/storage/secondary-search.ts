@@ -9,6 +9,7 @@ import { nodeName, supportsProtocol } from "../fleet.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { OfferRound } from "../scheduling/offer-round.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 export interface SearchPorts {
   readonly policy: PlacementPolicy;
@@ -58,7 +59,7 @@ export class SecondarySearch {
     if (round.verdict(now) === "widen")
       return void requestOffers(step, round, round.widen(now + options.callTimeoutMaxMs));
     this.#round = undefined;
-    this.#retryAt = now + Math.min(options.backoffMinMs * 2 ** this.#attempt++, options.backoffMaxMs);
+    this.#retryAt = now + backoffMs(options.backoffMinMs, options.backoffMaxMs, this.#attempt++);
     const zone = step.fleet.alive.get(record.primary)?.zone;
     const apart = preferring(round.offers, (offer) => offer.zone !== zone);
     const [node] = this.#ports.policy.assign(

@@ -5,6 +5,7 @@ import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import type { RestartPolicy } from "../../../model/deployment/spec.ts";
 import type { ObservedContainer } from "../protocol.ts";
 import type { SupervisorOptions } from "../options.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 /** Returns true if the policy restarts an exited container. An unknown exit code counts as a failure. */
 export function shouldRestart(policy: RestartPolicy, exitCode: number | undefined): boolean {
@@ -34,7 +35,7 @@ export function failureDelayMs(failures: number, isPermanent: boolean, options: 
 
 function doubled(times: number, options: SupervisorOptions): number {
   // Cap the exponent, so that a large failure count cannot overflow.
-  return Math.min(options.backoffMaxMs, options.backoffMinMs * 2 ** Math.min(times, 30));
+  return backoffMs(options.backoffMinMs, options.backoffMaxMs, times);
 }
 
 /** Returns the cause of a container's exit. */

@@ -1,5 +1,6 @@
 import type { Instant } from "../../machine.ts";
 import type { SweepTarget } from "../protocol.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 interface Sweep {
   readonly target: SweepTarget;
@@ -54,7 +55,7 @@ export class Sweeps {
       this.#sweeps.delete(key);
       return;
     }
-    const delay = Math.min(retryMaxMs, retryMinMs * 2 ** Math.min(sweep.failures, 10));
+    const delay = backoffMs(retryMinMs, retryMaxMs, sweep.failures);
     sweep.isInFlight = false;
     sweep.failures++;
     sweep.retryAt = now + delay;

@@ -8,6 +8,7 @@ import { encode } from "../../../wire/encoding/codec.ts";
 import { heartbeatChannel, heartbeatMs } from "../../peers/heartbeats.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { ReachableMembers } from "./reachable-members.ts";
+import { backoffMs } from "../../../model/backoff.ts";
 
 const relaysWanted = 2;
 const dialTimeoutMs = 3_000;
@@ -109,7 +110,7 @@ export class RelayConnections {
     const isDue = (id: NodeId): boolean => {
       const failure = this.#failures.get(id);
       if (failure === undefined || !this.isConnected) return true;
-      return clock.now() - failure.at >= Math.min(backoffMaxMs, heartbeatMs * 2 ** failure.count);
+      return clock.now() - failure.at >= backoffMs(heartbeatMs, backoffMaxMs, failure.count);
     };
     const idle = reachable.others().filter(({ id }) => !this.#open.has(id) && !this.#dialing.has(id));
     const isFormer = (id: NodeId): boolean =>
