@@ -2,6 +2,7 @@ import { expect, test } from "bun:test";
 import type { Clock } from "../../../ports/clock.ts";
 import type { Logger } from "../../../ports/logger.ts";
 import { TransportError } from "../../../ports/transport.ts";
+import { encode } from "../../../wire/encoding/codec.ts";
 import { CloneDetector } from "./clone-detector.ts";
 
 const id = "a".repeat(32);
@@ -51,4 +52,9 @@ test("nothing is reported when no other machine responds", async () => {
 test("a request from a machine with a different identity is refused", () => {
   const { cloneDetector } = machine("a:1", 1, () => new Uint8Array());
   expect(() => cloneDetector.respond("b".repeat(32), new Uint8Array())).toThrow("this node's own identity");
+});
+
+test("the request and the response have the field names of 0.3.0", () => {
+  const { cloneDetector } = machine("a:1", 60_000, () => new Uint8Array());
+  expect(cloneDetector.respond(id, encode({ address: "b:1", upForMs: 1 }))).toEqual(encode({ isCopy: true }));
 });
