@@ -13,18 +13,20 @@ export interface KeptLog {
 
 /**
  * Returns the lost voters. `responses` has an entry for each node that responded, with undefined if the node has
- * no state of the cohort.
+ * no state of the cohort. `areIncoming` marks the new voters of a joint configuration, which may lack entries that
+ * the old voters have committed.
  */
 export function lostVoters(
   voters: readonly NodeId[],
   responses: ReadonlyMap<NodeId, KeptLog | undefined>,
   isSuspect: (node: NodeId) => boolean,
+  areIncoming = false,
 ): readonly NodeId[] {
   const decided = Math.max(0, ...[...responses.values()].map((log) => log?.decided ?? 0));
   const behind = voters.filter((node) => responses.has(node) && (responses.get(node)?.index ?? 0) < decided);
   // A minority may lag, but every committed entry was once on a majority. If half of the voters lack such an
   // entry, disks were rolled back to an older state, and those voters count as lost.
-  const areRolledBack = behind.length >= voters.length / 2;
+  const areRolledBack = !areIncoming && behind.length >= voters.length / 2;
   const isLost = (node: NodeId): boolean =>
     responses.get(node) === undefined || (areRolledBack && behind.includes(node));
   return voters.filter((node) => !isSuspect(node) && isLost(node));

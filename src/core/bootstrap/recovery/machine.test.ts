@@ -316,6 +316,30 @@ test("A10: the old voters of a joint configuration count, on the member with the
   expect(gathered(6)[1]).toEqual(["probe-gateways"]);
 });
 
+test("A10: new voters that only lag behind a joint configuration start no recovery", () => {
+  const joint = { voters: [b], votersOutgoing: [a] };
+  const known = cohortRecordOf({ ...own, voters: [a] });
+  const node = new Harness({ ...memberOf(own, "leaderless"), ...joint });
+  node.feed({ kind: "fleet", alive: [a, b], dead: [], members: [], stored: [] });
+  node.feed({
+    kind: "fleet",
+    alive: [a],
+    dead: [b],
+    members: [{ ...known, ...joint, learners: [] }],
+    stored: [],
+  });
+  node.wait();
+  node.respond({ kind: "check-link", isLinked: true });
+  node.respond({ kind: "look-up", record: known });
+  const log = { group, term: 1, index: 5, decided: 5, state: new Uint8Array() };
+  const remains = [
+    { node: a, log, held: [] },
+    { node: b, log: { ...log, index: 4, decided: 4 }, held: [] },
+  ];
+  node.respond({ kind: "gather", remains, silent: [], suspect: [] });
+  expect(node.respond({ kind: "read", known, isExclusive: false })).toEqual(["probe-gateways"]);
+});
+
 test("a manual recovery is refused if the cohort has a leader or a live node has not responded", () => {
   const asked = (): Harness => {
     const node = new Harness();

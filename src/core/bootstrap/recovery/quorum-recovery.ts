@@ -197,8 +197,8 @@ export class QuorumRecovery {
       const [newest] = [...logs]
         .flatMap(([node, log]) => (log === undefined ? [] : [{ ...log, node }]))
         .toSorted((a, b) => b.term - a.term || b.index - a.index);
-      const leftOf = (voters: readonly NodeId[]): SurvivingState => {
-        const lost = lostVoters(voters, logs, (node) => suspect.includes(node));
+      const leftOf = (voters: readonly NodeId[], areIncoming = false): SurvivingState => {
+        const lost = lostVoters(voters, logs, (node) => suspect.includes(node), areIncoming);
         return { record, newest, remains, voters, lost };
       };
       if (newest !== undefined)
@@ -212,7 +212,8 @@ export class QuorumRecovery {
           const own = logs.get(this.#self);
           const hasNewest = !isOutdated && own?.term === newest.term && own.index === newest.index;
           const sets = member !== undefined && hasNewest ? voterSetsOf(member) : [];
-          const blocking = hasLostMajority(left) ? undefined : sets.map(leftOf).find(hasLostMajority);
+          const ofSets = sets.map((voters) => leftOf(voters, sets.length > 1 && voters === member?.voters));
+          const blocking = hasLostMajority(left) ? undefined : ofSets.find(hasLostMajority);
           if (blocking === undefined) return next({ left, isExclusive });
           next({ left: blocking, isExclusive, candidates: [...new Set([...left.voters, ...sets.flat()])] });
         });
