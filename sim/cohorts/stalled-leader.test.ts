@@ -43,6 +43,17 @@ test("a stalled leader's node reads a document from the new leader", async () =>
   expect(await resultOf(stalled.documents.get(key))).toMatchObject({ content: "new" });
 });
 
+test("a replaced leader serves no read at the moment when its disk recovers", async () => {
+  await bootWorld({ seed: 1, nodes: 3 });
+  await deploy("web", 1);
+  const [member] = (await stallLeader()).cohorts();
+  for (const node of world.nodes) node.disk.isFull = false;
+  const seen = new Set<boolean | undefined>();
+  world.afterEvent = () => seen.add(member?.servesReads);
+  await world.run(1_000);
+  expect([...seen]).toEqual([false]);
+});
+
 test("a stalled sole voter still serves reads as the leader", async () => {
   await bootWorld({ seed: 1, nodes: 1 });
   await deploy("web", 1);

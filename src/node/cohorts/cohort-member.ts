@@ -225,7 +225,8 @@ export class CohortMember {
 
   /** True if this member may respond to a read as the leader. */
   get servesReads(): boolean {
-    return this.isCurrentLeader && !this.isStalledLeader;
+    // Raft steps down one disk write earlier than `MemberRole` does.
+    return this.isCurrentLeader && !this.isStalledLeader && this.status().leader === this.#options.self;
   }
 
   /** True while a newly elected leader briefly waits for status reports from the replicas' nodes. */
