@@ -38,18 +38,40 @@ export const returningNodes: readonly Regression[] = [
       { file: "core/cohort/scheduling/everywhere.ts", original: " || elsewhere.has(slot)", replacement: "" },
     ],
     testFile: returningNode,
-    testName: "does not take the slot",
+    testName: "the slot of an isolated node",
   },
   {
     bug: "the leader awards a returning node's slot again before that node has reported its replica",
     patches: [
       {
         file: "core/cohort/scheduling/reinstatement.ts",
-        original: "[...going, ...waiting]",
-        replacement: "going",
+        original: "this.#candidates : going",
+        replacement: "going : going",
       },
     ],
     testFile: returningNode,
-    testName: "its offer arrives before its report",
+    testName: "whose report is late",
+  },
+  {
+    bug: "a leader whose disk recovers serves a read before it has stepped down",
+    patches: [{ file: member, original: "this.status().leader === this.#options.self", replacement: "true" }],
+    testFile: stalledLeader,
+    testName: "at the moment when its disk recovers",
+  },
+  {
+    bug: "the leader writes entries without end when the last node of an everywhere deployment is drained",
+    patches: [
+      { file: "core/cohort/scheduling/everywhere.ts", original: "!leaving.has(slot)", replacement: "true" },
+    ],
+    testFile: "./sim/scheduling/everywhere.test.ts",
+    testName: "its last node",
+  },
+  {
+    bug: "a new voter that lags during a voter change counts as rolled back, and starts a recovery",
+    patches: [
+      { file: "core/bootstrap/recovery/lost-voters.ts", original: "!areIncoming && ", replacement: "" },
+    ],
+    testFile: "./src/core/bootstrap/recovery/machine.test.ts",
+    testName: "new voters that only lag",
   },
 ];

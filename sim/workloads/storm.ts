@@ -272,7 +272,9 @@ class Storm {
       this.#runChecks();
       return this.#deployments.filter(
         (name) =>
-          this.#ledger.activeCohort(name) === undefined && memberWithoutLeader(world, name) !== undefined,
+          this.#ledger.activeCohort(name) === undefined &&
+          (memberWithoutLeader(world, name) !== undefined ||
+            world.running().some(({ deployment }) => deployment === `default/${name}`)),
       );
     };
     await world.until(() => leaderless().length === 0, electionMs, stepMs);

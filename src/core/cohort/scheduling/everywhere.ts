@@ -67,8 +67,12 @@ export function slotsEverywhere(
     slots.set(id, slot);
     used.add(slot);
   }
-  // Keep one slot even without an eligible node, so that the scheduling failure is reported.
-  const next = used.size === 0 ? [wanted[0] ?? 0] : [...used].toSorted((a, b) => a - b);
+  if (used.size === 0) {
+    // Keep one empty slot without an eligible node, so that the scheduling failure is reported.
+    const leaving = new Set(toGo.keys().map((id) => promises.get(id)?.replica));
+    used.add(wanted.find((slot) => !leaving.has(slot)) ?? slotFor(state, undefined, used));
+  }
+  const next = [...used].toSorted((a, b) => a - b);
   return next.join() === wanted.join() && state.replacements.size === 0 ? undefined : next;
 }
 
@@ -78,7 +82,7 @@ export function slotsEverywhere(
  */
 function slotFor(
   { homes: dataNodes, promises }: CohortState,
-  node: NodeId,
+  node: NodeId | undefined,
   used: ReadonlySet<number>,
 ): number {
   for (const [slot, dataNode] of dataNodes) if (dataNode === node && !used.has(slot)) return slot;

@@ -4,7 +4,7 @@
  * had capacity. Restarting these replicas would only cause an outage, so they keep running.
  */
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
-import { isEverywhere, specMisfit } from "../../../model/scheduling/constraints.ts";
+import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { workloadOf } from "../../../model/deployment/workload.ts";
 import { isWantedSlot } from "../slots.ts";
@@ -88,8 +88,8 @@ export class Reinstatement {
   }
 
   /**
-   * Proposes the reinstatements and returns the slots that must stay free. A slot waits for its node's report
-   * only if no other node can take it, because a new award to the same node would restart the replica.
+   * Proposes the reinstatements and returns the slots that must stay free. An unresponsive node does not
+   * prevent its slot from being rescheduled, except with `everywhere`, where the slot exists only for that node.
    */
   advance(step: LeaderStep): ReadonlySet<number> {
     const going = this.#candidates.filter(
@@ -102,15 +102,7 @@ export class Reinstatement {
           node,
           reports: promises.flatMap(({ id }) => this.#reported.get(id) ?? []),
         });
-    const waiting = this.#candidates.filter((promise) => hasNoOtherNode(step, promise));
-    return new Set([...going, ...waiting].map(({ replica }) => replica));
+    const kept = isEverywhere(step.state.spec.place) ? this.#candidates : going;
+    return new Set(kept.map(({ replica }) => replica));
   }
-}
-
-function hasNoOtherNode(
-  { state: { spec, homes }, fleet }: LeaderStep,
-  { node, replica }: PromiseRecord,
-): boolean {
-  if (isEverywhere(spec.place) || homes.has(replica)) return true;
-  return fleet.alive.values().every((other) => other.id === node || specMisfit(spec, other) !== undefined);
 }
