@@ -3,6 +3,7 @@
  * time must be listed as run, or as skipped or missed with a reason. A run may start twice only if both sides
  * of a partition started it, and the history must then list both.
  */
+import { isCause } from "../../src/model/causes/parse.ts";
 import { isPlaceholder } from "../../src/core/cohort/jobs/runs.ts";
 import type { Run } from "../../src/model/jobs/job.ts";
 
@@ -45,7 +46,7 @@ export function checkDueTimes({ isExclusive, dueTimes, runs, begun }: JobRecord)
       fault(dueMs, "two runs on the same side of a partition");
     // If all voters are lost, the latest log entries are lost too. The recovered cohort then lists the due
     // time as "may have run", which accounts for one start.
-    const doubted = listed.some(({ reason }) => reason?.includes("may have run") === true) ? 1 : 0;
+    const doubted = listed.some(({ reason }) => isCause(reason, "may-have-run", "partly-run")) ? 1 : 0;
     if (isExclusive && times > 1) fault(dueMs, `exclusive, but started ${times} times`);
     else if (times > Math.max(real.length, doubted))
       fault(dueMs, `started ${times} times, listed ${real.length}`);
