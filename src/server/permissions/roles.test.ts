@@ -211,7 +211,7 @@ test("a viewer cannot read a probe's output", async () => {
     expect((await viewer.muster(words)).out).not.toContain("FATAL");
   for (const [user, output] of [
     [viewer, "muster-withheld"],
-    [editor, "FATAL"],
+    [editor, "\\u001b[31mFATAL"],
   ] as const)
     for (const path of ["deployments/shop/ill/events", "watch?kinds=event"]) {
       const line = await firstLineWith(user, path, '"reason":"probe-failed"');
