@@ -38,3 +38,22 @@ test.each([
     expect(world.running()).toHaveLength(3);
   },
 );
+
+test("a former sole voter keeps its intact log if a full disk delays the replay", async () => {
+  await bootWorld({ seed: 1, nodes: 1 });
+  await deploy("web", 1);
+  while (world.nodes.length < 3) await world.startAgent(world.addNode());
+  await world.run(10_000);
+  const voter = world.node(1);
+  world.powerOff(voter);
+  await world.run(3_000);
+  await resultOf(agent().deployments.scale(keyOf("web"), 3, { requestId: "later" }));
+
+  voter.disk.isFull = true;
+  await world.startAgent(voter);
+  await world.run(2_000);
+  const [member] = agentOf(voter).cohorts();
+  expect(member?.state).toBeDefined();
+  voter.disk.isFull = false;
+  expect(await world.until(() => member?.state?.requests.has("later") === true, 10_000)).toBe(true);
+});

@@ -13,6 +13,18 @@ export const returningNodes: readonly Regression[] = [
     testName: "a former sole voter overwrites no entry",
   },
   {
+    bug: "a former sole voter that restarts with a full disk discards its intact log",
+    patches: [
+      {
+        file: "node/cohorts/raft/sole-voter-check.ts",
+        original: " && this.#ports.isElected()",
+        replacement: "",
+      },
+    ],
+    testFile: "./sim/cohorts/former-sole-voter.test.ts",
+    testName: "keeps its intact log",
+  },
+  {
     bug: "a leader with a stalled disk shows an outdated deployment as current",
     patches: [{ file: member, original: " && !this.isStalledLeader", replacement: "" }],
     testFile: stalledLeader,
@@ -54,7 +66,7 @@ export const returningNodes: readonly Regression[] = [
   },
   {
     bug: "a leader whose disk recovers serves a read before it has stepped down",
-    patches: [{ file: member, original: "this.status().leader === this.#options.self", replacement: "true" }],
+    patches: [{ file: member, original: " && this.status().leader === this.#options.self", replacement: "" }],
     testFile: stalledLeader,
     testName: "at the moment when its disk recovers",
   },

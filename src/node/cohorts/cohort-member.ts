@@ -268,12 +268,12 @@ export class CohortMember {
   #createSoleVoterCheck(): SoleVoterCheck {
     const lastIndex = this.#consensus.dumpLog().index;
     const outdated = (acknowledged: number): void => {
-      // The replay of the log may have added voters since the check began.
+      // The group may have gained voters since the check began.
       if (this.#isSoleVoter && this.#soleVoterCheck !== undefined && !this.isClosed)
         this.#handleEvent({ kind: "self-forgot", acknowledged, lastIndex });
     };
     return new SoleVoterCheck(
-      { ...this.#ports, outdated },
+      { ...this.#ports, outdated, isElected: () => this.status().leader === this.#options.self },
       { self: this.#options.self, group: this.id, lastIndex },
     );
   }

@@ -40,7 +40,7 @@ export function applyLineageMerge(
   if (declared !== undefined && hasUnmergedSpec) {
     const isUnchangedHere = draft.specVersion <= common;
     const isForgotten = from.group === draft.base.group;
-    // The spec comes from this cohort's own cohort record, because the voters have lost the spec. Continue
+    // The spec comes from this cohort's own record, because the voters have lost the spec. Continue
     // from the spec version in that record.
     if (isForgotten) draft.specVersion = from.specVersion;
     const where = isForgotten ? "record" : "partition";

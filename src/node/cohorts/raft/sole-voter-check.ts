@@ -18,6 +18,8 @@ const retryMs = 250;
 export interface SoleVoterCheckPorts {
   readonly clock: Clock;
   readonly peers: Pick<Peers, "call">;
+  /** An election shows that the log has been replayed. Until then, the voters are those of an old snapshot. */
+  readonly isElected: () => boolean;
   /** Called if other voters have committed entries that the local disk lacks. */
   readonly outdated: (commitIndex: number) => void;
 }
@@ -44,7 +46,7 @@ export class SoleVoterCheck {
   /** Returns whether messages may pass to and from the node. If not, starts the check; Raft sends them again. */
   allows(node: NodeId): boolean {
     if (this.#passed.has(node)) return true;
-    if (!this.#pending.has(node)) void this.#check(node);
+    if (!this.#pending.has(node) && this.#ports.isElected()) void this.#check(node);
     return false;
   }
 
