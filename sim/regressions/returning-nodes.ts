@@ -79,6 +79,18 @@ export const returningNodes: readonly Regression[] = [
     testName: "its last node",
   },
   {
+    bug: "an everywhere replica starts with an empty volume on a node that has become eligible again",
+    patches: [
+      {
+        file: "core/cohort/scheduling/scheduler.ts",
+        original: "!awaitsOwnSlot(step.state, node)",
+        replacement: "true",
+      },
+    ],
+    testFile: "./sim/scheduling/everywhere.test.ts",
+    testName: "returns to its volume",
+  },
+  {
     bug: "a new voter that lags during a voter change counts as rolled back, and starts a recovery",
     patches: [
       { file: "core/bootstrap/recovery/lost-voters.ts", original: "!areIncoming && ", replacement: "" },

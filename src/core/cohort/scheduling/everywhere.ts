@@ -8,10 +8,11 @@ import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import { isEverywhere, misfit } from "../../../model/scheduling/constraints.ts";
 import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { desiredReplicas, isStopped } from "../../../model/deployment/replica-count.ts";
+import { keepsOwnData } from "../../../model/deployment/template.ts";
 import type { LeaderChange } from "../log/commands.ts";
 import { note, slotsWithout, type Draft } from "../log/draft.ts";
 import type { Candidate } from "../messages.ts";
-import { closedExcept, wantedSlots } from "../slots.ts";
+import { closedExcept, isWantedSlot, wantedSlots } from "../slots.ts";
 import { isOccupying, type CohortState, type PromiseRecord } from "../state.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import { lacksRuntime, neededRuntime } from "../../../model/runtimes/advertised.ts";
@@ -97,6 +98,15 @@ function slotFor(
   let slot = 0;
   while (used.has(slot) || dataNodes.has(slot) || elsewhere.has(slot)) slot++;
   return slot;
+}
+
+/**
+ * Returns whether the node has the data of a removed slot. The slot returns once gossip shows the node as
+ * eligible. The node's offer may arrive earlier, but another slot would get empty `perReplica` volumes.
+ */
+export function awaitsOwnSlot(state: CohortState, node: NodeId): boolean {
+  if (!isEverywhere(state.spec.place) || !keepsOwnData(state.spec.template)) return false;
+  return state.homes.entries().some(([slot, dataNode]) => dataNode === node && !isWantedSlot(state, slot));
 }
 
 export function applyEverywhereSlots(

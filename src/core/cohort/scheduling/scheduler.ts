@@ -24,6 +24,7 @@ import { awaited, slotsByDataNode, type BoundSlot } from "./data-nodes.ts";
 import { areLogged, joined, noPlace, noReasons, type Reasons } from "./reasons.ts";
 import { hintsImproved, supportsProtocol, nodeName, type KnownFleet } from "../fleet.ts";
 import type { Candidate } from "../messages.ts";
+import { awaitsOwnSlot } from "./everywhere.ts";
 import { heldInZones } from "./misplaced.ts";
 import type { CohortOptions } from "../options.ts";
 import type { PlacementPolicy } from "./placement-policy.ts";
@@ -292,7 +293,7 @@ export class Scheduler {
    */
   #displace(step: LeaderStep, missing: readonly number[], round: OfferRound): boolean {
     if (step.search.coverage === 0) return false;
-    const refusals = withinHolderLimit(step, round.refusals(), ({ node }) => node);
+    const refusals = awardable(step, round.refusals());
     if ((this.#retry?.attempt ?? -1) < 0 && refusals.some(({ reason }) => reason === "unreachable"))
       return false;
     // Nodes in backoff were not queried, and may have capacity by now.
@@ -388,7 +389,7 @@ export class Scheduler {
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
     // Add the logged awards that had not reached the node's promise table when it made its offer.
-    const offers = withinHolderLimit(step, from.offers, ({ node }) => node).map((offer) => {
+    const offers = awardable(step, from.offers).map((offer) => {
       const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
       return {
         ...offer,
@@ -446,6 +447,16 @@ export class Scheduler {
     const { backoffMinMs, backoffMaxMs } = this.#options;
     return backoffMs(backoffMinMs, backoffMaxMs, attempt);
   }
+}
+
+/** Returns the responses of the nodes that may get a slot without data. */
+function awardable<Response extends Offer | Refusal>(
+  step: LeaderStep,
+  responses: readonly Response[],
+): readonly Response[] {
+  return withinHolderLimit(step, responses, ({ node }) => node).filter(
+    ({ node }) => !awaitsOwnSlot(step.state, node),
+  );
 }
 
 /**
