@@ -13,9 +13,9 @@ set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/scripts/setup.sh"
 
 checks=(types format lint simulation fleets build cross house unit contract integration e2e)
-quick_checks=(types format lint house unit sample)
+quick_checks=(types format lint sample house unit)
 # The simulation tests in the `sample` check.
-sample_files=(./sim/{cohorts/{bootstrap,voters},deployments/{rollout,configs},fleet/join,network/dns,scheduling/draining,storage/{locks,copy-planned-work}}.test.ts)
+sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
 parts=(upgrade ingress failover data network vm runtime soak commands)
 declare -A part_pattern=(
@@ -203,13 +203,13 @@ run() {
     quick)
       # Thousands of lines for passed tests would push an earlier failure off the screen.
       bun_test+=(--dots)
-      # Many unit tests wait for timers, and no simulation in the background uses that time.
+      # Many unit tests wait for timers. In the normal run, the simulations use that time.
       unit_workers=$(($(nproc) + 1))
       for check in "${quick_checks[@]}"; do run "$check"; done
       ;;
     sample)
-      suite scenarios "${bun_test[@]}" --parallel --no-isolate "${sample_files[@]}"
-      step storms bun sim/main.ts --seeds 3
+      in_background suite scenarios "${bun_test[@]}" "${sample_files[@]}"
+      in_background step storms bun sim/main.ts --seeds 3
       ;;
     types) step types bun run --silent typecheck ;;
     format) step format bun fmt --no-script --check ;;

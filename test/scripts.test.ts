@@ -74,7 +74,8 @@ function run(command: string, programs: Strings = {}, env: Strings = {}): Result
 
 test("without root, check.sh runs the quick checks and names the others before its last line", () => {
   const { code, out, calls } = run("check.sh", user);
-  expect({ code, calls }).toEqual({ code: 0, calls: run("check.sh quick", user).calls });
+  expect(code).toBe(0);
+  expect(new Set(calls.split("\n"))).toEqual(new Set(run("check.sh quick", user).calls.split("\n")));
   expect(out).toMatch(/need root.*\n +left out: simulation fleets .* e2e\n\n10 passed, 0 failed\n$/);
 });
 
