@@ -115,10 +115,9 @@ function isLeftAlone(world: World, state: CohortState, promise: PromiseRecord): 
   return isSpent(state, promise) && world.live.every(({ id }) => id !== promise.node);
 }
 
+/** A container that a power loss ended has no exit code, and counts as failed. */
 function hasFailed({ stage, phase, containers }: PromiseRecord): boolean {
-  return (
-    stage === "promised" && phase === "completed" && containers.some(({ exitCode = 0 }) => exitCode !== 0)
-  );
+  return stage === "promised" && phase === "completed" && containers.some(({ exitCode }) => exitCode !== 0);
 }
 
 /** Checks that every live member of the cohort has the whole committed log. */

@@ -7,7 +7,6 @@ import { verifyMemberHistories } from "../../src/model/history/verify-members.ts
 import { verifyExport } from "../../src/model/history/verify-export.ts";
 import { sha256Hex } from "../../src/wire/encoding/digest.ts";
 import type { World } from "../world/world.ts";
-import { forkAtElectionText } from "../../src/model/history/chain.ts";
 
 /** Hashing every copy at every step would dominate a storm's CPU time. */
 const intervalMs = 2_000;
@@ -22,6 +21,8 @@ export class HistoryChecker {
   readonly #seen = new WeakSet<readonly HistoryEvent[]>();
   readonly #exported = new Map<string | undefined, HistoryEvent>();
   readonly #violations = new Set<string>();
+  /** Events that differ because the log forked at an election. */
+  readonly #forks = new Set<string>();
   #dueAt = 0;
 
   constructor(world: World) {
@@ -43,7 +44,7 @@ export class HistoryChecker {
     const events = this.#exported.values().map((event, at) => ({ ...event, line: at + 1 }));
     for (const [name, own] of Map.groupBy(events, ({ deployment }) => deployment))
       this.#expectIntact("E2", verifyExport(name, own, undefined, sha256Hex));
-    return [...this.#violations].filter((text) => !hasLostState || !text.endsWith(forkAtElectionText));
+    return [...this.#violations, ...(hasLostState ? [] : this.#forks)];
   }
 
   #checkCopies(): void {
@@ -74,8 +75,11 @@ export class HistoryChecker {
   }
 
   #expectIntact(invariant: string, { deployment, findings }: Verification): void {
-    for (const { kind, message } of findings)
-      if (kind === "damaged" || kind === "unverified")
-        this.#violations.add(`${invariant}: ${deployment}: ${message}`);
+    for (const { kind, number, message } of findings) {
+      const text = `${invariant}: ${deployment}: ${message}`;
+      // Without redaction or a given hash, only a fork leaves a single event unverified.
+      if (kind === "unverified" && number !== undefined) this.#forks.add(text);
+      else if (kind === "damaged" || kind === "unverified") this.#violations.add(text);
+    }
   }
 }

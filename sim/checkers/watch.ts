@@ -172,14 +172,17 @@ export class WatchChecker {
     }
   }
 
-  /** Runs the final checks on a converged fleet, and disconnects the clients. */
-  async checkFinal(): Promise<void> {
+  /**
+   * Runs the final checks on a converged fleet, and disconnects the clients. After voters have lost state, a
+   * client may keep a deployment that the fleet has forgotten, but only as `unsure`.
+   */
+  async checkFinal(hasLostState = false): Promise<void> {
     const world = this.#world;
     const differences = (): readonly string[] => {
       for (const follower of this.#followers)
         if (world.clock.now() - follower.receivedAt > watchSilenceMs)
           follower.moveTo(defined(world.live[0], "a node"));
-      return this.#followers.flatMap((follower) => this.#differences(follower));
+      return this.#followers.flatMap((follower) => this.#differences(follower, hasLostState));
     };
     await world.until(() => differences().length === 0, 30_000, 250);
     this.violations.push(...differences());
@@ -194,12 +197,16 @@ export class WatchChecker {
     }
   }
 
-  #differences({ states, events, unsure, missed, nodes }: WatchClient): readonly string[] {
+  #differences(
+    { states, events, unsure, missed, nodes }: WatchClient,
+    hasLostState: boolean,
+  ): readonly string[] {
     const leading = leaderStates(this.#world);
+    const forgotten = new Set(unsure?.filter((name) => hasLostState && !leading.has(name)));
     const found = [...states.keys()]
-      .filter((name) => !leading.has(name))
+      .filter((name) => !leading.has(name) && !forgotten.has(name))
       .map((name) => `W1: a client still has the deleted ${name}`);
-    if (unsure?.length !== 0) found.push(`W1: unsure of ${unsure?.join() ?? "all"}`);
+    if (unsure?.length !== forgotten.size) found.push(`W1: unsure of ${unsure?.join() ?? "all"}`);
     for (const [name, state] of leading) {
       const { version = "", is } = states.get(name) ?? {};
       const promises = [...state.promises.values()].filter(({ stage }) => stage !== "broken");

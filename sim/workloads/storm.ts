@@ -218,7 +218,7 @@ class Storm {
         `not converged: ${difference(world, this.#ledger, this.#deployments) ?? "some requests are still pending"}`,
       );
     else {
-      await watch?.checkFinal();
+      await watch?.checkFinal(this.#faults.hasForgotten);
       await this.#checkIdle(problems);
     }
     this.#ledger.checkFinal(this.#deployments);
