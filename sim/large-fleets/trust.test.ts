@@ -164,3 +164,12 @@ test.if(isLong).each(seeds(1, 4))(
     expect(deaths().filter((line) => !line.includes(relay.name))).toEqual([]);
   },
 );
+
+test("a node with a full disk says that its change of access may be in effect", async () => {
+  await bootFleet({ nodes: 3 });
+  await world.run(5_000);
+  world.node(1).disk.isFull = true;
+  const added = agentOf(world.node(1)).access.add({ name: "ann", role: "viewer" }, { by: "root" });
+  expect(await settled(added).catch(String)).toContain("the change may be in effect");
+  expect(JSON.stringify(await settled(agentOf(world.node(2)).access.list()))).toContain('"ann"');
+});

@@ -71,4 +71,16 @@ export const fleetState: readonly Regression[] = [
     testFile: "./sim/fleet/persisted-node-state.test.ts",
     testName: "arrival and departure",
   },
+  {
+    bug: "a node with a full disk reports a bare database error for a change that other nodes have applied",
+    patches: [
+      {
+        file: "node/fleet/directory/fleet-record.ts",
+        original: "throw new ProblemError(",
+        replacement: "throw error ?? (",
+      },
+    ],
+    testFile: "./sim/large-fleets/trust.test.ts",
+    testName: "its change of access may be in effect",
+  },
 ];

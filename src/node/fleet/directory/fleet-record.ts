@@ -7,6 +7,8 @@
  * With a partial view, the record has no directory nodes. A broadcast is a query, and a node compares its copy
  * with those of random members.
  */
+import { errorMessage } from "../../../model/error-message.ts";
+import { ProblemError } from "../../../model/problems/problem.ts";
 import * as v from "valibot";
 import { nearestIds } from "../../../core/directory/nearest-nodes.ts";
 import { kinds, type Entries, type RecordKind } from "../../../core/directory/kinds/table.ts";
@@ -195,7 +197,7 @@ export class FleetRecord<K extends RecordKind> {
     const result = await this.#ports.discovery
       .query(this.#method, request, { limit: 2, timeoutMs: broadcastTimeoutMs })
       .catch(() => undefined);
-    await this.save();
+    if (entries.length > 0) await this.save();
     if (result === undefined) return { unreachable: [], confirmedShare: 0 };
     const { rows, unreachable, coverage, responded, silent } = result;
     for (const { response } of rows) this.merge(response.entries ?? []);
@@ -204,7 +206,13 @@ export class FleetRecord<K extends RecordKind> {
 
   /** Resolves once all known entries are on this node's disk. Rejects if the write fails. */
   async save(): Promise<void> {
-    await this.#disk.save(this.entries);
+    await this.#disk.save(this.entries).catch((error: unknown) => {
+      throw new ProblemError({
+        code: "internal",
+        message: `this node cannot store ${this.#options.subject}: ${errorMessage(error)}; the change may be in effect on other nodes`,
+        next: "check the disk that holds this node's data directory, and run the command again on another node",
+      });
+    });
   }
 
   /** Returns the live directory nodes, nearest first, or random members with a partial view. */
