@@ -95,7 +95,8 @@ function slotsDifference(world: World, state: CohortState): string | undefined {
     served.add(promise.replica);
   }
   const missing = replicas - served.size;
-  if (missing === 0) return undefined;
+  // A stopped update keeps the old replica beside its failed replacement.
+  if (missing === 0 || (isStopped && missing === -state.replacements.size)) return undefined;
   // A replica with data waits for the node that has the data.
   const dataNodes = Array.from({ length: replicas }, (_, slot) => slot)
     .filter((slot) => !served.has(slot))
