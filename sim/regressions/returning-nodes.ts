@@ -98,4 +98,16 @@ export const returningNodes: readonly Regression[] = [
     testFile: "./src/core/bootstrap/recovery/machine.test.ts",
     testName: "new voters that only lag",
   },
+  {
+    bug: "a restored sole voter passes for current because its log has grown in isolation",
+    patches: [
+      {
+        file: "node/cohorts/raft/sole-voter-check.ts",
+        original: "lacksAddedVoter(own, theirs, commitIndex)",
+        replacement: "false",
+      },
+    ],
+    testFile: "./sim/cohorts/former-sole-voter.test.ts",
+    testName: "after its log has grown in isolation",
+  },
 ];

@@ -273,7 +273,12 @@ export class CohortMember {
         this.#handleEvent({ kind: "self-forgot", acknowledged, lastIndex });
     };
     return new SoleVoterCheck(
-      { ...this.#ports, outdated, isElected: () => this.status().leader === this.#options.self },
+      {
+        ...this.#ports,
+        outdated,
+        newestState: () => this.remains()?.state,
+        isElected: () => this.status().leader === this.#options.self,
+      },
       { self: this.#options.self, group: this.id, lastIndex },
     );
   }

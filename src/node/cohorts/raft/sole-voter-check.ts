@@ -4,6 +4,7 @@
  * It therefore compares logs with each node before it exchanges Raft messages with that node (invariant C15 in
  * docs/internals/protocols/consensus.md).
  */
+import type { CohortState } from "../../../core/cohort/state.ts";
 import { deploymentOf, type GroupId, type NodeId } from "../../../model/ids.ts";
 import { pause, type Clock } from "../../../ports/clock.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
@@ -20,6 +21,8 @@ export interface SoleVoterCheckPorts {
   readonly peers: Pick<Peers, "call">;
   /** An election shows that the log has been replayed. Until then, the voters are those of an old snapshot. */
   readonly isElected: () => boolean;
+  /** The state after the last entry of the local log. */
+  readonly newestState: () => CohortState | undefined;
   /** Called if other voters have committed entries that the local disk lacks. */
   readonly outdated: (commitIndex: number) => void;
 }
@@ -52,7 +55,7 @@ export class SoleVoterCheck {
 
   async #check(node: NodeId): Promise<void> {
     const { clock, peers, outdated } = this.#ports;
-    const { self, group, lastIndex } = this.#member;
+    const { group } = this.#member;
     const timeoutMs = Math.min(++this.#attempts * timeoutStepMs, timeoutMsMax);
     this.#pending.add(node);
     try {
@@ -63,12 +66,33 @@ export class SoleVoterCheck {
         timeoutMs,
       );
       const commitIndex = newest?.decided ?? 0;
-      const isAhead = newest?.group === group && commitIndex > lastIndex;
-      if (isAhead && stateIn(newest.state).voters.some((voter) => voter !== self)) outdated(commitIndex);
+      if (newest?.group === group && this.#isOutdatedBy(stateIn(newest.state), commitIndex))
+        outdated(commitIndex);
       else this.#passed.add(node);
     } catch {
       await pause(clock, retryMs);
     }
     this.#pending.delete(node);
   }
+
+  #isOutdatedBy(theirs: CohortState, commitIndex: number): boolean {
+    const { self, lastIndex } = this.#member;
+    if (theirs.voters.every((voter) => voter === self)) return false;
+    if (commitIndex > lastIndex) return true;
+    // The local log may have grown since the rollback, in an earlier agent run that reached no other node.
+    const own = this.#ports.newestState();
+    return own !== undefined && lacksAddedVoter(own, theirs, commitIndex);
+  }
+}
+
+/** Returns whether `theirs` has the committed addition of a voter where `own` has another event, or none yet. */
+function lacksAddedVoter(own: CohortState, theirs: CohortState, commitIndex: number): boolean {
+  const offset = theirs.historyCount - theirs.history.length - (own.historyCount - own.history.length);
+  return theirs.history.some(
+    ({ kind, index }, at) =>
+      kind === "voter-added" &&
+      index <= commitIndex &&
+      at + offset >= 0 &&
+      own.history[at + offset]?.kind !== kind,
+  );
 }
