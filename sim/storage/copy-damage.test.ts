@@ -459,3 +459,34 @@ test("an image that is deleted during its mount does not outdate the other copy"
   await fleet.replaced(undefined);
   expect(fleet.files()).toEqual(["first"]);
 });
+
+/** Creates the deployment again, while one copy is damaged and the disk of the other one fails. */
+async function recreateBesideSilentCopy(fleet: OneVolume, spec = replicatedSpec()): Promise<SimulatedNode> {
+  const [primary, secondary] = rolesOf(fleet);
+  await fleet.delete();
+  damages["without an inode"](copyOn(primary).image);
+  secondary.disks.failDisk();
+  await fleet.declare(spec);
+  await fleet.shows(`node forget ${secondary.name}`);
+  expect(fleet.replica).toBeUndefined();
+  return secondary;
+}
+
+test.each([
+  ["repairs", replicatedSpec()],
+  ["exports", plainSpec()],
+])("a new deployment %s no damaged copy while the other copy's node is silent", async (_verb, spec) => {
+  await using fleet = await OneVolume.start();
+  (await recreateBesideSilentCopy(fleet, spec)).disks.isDiskFailing = false;
+  await fleet.replaced(undefined);
+  expect(fleet.files()).toEqual(["first"]);
+});
+
+test("a new deployment repairs its damaged copy once the other copy's node is forgotten", async () => {
+  await using fleet = await OneVolume.start();
+  const lost = await recreateBesideSilentCopy(fleet);
+  fleet.world.destroy(lost);
+  await fleet.world.run(5_000);
+  await fleet.request((agent, options) => agent.fleet.forget(lost.name, { ...options, force: true }));
+  await fleet.shows("was repaired at this start");
+});

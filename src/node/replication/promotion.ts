@@ -57,6 +57,8 @@ export class Promotion {
   #other: (PeerReport & { readonly node: NodeId }) | undefined;
   /** The generation of a copy that the log has no record of. */
   #unrecorded: CopyMetadata["generation"] | undefined;
+  /** The node of the other copy, if neither that node nor the log tells whether its copy is current. */
+  #silent: NodeId | undefined;
 
   constructor(ports: PromotionPorts, copies: LocalCopies, terms: PromiseTerms, signals: PromotionSignals) {
     this.#ports = ports;
@@ -124,7 +126,7 @@ export class Promotion {
     const { generation, conversion } = before;
     if (conversion === "exporting" && isSameGeneration(generation, record?.generation ?? generation))
       return before;
-    if (this.#other !== undefined) {
+    if ((this.#other ?? this.#silent) !== undefined) {
       await this.#proveByMounting(before);
       await this.#ports.disks.unmount(this.#id);
     }
@@ -177,6 +179,8 @@ export class Promotion {
     const isCurrent = record?.current.includes(node ?? "") ?? isSameGeneration(theirs, generation);
     if (isCurrent) this.#other = report;
     else if (record === undefined) this.#unrecorded = generation;
+    if (record === undefined && report?.health === "unknown" && !this.#ports.keyring.isForgotten(report.node))
+      this.#silent = report.node;
     const version = versionOf(peers.self, found);
     const isRestored = provesRestore(report?.copy, version);
     const isLogBehind =
@@ -234,6 +238,13 @@ export class Promotion {
     if (damage === undefined) return { wasRepaired: false };
     // A repair can delete files that the other copy still has.
     if (mayBeIntact) return this.#unusable({ kind: "failed", detail: damage });
+    if (this.#silent !== undefined) {
+      const nodeName = this.#ports.nameOf(this.#silent);
+      const forget = commandOf({ kind: "forget-node", nodeName });
+      throw new Error(
+        `this node's copy is damaged: ${damage}; the copy on ${nodeName} does not respond; repair that machine's disk, or power the machine off and run ${forget}`,
+      );
+    }
     await this.#onOwnDisk(() => disks.mount(this.#id, newCheckpoint(this.#ports), { repairs: true }));
     logger.warn("repaired the file system of a replicated volume", {
       deployment: deploymentName(this.#terms),
