@@ -110,4 +110,16 @@ export const returningNodes: readonly Regression[] = [
     testFile: "./sim/cohorts/former-sole-voter.test.ts",
     testName: "after its log has grown in isolation",
   },
+  {
+    bug: "a restarted node behind NAT takes its previous run for the original, and shuts down",
+    patches: [
+      {
+        file: "node/fleet/membership/clone-detector.ts",
+        original: "!this.#mayBeFromPreviousRun(other)",
+        replacement: "true",
+      },
+    ],
+    testFile: "./src/node/fleet/membership/clone-detector.test.ts",
+    testName: "delayed checks of the previous agent run",
+  },
 ];

@@ -25,7 +25,7 @@ function machine(address: string, upForMs: number, call: (payload: Uint8Array) =
   );
   cloneDetector.onOriginal(() => output.push("original"));
   now = upForMs;
-  return { cloneDetector, said: output };
+  return { cloneDetector, said: output, wait: (ms: number) => (now += ms) };
 }
 
 test.each([
@@ -57,4 +57,15 @@ test("a request from a machine with a different identity is refused", () => {
 test("the request and the response have the field names of 0.3.0", () => {
   const { cloneDetector } = machine("a:1", 60_000, () => new Uint8Array());
   expect(cloneDetector.respond(id, encode({ address: "b:1", upForMs: 1 }))).toEqual(encode({ isCopy: true }));
+});
+
+test("delayed checks of the previous agent run stop no agent, but a later check of an original does", () => {
+  const { cloneDetector, said, wait } = machine("a:1", 100, () => new Uint8Array());
+  const receive = (upForMs: number) => cloneDetector.respond(id, encode({ address: "a:1", upForMs }));
+  receive(5_000);
+  receive(6_000);
+  expect(said).toEqual([]);
+  wait(1_000);
+  receive(7_000);
+  expect(said).toEqual(["copy of a:1"]);
 });

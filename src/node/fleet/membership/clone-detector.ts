@@ -38,6 +38,8 @@ export class CloneDetector {
   /** The request of the check in progress. */
   #request: Uint8Array | undefined;
   #isCopy = false;
+  /** When the first check arrived from an older agent with this machine's address. */
+  #firstOlderCheckAt: number | undefined;
 
   constructor(
     ports: CloneDetectorPorts,
@@ -90,8 +92,19 @@ export class CloneDetector {
       throw new Error("the clone check has reached its own sender");
     const other = decodeAs(startSchema, payload);
     const isCopy = isFirst(this.#start(), other);
-    this.#settle(!isCopy, other.address);
+    if (isCopy || !this.#mayBeFromPreviousRun(other)) this.#settle(!isCopy, other.address);
     return encode({ isCopy });
+  }
+
+  /**
+   * A slow relay can deliver the checks of this machine's previous agent run, all at once. A running original
+   * checks again later, or responds to this agent's own check.
+   */
+  #mayBeFromPreviousRun({ address }: Start): boolean {
+    if (address !== this.#self.address) return false;
+    const now = this.#ports.clock.now();
+    this.#firstOlderCheckAt ??= now;
+    return now < this.#firstOlderCheckAt + timeoutMs;
   }
 
   #start(): Start {
