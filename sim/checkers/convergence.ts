@@ -121,15 +121,19 @@ function hasFailed({ stage, phase, containers }: PromiseRecord): boolean {
   return stage === "promised" && phase === "completed" && containers.some(({ exitCode }) => exitCode !== 0);
 }
 
-/** Checks that every live member of the cohort has the whole committed log. */
-function membersDifference(world: World, { group, spec }: CohortState): string | undefined {
+/** Checks that every live member of the cohort has stored and applied the whole committed log. */
+function membersDifference(world: World, { group, spec, index }: CohortState): string | undefined {
   for (const node of world.live) {
     const leader = node.agent?.cohorts().find(({ id, isLeader }) => id === group && isLeader);
     if (leader === undefined) continue;
     const { voters, learners, match, commitIndex } = leader.status();
-    for (const { id, name } of world.live)
-      if ((voters.includes(id) || learners.includes(id)) && (match.get(id) ?? 0) < commitIndex)
+    for (const { id, name, agent } of world.live) {
+      if (!voters.includes(id) && !learners.includes(id)) continue;
+      if ((match.get(id) ?? 0) < commitIndex)
         return `${spec.name}: ${name} has the log up to ${match.get(id) ?? 0} of ${commitIndex}`;
+      const applied = agent?.cohorts().find((member) => member.id === group)?.state?.index ?? 0;
+      if (applied < index) return `${spec.name}: ${name} has applied the log up to ${applied} of ${index}`;
+    }
   }
   return undefined;
 }

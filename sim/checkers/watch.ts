@@ -222,9 +222,15 @@ export class WatchChecker {
             .join();
       if (!isSame) found.push(`W1: ${name} is ${version}, not ${state.group} at ${state.index}`);
       const reported = new Set(events.get(name)?.map(labelOf));
+      // A recovery may inherit an uncommitted event, whose number the client already has from the ancestor.
+      const isReplaced = ({ epoch, number }: HistoryEvent): boolean =>
+        epoch < state.epoch &&
+        events.get(name)?.some((one) => one.epoch === epoch && one.number === number) === true;
       // Skip the first event. A cohort that is recovered from its cohort record generates a new first
       // event, so the client may have received a different one.
-      const lacked = state.history.slice(1).find((event) => !reported.has(labelOf(event)));
+      const lacked = state.history
+        .slice(1)
+        .find((event) => !reported.has(labelOf(event)) && !isReplaced(event));
       if (lacked !== undefined)
         found.push(`W5: ${name} lacks ${labelOf(lacked)} (missed: ${missed.has(name)})`);
     }

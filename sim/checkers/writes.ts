@@ -108,7 +108,10 @@ export class WriteLedger {
    */
   #locate(write: Write): void {
     const { index, epoch } = write;
-    const holders = [...this.#seen].filter(([, { requests }]) => requests.has(write.requestId));
+    // An abandoned attempt to create the cohort has the write too, but no later entries.
+    const holders = [...this.#seen]
+      .filter(([, { requests }]) => requests.has(write.requestId))
+      .toSorted(([, a], [, b]) => b.state.index - a.state.index);
     const atIndex = holders.filter(([, { requests }]) => requests.get(write.requestId) === index);
     // Fall back to any epoch, because a cohort's epoch rises when it wins a merge with another lineage.
     const matching = atIndex.find(([, { state }]) => state.epoch === epoch) ?? atIndex[0];

@@ -54,9 +54,9 @@ const stormMs = 25_000;
 /**
  * Matches violations of the invariants that cannot hold once most voters have lost their state: W1, W2, W3
  * and W7 (`checkers/safety.ts`) and X1 to X6 (`checkers/writes.ts`). W1 is included because a cohort that has
- * lost state reuses promise IDs.
+ * lost state reuses promise IDs. It also reuses event numbers, which voids W5 of `checkers/watch.ts`.
  */
-const voidedByDataLoss = /\b(?:W[1237]|X[1-6]):/;
+const voidedByDataLoss = /(?:(?<!watch )\bW[1237]|\bX[1-6]|watch W5):/;
 /** These features take effect from a storm's start. */
 const constantFeatures: readonly Feature[] = [
   "long round trips",
@@ -233,7 +233,7 @@ class Storm {
       ...(this.#exclusive?.violations ?? []),
       ...(this.#inPlace?.violations ?? []),
       ...(this.#sleep?.violations ?? []),
-      ...(watch?.violations ?? []),
+      ...(watch?.violations.filter(isKept) ?? []),
       ...world.failures,
     );
     return {
