@@ -2,6 +2,7 @@
  * A storm: a seeded run of random user requests and faults on a small fleet, followed by a fault-free period
  * and the final checks.
  */
+import { scanIntervalMs } from "../../src/core/bootstrap/recovery/leftover-scanner.ts";
 import { defaultCohortOptions } from "../../src/core/cohort/options.ts";
 import { defined } from "../../src/model/assert.ts";
 import { activity, changes, difference, isUneven, memberWithoutLeader } from "../checkers/convergence.ts";
@@ -203,7 +204,7 @@ class Storm {
     }
     world.sickness = 0;
     await this.#faults.end();
-    if (this.#faults.hasForgotten && !features.has("automatic recovery")) await this.#recoverByHand();
+    if (this.#faults.hasForgotten) await this.#recoverByHand();
     if (features.has("failing version")) await this.#repairFailingVersions();
     const from = world.clock.now();
     // Observe after every simulated event, so that no short-lived state is missed. When three lineages merge,
@@ -270,14 +271,11 @@ class Storm {
     const world = this.#world;
     const leaderless = (): readonly string[] => {
       this.#runChecks();
-      return this.#deployments.filter(
-        (name) =>
-          this.#ledger.activeCohort(name) === undefined &&
-          (memberWithoutLeader(world, name) !== undefined ||
-            world.running().some(({ deployment }) => deployment === `default/${name}`)),
-      );
+      return this.#deployments.filter((name) => this.#needsRecovery(name));
     };
-    await world.until(() => leaderless().length === 0, electionMs, stepMs);
+    // Members of superseded cohorts hide a lost cohort until the next scan removes them.
+    const scannedAt = world.clock.now() + scanIntervalMs;
+    await world.until(() => leaderless().length === 0 && world.clock.now() > scannedAt, electionMs, stepMs);
     for (const name of leaderless()) {
       const { deployments } = defined(world.live[0]?.agent, "an agent");
       const outcome = await world.settle(
@@ -286,6 +284,18 @@ class Storm {
       );
       world.trace(`recover ${name}: ${JSON.stringify(outcome)}`);
     }
+  }
+
+  #needsRecovery(name: string): boolean {
+    const world = this.#world;
+    if (this.#ledger.activeCohort(name) !== undefined) return false;
+    const isRunning = world.running().some(({ deployment }) => deployment === `default/${name}`);
+    if (isRunning || memberWithoutLeader(world, name) !== undefined)
+      return !this.#profile.features.has("automatic recovery");
+    // Without a member or a replica, no node notices that the voters have lost the cohort.
+    return world.live.some(({ routes }) =>
+      routes.services.values().some((one) => one.name === `default/${name}`),
+    );
   }
 
   /**
