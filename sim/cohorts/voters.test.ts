@@ -2,12 +2,13 @@
 import { afterEach, expect, test } from "bun:test";
 import { createRng } from "../../src/core/rng.ts";
 import type { Availability } from "../../src/model/fleet/member.ts";
+import { directoryChannel } from "../../src/node/fleet/directory/directory.ts";
 import { seeds } from "../../test/rounds.ts";
 import { missingVoters } from "../checkers/voters.ts";
 import { agent, agentOf, bootWorld, closeWorld, world } from "../storage/harness.ts";
 import { injectFault } from "../workloads/exclusive.ts";
 import { repairAll } from "../workloads/stores.ts";
-import type { SimulatedNode } from "../world/world.ts";
+import type { Doubles, SimulatedNode } from "../world/world.ts";
 
 afterEach(closeWorld);
 
@@ -20,8 +21,8 @@ async function isWritable(withinMs = 20_000): Promise<boolean> {
   return (await world.settle(written, withinMs))?.ok === true;
 }
 
-async function bootWithStore(nodes: number, seed = 1): Promise<void> {
-  await bootWorld({ seed, nodes });
+async function bootWithStore(nodes: number, seed = 1, doubles: Doubles = {}): Promise<void> {
+  await bootWorld({ seed, nodes, doubles });
   await world.run(2_000);
   expect(await isWritable()).toBe(true);
   await world.run(2_000);
@@ -66,7 +67,15 @@ test("with two nodes, a write waits until the drained node has it too", async ()
 });
 
 test("a restarted sole voter promotes a learner that caught up while the directory confirmed the leader", async () => {
-  await bootWithStore(2);
+  await bootWithStore(2, 1, {
+    transport: (inner) => ({
+      ...inner,
+      post: (to, channel, payload) => {
+        const delayMs = channel === directoryChannel ? 140 : 0;
+        world.clock.at(world.clock.now() + delayMs, () => inner.post(to, channel, payload));
+      },
+    }),
+  });
   world.powerOff(world.node(1));
   await world.run(10_000);
   await world.startAgent(world.node(1));

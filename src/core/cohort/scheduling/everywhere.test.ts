@@ -59,6 +59,7 @@ test("a returning node keeps its replica although a lower slot is free", () => {
   harness.offers({ a: 0, b: 0, c: 1 }).promiseAll().report("c", "g/3", 1, "running");
   harness
     .members({ labelsAndTaints: marks, dead: ["b", "c"] })
+    .report("b", "g/2", 2, "stopped")
     .members({ labelsAndTaints: marks, alive: ["c"] });
   const { inquiry } = defined(harness.takeEffects("inquire").at(-1), "an inquiry");
   harness.feed({ kind: "report", node: "c", reports: [reportOf("g/3")], inquiry });
