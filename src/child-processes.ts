@@ -12,6 +12,7 @@ import { registryMain } from "./adapters/images/registry/registry-child.ts";
 import { requestJoin } from "./adapters/transports/tls/tls-join.ts";
 import { restoreMain } from "./backup/restore-child.ts";
 import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
+import { pauseSubcommand } from "./model/storage/volume-holder.ts";
 
 type ChildMain = (args: readonly string[]) => number | Promise<number>;
 
@@ -28,6 +29,8 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   ["internal-halt", async (args) => (await import("./cli/machine/systemd/halt-child.ts")).haltMain(args)],
   // Applies a container's settings and then executes its command, under the process runtime.
   ["internal-launch", launchMain],
+  // Waits for the stop signal, as the container of a shared replicated volume.
+  [pauseSubcommand, pauseMain],
   // Frees the memory of a frozen container.
   ["internal-reclaim", reclaimMain],
   // Stops a command started by `muster lock` when its lock is lost.
@@ -56,3 +59,9 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
     (args) => programMain(args, { console: processConsole(), env: process.env, exitCode: 0 }),
   ],
 ]);
+
+function pauseMain(): Promise<number> {
+  // A signal handler alone does not keep the process alive.
+  setInterval(() => {}, 3_600_000);
+  return new Promise((resolve) => process.once("SIGTERM", () => resolve(0)));
+}

@@ -33,7 +33,7 @@ export function canonicalTemplate(template: ReplicaTemplate): ReplicaTemplate {
 export function canonicalSpec(
   given: Omit<DeploymentFields, "scaling"> &
     ReachMaps &
-    Pick<DeploymentSpec, "namespace" | "template" | "scale" | "sleep">,
+    Pick<DeploymentSpec, "namespace" | "template" | "scale" | "sleep" | "holder">,
 ): DeploymentSpec {
   const { aliases: _aliases, aliasMaps: _aliasMaps, allow: _allow, allowPorts: _allowPorts, ...rest } = given;
   const separated = { ...rest, ...canonicalReach(mixedReach(given)) };

@@ -40,10 +40,15 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
       spec.verifyEveryMs !== before.verifyEveryMs &&
       `verifyEvery ${spec.verifyEveryMs === undefined ? "default" : formatVerifyEvery(spec.verifyEveryMs)}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
+    holder: holderKey(spec) !== holderKey(before) && "users changed",
     configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",
     document: spec.template.document !== before.template.document && "document changed",
     missing:
       spec.template.missing !== before.template.missing && `missing ${spec.template.missing ?? "nothing"}`,
   };
   return [...reachChanges(before, spec), ...Object.values(changes).filter((text) => text !== false)];
+}
+
+function holderKey({ holder }: DeploymentSpec): string | undefined {
+  return holder && [holder.beside, holder.userResources?.cpuMillis, holder.userResources?.memoryBytes].join();
 }

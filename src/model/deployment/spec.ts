@@ -387,6 +387,14 @@ export interface Scale {
   readonly cpuPercent: number;
 }
 
+/** What the users of a shared replicated volume need from its machines, besides `place`. */
+export interface HolderSettings {
+  /** Another shared replicated volume, whose two machines this one follows because they have a common user. */
+  readonly beside?: string;
+  /** The reservations of all users together. A machine gets a copy only if it has that much free. */
+  readonly userResources?: Omit<Resources, "diskBytes">;
+}
+
 export interface DeploymentSpec extends Reach {
   readonly namespace: string;
   readonly name: string;
@@ -425,6 +433,8 @@ export interface DeploymentSpec extends Reach {
   readonly verifyEveryMs?: number;
   /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
+  /** Set if the deployment is the holder of a shared replicated volume (storage/volume-holder.ts). */
+  readonly holder?: HolderSettings;
 }
 
 /**
@@ -512,6 +522,7 @@ export const deploymentSince: Since<DeploymentSpec> = {
   syncEveryMs: 5,
   verifyEveryMs: 5,
   job: 3,
+  holder: 5,
 };
 
 /** Maximum number of replicas per deployment. */

@@ -18,7 +18,7 @@ import { omitUndefined } from "../omit-undefined.ts";
 import { memoryLimitOf, memoryOverheadOf } from "../runtimes/vm.ts";
 import { neededRuntime } from "../runtimes/advertised.ts";
 import { storageNeedOf } from "../storage/replication.ts";
-import { guestVolumesOf } from "../storage/guest-volume.ts";
+import { guestVolumesOf, isHeld } from "../storage/guest-volume.ts";
 import { csiNeedsOf, hasSingleWriterVolume } from "../storage/csi.ts";
 import type { Place } from "../scheduling/place.ts";
 
@@ -228,6 +228,11 @@ export function keepsData(template: ReplicaTemplate): boolean {
   return localVolumeMountsOf(template).some(({ cache }) => cache !== true);
 }
 
+/** Like `keepsData`, but includes shared replicated volumes, which bind no slot to a node. */
+export function usesData(template: ReplicaTemplate): boolean {
+  return keepsData(template) || allVolumeMountsOf(template).some(isHeld);
+}
+
 /** Returns the distinct names of the volumes with persistent data. */
 export function dataVolumesOf(template: ReplicaTemplate): readonly string[] {
   return [
@@ -343,7 +348,7 @@ export function versionContents(template: ReplicaTemplate): string {
  * resource.
  */
 export function canOverlap(template: ReplicaTemplate): boolean {
-  return !isSolitary(template) && !keepsData(template);
+  return !isSolitary(template) && !usesData(template);
 }
 
 /**
@@ -352,7 +357,7 @@ export function canOverlap(template: ReplicaTemplate): boolean {
  * always prevents starting first, because the port would have to move to another node.
  */
 export function canStartFirst(template: ReplicaTemplate, order: string | undefined): boolean {
-  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : keepsData(template);
+  const isBlockedByData = order === "start-first" ? keepsOwnData(template) : usesData(template);
   return (
     order !== "stop-first" &&
     !isBlockedByData &&

@@ -20,6 +20,7 @@ import {
   type ReplicaTemplate,
 } from "../deployment/spec.ts";
 import { runtimeOf } from "../runtimes/runtime-table.ts";
+import { heldVolumesOf } from "../storage/guest.ts";
 
 /**
  * The oldest protocol version that can share a fleet with this release. Every node in the fleet supports this
@@ -104,7 +105,8 @@ function protocolOfContainer(container: ContainerTemplate): number {
 
 /** Returns the protocol version that a node must support to lead a deployment with this spec. */
 export function protocolOfSpec(spec: DeploymentSpec): number {
-  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince));
+  const held = heldVolumesOf(spec.template).length > 0 ? deploymentSince.holder : oldestProtocol;
+  return Math.max(protocolOfTemplate(spec.template), newestIn(spec, deploymentSince), held);
 }
 
 /** Returns the problem that names the machines whose older release blocks a feature. */

@@ -1,11 +1,12 @@
 /**
- * Guests: jobs and one-off runs that mount another deployment's replicated volume (`from` in a mount). A guest
- * uses the mount of the running primary, so the image never has a second writer.
+ * Guests: replicas that mount another deployment's replicated volume (`from` in a mount). A guest uses the mount
+ * of the running primary, so the image never has a second writer. A service can be the guest only of a holder
+ * (volume-holder.ts).
  */
 import type { PromiseTerms } from "../cohort/promise.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf, isLocalVolume, type VolumeMount } from "../deployment/template.ts";
-import type { GuestVolume } from "./guest-volume.ts";
+import { type GuestVolume, isHeld } from "./guest-volume.ts";
 
 export function isGuest(template: ReplicaTemplate): boolean {
   return allVolumeMountsOf(template).some(({ from }) => from !== undefined);
@@ -39,18 +40,26 @@ export function asGuest(
   };
 }
 
+/** Returns the sorted names of the shared replicated volumes that the template mounts. */
+export function heldVolumesOf(template: ReplicaTemplate): readonly string[] {
+  const names = allVolumeMountsOf(template).filter(isHeld).map(({ volume }) => volume);
+  return [...new Set(names)].toSorted();
+}
+
+type GuestFields = Pick<DeploymentSpec, "template" | "job" | "place">;
+
 /** Returns the reason why the spec cannot mount volumes with `from`. */
-export function guestConflict({
-  template,
-  job,
-}: Pick<DeploymentSpec, "template" | "job">): string | undefined {
+export function guestConflict(spec: GuestFields): string | undefined {
+  const { template, job } = spec;
   const mounts = allVolumeMountsOf(template).filter(({ from }) => from !== undefined);
+  const areHeld = mounts.every(isHeld);
   for (const { from, ...mount } of mounts) {
     const conflict = (why: string): string => `cannot mount the volume ${mount.volume} from ${from}: ${why}`;
-    if (job === undefined && template.oneOff === undefined)
-      return conflict("only a job or a one-off run can use another deployment's replicated volume");
     if (!isLocalVolume(mount) || (mount.cache ?? mount.perReplica ?? mount.shared) !== undefined)
       return conflict("a mount with from can only have volume, target, subpath and readOnly");
+    if (areHeld) continue;
+    if (job === undefined && template.oneOff === undefined)
+      return conflict("only a job or a one-off run can use another deployment's replicated volume");
     if (from !== mounts[0]?.from)
       return conflict(`${mounts[0]?.from} may run on another machine; use one job for each`);
     const [local] = dataVolumesOf(template);
@@ -59,5 +68,18 @@ export function guestConflict({
         `the volume ${local} would stay behind when ${from} changes machines; write to a network volume, or send the data to a server`,
       );
   }
-  return undefined;
+  const [volume] = heldVolumesOf(template);
+  const why = volume && heldVolumeConflict(spec, volume);
+  return why && `cannot mount the replicated volume ${volume}: ${why}`;
+}
+
+function heldVolumeConflict({ template, place }: GuestFields, volume: string): string | undefined {
+  const [local] = dataVolumesOf(template);
+  if (template.copies !== undefined)
+    return "its own copies could be on other machines; set copies on each of its volumes instead";
+  if (local !== undefined)
+    return `the volume ${local} would stay behind when ${volume} changes machines; make ${local} a shared replicated volume too, or a cache`;
+  return place?.everywhere === true
+    ? "the users of a volume run on one machine, not on every machine; use a network volume"
+    : undefined;
 }

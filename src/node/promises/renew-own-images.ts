@@ -3,10 +3,11 @@ import { causeText } from "../../model/causes/cause.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { PromiseTableDriver } from "./promise-table-driver.ts";
+import { isHolderTemplate } from "../../model/storage/volume-holder.ts";
 
 /**
  * Restarts, in place, the containers that run an earlier agent's image. Containers whose restart policy is
- * not `always` are left to finish.
+ * not `always` are left to finish, and the idle container of a volume gains nothing from a restart.
  */
 export async function renewOwnImages(
   promiseTable: Pick<PromiseTableDriver, "entries" | "restart">,
@@ -16,7 +17,7 @@ export async function renewOwnImages(
     template.containers.flatMap(({ name, image }, at) => {
       const digest = containers[template.initContainers.length + at]?.imageDigest;
       const follows = image === ownImage && template.restart === "always" && digest !== undefined;
-      return follows ? [{ id, name, digest }] : [];
+      return follows && !isHolderTemplate(template) ? [{ id, name, digest }] : [];
     }),
   );
   if (running.length === 0) return;

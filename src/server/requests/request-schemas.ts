@@ -54,6 +54,7 @@ import {
 } from "../../model/storage/verification.ts";
 import { protocols } from "../../model/network/protocol.ts";
 import { priorities } from "../../model/scheduling/place.ts";
+import { holderConflict } from "../../model/storage/volume-holder.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -117,6 +118,17 @@ export const storedSpecSchema = v.pipe(
     update: v.exactOptional(updateSchema),
     place: v.exactOptional(placeSchema),
     job: v.exactOptional(jobSchema),
+    holder: v.exactOptional(
+      closedObject({
+        beside: v.exactOptional(nameSchema),
+        userResources: v.exactOptional(
+          closedObject({
+            cpuMillis: integerInRange(0, Number.MAX_SAFE_INTEGER),
+            memoryBytes: integerInRange(0, Number.MAX_SAFE_INTEGER),
+          }),
+        ),
+      }),
+    ),
     guarantee: v.exactOptional(choiceOf(guarantees)),
     storageBytes: v.exactOptional(integerInRange(storageBytesMin, storageBytesMax)),
     syncEveryMs: v.exactOptional(
@@ -163,6 +175,10 @@ export const storedSpecSchema = v.pipe(
       ...canonicalGuarantee(guarantee),
     }),
   ),
+  v.rawCheck(({ dataset, addIssue }) => {
+    const message = dataset.typed ? holderConflict(dataset.value, Bun.deepEquals) : undefined;
+    if (message !== undefined) addIssue({ message });
+  }),
 );
 
 /** A spec that is being applied. Unlike a spec in a backup, it must suit its runtime. */

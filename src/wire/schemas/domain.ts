@@ -72,6 +72,12 @@ export const specSchema = v.object({
   syncEveryMs: v.exactOptional(countSchema),
   verifyEveryMs: v.exactOptional(countSchema),
   job: v.exactOptional(jobSchema),
+  holder: v.exactOptional(
+    v.object({
+      beside: v.exactOptional(nameSchema),
+      userResources: v.exactOptional(v.object({ cpuMillis: countSchema, memoryBytes: countSchema })),
+    }),
+  ),
 } satisfies FieldsOf<DeploymentSpec>);
 
 const referenceSchema = v.pipe(v.string(), v.maxLength(2_048));
