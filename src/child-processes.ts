@@ -12,7 +12,7 @@ import { registryMain } from "./adapters/images/registry/registry-child.ts";
 import { requestJoin } from "./adapters/transports/tls/tls-join.ts";
 import { restoreMain } from "./backup/restore-child.ts";
 import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
-import { pauseSubcommand } from "./model/storage/volume-holder.ts";
+import { pauseSubcommand } from "./model/images/own-image.ts";
 
 type ChildMain = (args: readonly string[]) => number | Promise<number>;
 

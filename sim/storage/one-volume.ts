@@ -57,9 +57,14 @@ export class OneVolume {
 
   /** Starts a fleet, and waits for the first replica. */
   static async declared(spec: DeploymentSpec, options: Partial<WorldOptions> = {}): Promise<OneVolume> {
+    const fleet = await OneVolume.empty(options);
+    await fleet.apply(spec);
+    return fleet;
+  }
+
+  static async empty(options: Partial<WorldOptions> = {}): Promise<OneVolume> {
     const fleet = new OneVolume(options);
     await fleet.world.boot();
-    await fleet.apply(spec);
     return fleet;
   }
 

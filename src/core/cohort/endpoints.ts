@@ -17,6 +17,7 @@ import { causeOfRun, progressOfJob, runOfTemplate } from "./jobs/progress.ts";
 import { hasFailedDependency } from "./dependencies.ts";
 import { portsClaimedField } from "./port-claims.ts";
 import { waitingUpdate } from "./versions/held-update.ts";
+import { volumeNodesOf } from "./shared-volumes/volume-nodes.ts";
 
 /**
  * Returns the endpoint list. Replicas that are being released or deleted are omitted, so that clients stop
@@ -44,6 +45,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...waitOf(state),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(state),
+    ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),
     replicas: replicas.sort((a, b) => a.replica - b.replica),
   };
 }

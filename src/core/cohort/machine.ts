@@ -159,6 +159,8 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
         return this.#leader?.progress(input.node, input.caughtUp);
       case "other":
         return this.#leader?.dependencyChanged(input, now);
+      case "volumes":
+        return this.#leader?.volumesChanged(input, now);
       case "clock-answer":
         return this.#leader?.jobs.clock.record(input.request, input.node, input.wallMs, now);
       case "peer-forgot":
@@ -341,6 +343,7 @@ export class CohortMachine implements Machine<CohortInput, CohortEffect> {
       },
       config: this.#config,
       options: this.#options,
+      volumes: leader.volumes,
       search: leader.search,
       isLost: (node) => leader.isLost(fleet, node, now),
       isLeased: (promise) => leader.isLeased(state, promise, now),

@@ -167,6 +167,8 @@ export type CohortInput =
       readonly status: DependencyStatus;
       readonly reported?: ReportedVersion;
     }
+  /** The machines of the volumes in `watchedVolumesOf`. Repeated when one of the volumes has been mounted. */
+  | { readonly kind: "volumes"; readonly volumes: ReadonlyMap<string, VolumeNodes> }
   /** The response to `ask-unnamed-data`. A failed call produces no input. */
   | { readonly kind: "unnamed-data-answer"; readonly promise: PromiseId; readonly hasData: boolean }
   /** The response to `ask-load`. A failed call produces no input. */
@@ -311,6 +313,10 @@ export type CohortEffect =
       readonly name: DeploymentName;
       readonly place?: Place;
       readonly storage?: StorageNeed;
+      /** For the secondary of a shared replicated volume, the room that the volume's users would need. */
+      readonly userResources?: Resources;
+      /** The node is the secondary of a volume that the template mounts, and only keeps the images. */
+      readonly isStandby?: true;
     }
   /**
    * Asks a replica's node whether the replica has files outside named volumes, which a move would destroy
@@ -383,3 +389,4 @@ export type { WriteReceipt } from "./state.ts";
 import type { Place } from "../../model/scheduling/place.ts";
 import type { EmbeddedConfig, OwnConfig } from "../../model/storage/sources.ts";
 import type { Maintenance } from "../../model/fleet/maintenance.ts";
+import type { VolumeNodes } from "../../model/network/endpoints.ts";

@@ -84,7 +84,7 @@ export type ContainerPhase = (typeof containerPhases)[number];
 
 /** Returns whether the node stopped the container for a reason that is unrelated to its process. */
 export function isPlannedEnd(cause: string | undefined): boolean {
-  return isCause(cause, "machine-shutdown", "stopped-for-move", "sidecar-stopped");
+  return isCause(cause, "machine-shutdown", "stopped-for-move", "volume-unavailable", "sidecar-stopped");
 }
 
 export interface ContainerReport extends VmStart {

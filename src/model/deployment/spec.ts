@@ -391,7 +391,9 @@ export interface Scale {
 export interface HolderSettings {
   /** Another shared replicated volume, whose two machines this one follows because they have a common user. */
   readonly beside?: string;
-  /** The reservations of all users together. A machine gets a copy only if it has that much free. */
+  /** The sorted volumes that name this one in `beside`. */
+  readonly followers?: readonly string[];
+  /** The reservations of all users together, which both machines should have room for. */
   readonly userResources?: Omit<Resources, "diskBytes">;
 }
 
@@ -531,3 +533,6 @@ export const replicasMax = 10_000;
 export function deploymentName(spec: { readonly namespace: string; readonly name: string }): DeploymentName {
   return `${spec.namespace}/${spec.name}`;
 }
+
+/** Maximum length of `HolderSettings.followers`. */
+export const volumeFollowersMax = 31;

@@ -21,6 +21,7 @@ import { storageNeedOf } from "../storage/replication.ts";
 import { guestVolumesOf, isHeld } from "../storage/guest-volume.ts";
 import { csiNeedsOf, hasSingleWriterVolume } from "../storage/csi.ts";
 import type { Place } from "../scheduling/place.ts";
+import { ownImage, pauseSubcommand } from "../images/own-image.ts";
 
 export const stopTimeoutMsDefault = 10_000;
 
@@ -283,6 +284,12 @@ export function portNeedsOf(template: ReplicaTemplate): PortNeeds {
   return { ports: ports.map((port) => ({ ...port, published: port.container })), holdsPorts: true };
 }
 
+/** Returns whether the replica holds a shared replicated volume (storage/volume-holder.ts). */
+export function isHolderTemplate(template: ReplicaTemplate): boolean {
+  const { image, command } = mainContainer(template);
+  return image === ownImage && command?.[0] === pauseSubcommand;
+}
+
 /** Returns a replica's requirements on its node. */
 export function needsOf(
   template: ReplicaTemplate,
@@ -291,7 +298,8 @@ export function needsOf(
   return {
     resources: requestOf(template),
     ...portNeedsOf(template),
-    images: imagesOf(template),
+    // A node's image policy is about the programs of users.
+    images: isHolderTemplate(template) ? [] : imagesOf(template),
     ...(access.length === 0 ? {} : { access }),
     ...omitUndefined({ runtime: neededRuntime(template) }),
   };

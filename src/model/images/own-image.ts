@@ -5,6 +5,9 @@
  */
 export const ownImage = "muster@node";
 
+/** The command of an idle container. */
+export const pauseSubcommand = "internal-pause";
+
 const written = "muster";
 
 /** Converts a manifest's `image` to the name in a spec. */

@@ -30,6 +30,15 @@ export interface ReplicaEndpoint {
   readonly instance?: string;
 }
 
+/** The machines of a shared replicated volume. */
+export interface VolumeNodes {
+  /** The node that has promised to mount the volume. Absent during a move or a failover. */
+  readonly primary?: NodeId;
+  readonly secondary?: NodeId;
+  /** The nodes whose copies have every acknowledged write. */
+  readonly current: readonly NodeId[];
+}
+
 /** A deployment's endpoints, together with the aliases and access rules from its spec. */
 export interface DeploymentEndpoints extends Reach {
   readonly deployment: DeploymentId;
@@ -78,6 +87,8 @@ export interface DeploymentEndpoints extends Reach {
    * or if a replica has failed to wake in time.
    */
   readonly clientsWait?: true;
+  /** Set only for the holder of a shared replicated volume. */
+  readonly volumeNodes?: VolumeNodes;
   /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

@@ -41,5 +41,6 @@ export function guestVolumesOf(namespace: string, mounts: readonly Mount[]): rea
 
 /** Returns the reason why a guest cannot run on a node that does not have the volume mounted. */
 export function formatMissingOwner({ name, replica, volume }: GuestVolume): Cause {
+  if (name === holderNameOf(volume)) return causeText("volume-not-mounted", { volume });
   return causeText("owner-missing", { owner: replica === 0 ? name : `${name}/${replica}`, volume });
 }

@@ -3,11 +3,10 @@
  * (guest.ts) are the volume's users. See docs/internals/protocols/shared-volumes.md.
  */
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
-import { mainContainer, singleContainer } from "../deployment/template.ts";
-import { ownImage } from "../images/own-image.ts";
+import { isHolderTemplate, singleContainer } from "../deployment/template.ts";
+import { ownImage, pauseSubcommand } from "../images/own-image.ts";
 import { holderNameOf, volumeOfHolderName } from "./guest-volume.ts";
 
-export const pauseSubcommand = "internal-pause";
 export const sharedSyncEveryMsDefault = 1_000;
 
 /** The fields that a holder may have besides its name, template, replica count and guarantee. */
@@ -26,11 +25,6 @@ export type HolderFields = Pick<DeploymentSpec, (typeof holderFields)[number]>;
 /** Returns the name of the volume, if the spec is a holder's. */
 export function heldVolumeOf({ name, holder }: Pick<DeploymentSpec, "name" | "holder">): string | undefined {
   return holder && volumeOfHolderName(name);
-}
-
-export function isHolderTemplate(template: ReplicaTemplate): boolean {
-  const { image, command } = mainContainer(template);
-  return image === ownImage && command?.[0] === pauseSubcommand;
 }
 
 export function holderSpec(volume: string, fields: HolderFields): DeploymentSpec {
@@ -86,7 +80,9 @@ export function holderConflict(
   if (volume === undefined) return `a holder must have the name ${holderNameOf("VOLUME")}`;
   const extra = Object.keys(fields).find((key) => !holderFields.some((field) => field === key));
   if (extra !== undefined) return `the volume ${volume} cannot have the field ${extra}`;
-  if (spec.holder.beside === volume) return `the volume ${volume} cannot be beside itself`;
+  const { beside, followers } = spec.holder;
+  if (beside === volume || followers?.includes(volume) === true || (beside && followers) !== undefined)
+    return `the volume ${volume} must either follow another volume or be followed by others`;
   return replicas <= 1 && isEqual(template, holderTemplate(volume, template.copies))
     ? undefined
     : `the holder of the volume ${volume} must have one replica and the template that Muster generates`;

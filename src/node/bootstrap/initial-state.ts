@@ -31,6 +31,7 @@ import { sourceDataNode } from "./one-off-data.ts";
 import type { StoreState } from "../../core/cohort/store/state.ts";
 import { sha256Hex } from "../../wire/encoding/digest.ts";
 import { chainHead, chainStart, withChain } from "../../core/cohort/log/history-chain.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 
 export interface InitialPlacementPorts {
   readonly policy: PlacementPolicy;
@@ -97,7 +98,9 @@ export async function initialPlacement(
   { offers, refusals, awaited }: OfferResults,
 ): Promise<InitialPlacement> {
   const { template, replicas } = spec;
-  const found = await Promise.all(sharedVolumesOf(spec).map((volume) => volumeLocations.of(volume)));
+  const held = heldVolumeOf(spec);
+  const volumes = held === undefined ? sharedVolumesOf(spec) : [`${spec.namespace}/${held}`];
+  const found = await Promise.all(volumes.map((volume) => volumeLocations.of(volume)));
   const shared = found.filter((dataNode) => dataNode !== undefined);
   const { homes: own, hadCopies = false } = keepsData(template)
     ? await ownDataNodes(dataPlaces, deployment, spec)
@@ -115,9 +118,9 @@ export async function initialPlacement(
   const isMoreImportant = refusals.some(({ displaces }) => displaces !== undefined);
   return {
     // If replicas already have data on some node, leave scheduling to the leader, which can make a replica
-    // wait for that node.
+    // wait for that node. Only the leader also knows where a holder's users fit.
     places:
-      replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting ? places.slice(0, replicas) : [],
+      replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting && spec.holder === undefined ? places.slice(0, replicas) : [],
     homes: dataNodes,
     hadCopies,
     placeable: places.length,

@@ -36,6 +36,7 @@ import { AwaitedDeployments } from "./awaited-deployments.ts";
 import { EndpointListeners, type EndpointsListener } from "./endpoint-listeners.ts";
 import { IndexWriter } from "./index-writer.ts";
 import type { Witnessed } from "../fleet/directory/read-result.ts";
+import { WatchedVolumes } from "./watched-volumes.ts";
 
 export type { Followed };
 
@@ -63,6 +64,7 @@ export class EndpointsDriver {
   readonly #lane: MachineLane<EndpointsInput, EndpointsEffect>;
   readonly #listeners: EndpointListeners;
   readonly #awaited: AwaitedDeployments;
+  readonly #volumes: WatchedVolumes;
   readonly #indexes: IndexWriter | undefined;
   /** For each deployment, the number of `follow` calls minus the number of `unfollow` calls. */
   readonly #followerCounts = new Map<DeploymentId, number>();
@@ -93,6 +95,7 @@ export class EndpointsDriver {
       { machine: this.#machine, timeout: { kind: "timeout" }, work: (effect) => this.#work(effect) },
     );
     this.#awaited = new AwaitedDeployments(this);
+    this.#volumes = new WatchedVolumes(this, discovery);
     this.#listeners = new EndpointListeners({
       ...ports,
       current: (deployment) =>
@@ -100,6 +103,7 @@ export class EndpointsDriver {
       taken: (pendingAck) => this.#lane.feed({ kind: "taken", pendingAck }),
     });
     this.listen((followed) => this.#awaited.changed(followed));
+    this.listen((followed) => this.#volumes.changed(followed));
   }
 
   /** Starts following a deployment. Calls are reference-counted, so pair each with one `unfollow`. */
@@ -173,6 +177,7 @@ export class EndpointsDriver {
   stepped(member: CohortMember): void {
     const { id, state, isCurrentLeader, leader } = member;
     this.#awaited.stepped(member);
+    this.#volumes.stepped(member);
     this.#indexes?.stepped(member);
     const published = this.#leading.get(id);
     if (isCurrentLeader && state !== undefined) {

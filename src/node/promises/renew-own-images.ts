@@ -3,7 +3,7 @@ import { causeText } from "../../model/causes/cause.ts";
 import { ownImage } from "../../model/images/own-image.ts";
 import type { ImageStore } from "../../ports/image-store.ts";
 import type { PromiseTableDriver } from "./promise-table-driver.ts";
-import { isHolderTemplate } from "../../model/storage/volume-holder.ts";
+import { isHolderTemplate } from "../../model/deployment/template.ts";
 
 /**
  * Restarts, in place, the containers that run an earlier agent's image. Containers whose restart policy is

@@ -8,7 +8,7 @@ import type { CopyMetadata } from "../../model/storage/replication.ts";
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { MachineMountError } from "../promises/mounts/volume-mounter.ts";
-import { checkPerReplica, otherNameOf } from "./hidden-data.ts";
+import { checkPerReplica, otherNameOf, checkUnowned } from "./hidden-data.ts";
 import { queryTimeoutMs } from "./link.ts";
 import { copyIdOf, type LocalCopies } from "./local-copies.ts";
 import { plainSinceMs, PlainVolumes, volumeNamesOf } from "./plain-volumes.ts";
@@ -53,6 +53,7 @@ export class DataSearch {
         `the shared volume ${away.volume} is on ${nameOf(away.node)}, apart from the replica's other volumes; move them to one node before you add copies`,
       );
     }
+    if (sources.own.length + sources.shared.length === 0) await checkUnowned(this.#ports, this.#terms);
     await checkMachine(this.#ports);
     return this.#plain.import(sources, this.#newLineage(), sizeBytes);
   }

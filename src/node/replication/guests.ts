@@ -2,21 +2,24 @@
 import { causeText } from "../../model/causes/cause.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, type VolumeMount } from "../../model/deployment/template.ts";
-import type { PromiseId } from "../../model/ids.ts";
+import type { PromiseId, DeploymentId } from "../../model/ids.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import { formatMissingOwner, guestVolumesOf, type GuestVolume } from "../../model/storage/guest-volume.ts";
+import { formatMissingOwner, guestVolumesOf, type GuestVolume, holderNameOf } from "../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../model/storage/guest.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import { MachineMountError, type VolumeMounter } from "../promises/mounts/volume-mounter.ts";
 import type { Slot } from "./local-copies.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import type { Replication } from "./replication.ts";
+import { pause } from "../../ports/clock.ts";
 
 export interface GuestPorts extends Pick<
   ReplicationPorts,
   "clock" | "activePromises" | "cohortOf" | "mountFailed"
 > {
   readonly hasEditor: (namespace: string) => boolean;
+  /** Returns the error of the last attempt to mount a deployment's volumes, until an attempt succeeds. */
+  readonly mountFailureOf: (deployment: DeploymentId) => string | undefined;
 }
 
 const pollMs = 50;
@@ -28,8 +31,8 @@ function volumesOf({ namespace, template }: PromiseTerms): readonly GuestVolume[
 export class Guests implements VolumeMounter {
   readonly #ports: GuestPorts;
   readonly #replication: Replication;
-  /** The promises whose containers may use a primary's mount. All volumes of a guest have one owner. */
-  readonly #guests = new Map<PromiseId, GuestVolume>();
+  /** The promises whose containers may use a primary's mount. */
+  readonly #guests = new Map<PromiseId, readonly GuestVolume[]>();
 
   constructor(ports: GuestPorts, replication: Replication) {
     this.#ports = ports;
@@ -37,7 +40,8 @@ export class Guests implements VolumeMounter {
     replication.beforeUnmount((slot) => this.#endGuestsOf(slot));
   }
 
-  async mount(terms: PromiseTerms): Promise<void> {
+  async mount(terms: PromiseTerms, signal: AbortSignal): Promise<void> {
+    for (const volume of volumesOf(terms)) await this.#awaitHolder(volume, signal);
     this.#track(terms);
     for (const volume of volumesOf(terms)) await this.#directoryOf(terms, volume);
   }
@@ -59,8 +63,21 @@ export class Guests implements VolumeMounter {
   }
 
   #track(terms: PromiseTerms): void {
-    const [volume] = volumesOf(terms);
-    if (volume !== undefined && !this.#guests.has(terms.id)) this.#guests.set(terms.id, volume);
+    const volumes = volumesOf(terms);
+    if (volumes.length > 0 && !this.#guests.has(terms.id)) this.#guests.set(terms.id, volumes);
+  }
+
+  /** Waits for the mount of a shared replicated volume, because a retry with backoff would slow a failover. */
+  async #awaitHolder(held: GuestVolume, signal: AbortSignal): Promise<void> {
+    const { namespace, name, replica, volume } = held;
+    const slot = { deployment: deploymentIdOf(namespace, name), replica };
+    if (name !== holderNameOf(volume)) return;
+    while ((await this.#replication.guestDirectory(slot, volume)) === undefined) {
+      const failure = this.#ports.mountFailureOf(slot.deployment);
+      if (failure !== undefined) throw new Error(`volume ${volume}: ${failure}`);
+      await pause(this.#ports.clock, pollMs, signal);
+      signal.throwIfAborted();
+    }
   }
 
   async #directoryOf(guest: PromiseTerms, volume: GuestVolume): Promise<string> {
@@ -80,13 +97,17 @@ export class Guests implements VolumeMounter {
 
   async #endGuestsOf(slot: Slot): Promise<void> {
     const { clock, cohortOf, mountFailed } = this.#ports;
-    const ends = [...this.#guests].map(async ([promise, guest]) => {
-      const { namespace, name, replica } = guest;
-      if (deploymentIdOf(namespace, name) !== slot.deployment || replica !== slot.replica) return;
+    const ends = [...this.#guests].map(async ([promise, volumes]) => {
+      const guest = volumes.find(
+        ({ namespace, name, replica }) => deploymentIdOf(namespace, name) === slot.deployment && replica === slot.replica,
+      );
+      if (guest === undefined) return;
+      const { name: owner, volume } = guest;
+      const cause = owner === holderNameOf(volume) ? causeText("volume-unavailable", { volume }) : causeText("volume-unmounting", { owner, volume });
       // A `mount` after the `unmount` makes a new entry, and gets no directory from a primary that is closing.
-      while (this.#guests.get(promise) === guest && cohortOf(promise) !== undefined) {
-        mountFailed(promise, causeText("volume-unmounting", { owner: name, volume: guest.volume }));
-        await new Promise<void>((resolve) => void clock.at(clock.now() + pollMs, resolve));
+      while (this.#guests.get(promise) === volumes && cohortOf(promise) !== undefined) {
+        mountFailed(promise, cause);
+        await pause(clock, pollMs);
       }
     });
     await Promise.all(ends);

@@ -1,7 +1,7 @@
 /** The checks that keep a replica from starting on an empty or obsolete volume while its data is elsewhere. */
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf } from "../../model/deployment/template.ts";
+import { localVolumeMountsOf, isHolderTemplate } from "../../model/deployment/template.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { placeOfVolume, type VolumePlace } from "../promises/spec/volume-locations.ts";
@@ -32,6 +32,13 @@ export async function checkBorrowed(
     for (const { deployment, reason } of await imageOwners.of(owner.namespace, volume))
       if (mount.shared === true || deployment === owner.deployment) throw new Error(reason);
   }
+}
+
+/** Rejects if a holder would start empty while a deployment's image has a volume of the same name. */
+export async function checkUnowned({ imageOwners }: ReplicationPorts, terms: PromiseTerms): Promise<void> {
+  for (const volume of isHolderTemplate(terms.template) ? volumeNamesOf(terms) : [])
+    for (const { deployment, reason } of await imageOwners.of(terms.namespace, volume))
+      if (deployment !== terms.deployment) throw new Error(reason);
 }
 
 function converts(copy: CopyMetadata, { owner, volume }: VolumePlace): boolean {

@@ -94,12 +94,16 @@ export class LocalCopies {
     fields: Omit<CopyMetadata, "writtenMs">,
     sizeBytes: number,
     content?: VolumeDirectories,
+    stopWriters?: () => Promise<void>,
   ): Promise<CopyMetadata> {
     const metadata = { ...fields, writtenMs: Math.round(this.#ports.clock.wallMs()) };
     this.pending.add(metadata);
-    await this.#ports.disks
-      .create(copyIdOf(metadata), metadata, sizeBytes, content)
-      .finally(() => this.pending.delete(metadata));
+    try {
+      if (stopWriters !== undefined) await stopWriters();
+      await this.#ports.disks.create(copyIdOf(metadata), metadata, sizeBytes, content);
+    } finally {
+      this.pending.delete(metadata);
+    }
     void this.#registerAsNew(metadata);
     return metadata;
   }

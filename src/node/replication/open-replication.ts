@@ -12,6 +12,7 @@ import type { PromiseTableDriver } from "../promises/promise-table-driver.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
 import { Replication } from "./replication.ts";
 import { Guests, type GuestPorts } from "./guests.ts";
+import { findCause } from "../../model/causes/parse.ts";
 
 type Derived =
   | "disks"
@@ -20,6 +21,7 @@ type Derived =
   | "mountFailed"
   | "mountCopying"
   | "activePromises"
+  | "giveBack"
   | "nameOf"
   | "addresses";
 
@@ -57,6 +59,7 @@ export function openReplication(
         .flatMap(({ terms, report: { phase } }) =>
           phase === "stopped" || phase === "completed" ? [] : terms,
         ),
+    giveBack: (promises, reason) => promiseTable.giveBack(promises, reason),
     nameOf: (node) => nodeNameOf(view, node),
     async addresses() {
       // After a boot, a link would otherwise use the peer address, which a firewall may block.
@@ -74,9 +77,15 @@ export function openReplication(
   };
   const replication = new Replication(ports);
   mounts.register(replication);
-  mounts.register(
-    new Guests({ ...ports, hasEditor: (namespace) => parts.access.hasEditor(namespace) }, replication),
-  );
+  const guestPorts: GuestPorts = {
+    ...ports,
+    hasEditor: (namespace) => parts.access.hasEditor(namespace),
+    mountFailureOf(deployment) {
+      const owner = promiseTable.entries().findLast(({ terms }) => terms.deployment === deployment);
+      return findCause(owner?.report.message, "mount-failed")?.fields.error;
+    },
+  };
+  mounts.register(new Guests(guestPorts, replication));
   parts.volumes.include({
     sweep: () => replication.sweep(),
     has: async (deployment) =>

@@ -2,14 +2,19 @@
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf, sharedVolumesOf, volumeName } from "../../model/deployment/template.ts";
-import type { NodeId } from "../../model/ids.ts";
+import { localVolumeMountsOf, sharedVolumesOf, volumeName, isHolderTemplate } from "../../model/deployment/template.ts";
+import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
 import type { VolumeOwner, VolumeStore } from "../../ports/volume-store.ts";
 import { placeOfVolume, sharedOwner } from "../promises/spec/volume-locations.ts";
 import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
+import { causeText } from "../../model/causes/cause.ts";
+import { pause } from "../../ports/clock.ts";
+import { formatBytes } from "../../format/bytes.ts";
+
+const stopPollMs = 50;
 
 /** Returns the names of the replica's volumes with data, as they appear in an image or on a node. */
 export function volumeNamesOf({ template, replica }: PromiseTerms): readonly string[] {
@@ -103,10 +108,13 @@ export class PlainVolumes {
       state: "consistent" as const,
       ...(content.size === 0 ? {} : { conversion: "importing" as const, sharedSources }),
     };
-    // From `create` on, `checkBorrowed` keeps new replicas away.
-    await this.#checkUnused(sources.own, sharedSources);
+    await this.#checkUndeclared(sharedSources);
+    const isHolder = isHolderTemplate(this.#terms.template);
+    if (isHolder) await this.#checkSize(sharedSources, sizeBytes);
+    const users = this.#stoppableUsers(sources.own, sharedSources, isHolder);
     this.#ports.mountCopying(this.#terms.id);
-    return this.settle(await this.#copies.create(fields, sizeBytes, content));
+    // From `create` on, `checkBorrowed` keeps new replicas away.
+    return this.settle(await this.#copies.create(fields, sizeBytes, content, () => this.#stop(users)));
   }
 
   /** Completes an import, or undoes an unfinished export. The plain volumes become old copies. */
@@ -151,9 +159,9 @@ export class PlainVolumes {
     }
   }
 
-  async #checkUnused(own: readonly string[], shared: readonly string[]): Promise<void> {
-    const { activePromises, deploymentsOf } = this.#ports;
-    const { id, namespace, name } = this.#terms;
+  async #checkUndeclared(shared: readonly string[]): Promise<void> {
+    const { deploymentsOf } = this.#ports;
+    const { namespace, name, template } = this.#terms;
     const listed = shared.length === 0 ? [] : await deploymentsOf(namespace);
     for (const { spec, status, heldUpdate } of allKnown(
       listed,
@@ -164,21 +172,48 @@ export class PlainVolumes {
       const volume = shared.find((one) => sharedVolumesOf(spec).includes(`${namespace}/${one}`));
       if (volume !== undefined && status === "active" && spec.name !== name)
         throw new Error(
+          isHolderTemplate(template) ? `${deploymentName(spec)} still mounts ${volume} as a plain volume; apply that deployment again` :
           `the shared volume ${volume} cannot be replicated while ${deploymentName(spec)} mounts it; remove that mount, or give one of the volumes another name`,
         );
     }
+  }
+
+  /** Rejects data that is clearly too large, before its users stop. ext4 takes up to a tenth of an image. */
+  async #checkSize([volume]: readonly string[], sizeBytes: number): Promise<void> {
+    if (volume === undefined) return;
+    const { deployment } = sharedOwner(this.#terms.namespace, volume);
+    const { bytes = 0 } = (await this.#ports.volumes.list()).find(({ owner }) => owner.deployment === deployment) ?? {};
+    if (bytes > 0.9 * sizeBytes)
+      throw new Error(`volume ${volume} does not fit into ${formatBytes(sizeBytes)}; increase its storage`);
+  }
+
+  /**
+   * Returns the replicas that use the plain volumes. Rejects if the import must wait for one instead of stopping it.
+   * A holder stops services, because their rolling updates wait for the import.
+   */
+  #stoppableUsers(own: readonly string[], shared: readonly string[], isHolder: boolean): ReadonlyMap<PromiseId, string> {
+    const users = new Map<PromiseId, string>();
     // A replica of an earlier spec reaches a shared volume under the deployment's own name too.
     const places = this.#placesOf([...own, ...shared], shared);
     const keys = new Set(places.map(({ owner, volume }) => `${owner.deployment}/${volume}`));
-    for (const other of activePromises()) {
+    for (const other of this.#ports.activePromises()) {
       const mount = localVolumeMountsOf(other.template).find((one) =>
         keys.has(placeOfVolume(other, one).key),
       );
-      if (other.id !== id && mount !== undefined)
+      if (other.id === this.#terms.id || mount === undefined) continue;
+      if (!isHolder || other.run !== undefined || other.template.oneOff !== undefined)
         throw new Error(
           `waiting for a replica of ${deploymentName(other)} to stop using volume ${mount.volume}; stop that deployment if the replica does not end by itself`,
         );
+      users.set(other.id, mount.volume);
     }
+    return users;
+  }
+
+  async #stop(users: ReadonlyMap<PromiseId, string>): Promise<void> {
+    const { giveBack, activePromises, clock } = this.#ports;
+    for (const [promise, volume] of users) giveBack([promise], causeText("volume-converting", { volume }));
+    while (activePromises().some(({ id }) => users.has(id))) await pause(clock, stopPollMs);
   }
 
   async #setAside(own: readonly string[], shared: readonly string[]): Promise<void> {

@@ -18,6 +18,7 @@ import type { Keyring } from "../identity/keyring.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { MounterHost } from "../promises/mounts/volume-mounter.ts";
 import type { Discovery } from "../fleet/discovery/discovery.ts";
+import type { Cause } from "../../model/causes/cause.ts";
 
 export interface ReplicationPorts extends MounterHost {
   readonly disks: ReplicatedDisks;
@@ -38,6 +39,8 @@ export interface ReplicationPorts extends MounterHost {
   readonly mountCopying: (promise: PromiseId) => void;
   /** Returns this node's promises whose containers may run. */
   readonly activePromises: () => readonly PromiseTerms[];
+  /** Stops replicas, which their leaders then place again. */
+  readonly giveBack: (promises: readonly PromiseId[], reason: Cause) => void;
   readonly deploymentsOf: (namespace: string) => Promise<readonly ListedDeployment[]>;
   readonly cohortRecordOf: (deployment: DeploymentId) => Promise<CohortRecord | undefined>;
   readonly nameOf: (node: NodeId) => string;

@@ -61,6 +61,13 @@ const pieceSchema = v.object({
     hostname: v.exactOptional(textSchema),
     progress: v.exactOptional(enumWithFallbackSchema(progresses, "started")),
     version: v.exactOptional(listedVersionSchema),
+    volumeNodes: v.exactOptional(
+      v.object({
+        primary: v.exactOptional(idSchema),
+        secondary: v.exactOptional(idSchema),
+        current: v.pipe(v.array(idSchema), v.maxLength(2)),
+      }),
+    ),
   }),
   founder: idSchema,
   first: v.exactOptional(lineageSchema),

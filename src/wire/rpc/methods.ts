@@ -19,20 +19,7 @@ import {
 } from "../cohort/log-entries.ts";
 import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
-import {
-  offerResponseSchema,
-  cohortRecordSchema,
-  cohortRefSchema,
-  pinsSchema,
-  placementRequestSchema,
-  problemSchema,
-  refusalSchema,
-  reportSchema,
-  sharedVolumeSchema,
-  sharedVolumesSchema,
-  termsSchema,
-  storageNeedSchema,
-} from "../schemas/domain.ts";
+import { offerResponseSchema, cohortRecordSchema, cohortRefSchema, pinsSchema, placementRequestSchema, problemSchema, refusalSchema, reportSchema, sharedVolumeSchema, sharedVolumesSchema, termsSchema, storageNeedSchema, userResourcesSchema } from "../schemas/domain.ts";
 import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
 import { jobStateSchema } from "../schemas/job.ts";
@@ -78,6 +65,8 @@ const prepareRequestSchema = v.object({
   pins: v.exactOptional(pinsSchema),
   replaces: promiseIdSchema,
   storage: v.exactOptional(storageNeedSchema),
+  userResources: v.exactOptional(userResourcesSchema),
+  isStandby: v.exactOptional(v.literal(true)),
   name: v.exactOptional(deploymentNameSchema),
   place: v.exactOptional(placeSchema),
 });

@@ -10,7 +10,7 @@ import { pinOrigins } from "../../model/images/pin.ts";
 import { refusalReasons } from "../../model/scheduling/offers.ts";
 import { problemCodes } from "../../model/problems/problem.ts";
 import { containerPhases, instancePhases } from "../../model/cohort/promise.ts";
-import type { DeploymentSpec } from "../../model/deployment/spec.ts";
+import { type DeploymentSpec, volumeFollowersMax } from "../../model/deployment/spec.ts";
 import { updateOrders } from "../../model/deployment/update-policy.ts";
 import { helpsSchema } from "./advice.ts";
 import { jobSchema, jobStateSchema, runTermsSchema, sealedOutputSchema } from "./job.ts";
@@ -54,6 +54,8 @@ export const sleepSchema = v.object({
 });
 export const sleepStatusSchema = v.picklist(sleepStatuses);
 
+export const userResourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });
+
 export const specSchema = v.object({
   namespace: nameSchema,
   name: nameSchema,
@@ -75,7 +77,8 @@ export const specSchema = v.object({
   holder: v.exactOptional(
     v.object({
       beside: v.exactOptional(nameSchema),
-      userResources: v.exactOptional(v.object({ cpuMillis: countSchema, memoryBytes: countSchema })),
+followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
+      userResources: v.exactOptional(userResourcesSchema),
     }),
   ),
 } satisfies FieldsOf<DeploymentSpec>);

@@ -44,6 +44,8 @@ import { CopiesController } from "../storage/copies-controller.ts";
 import { ChainStarter } from "./chain-starter.ts";
 import { chainBase, chainHead } from "../log/history-chain.ts";
 import { FleetSearch } from "../scheduling/fleet-search.ts";
+import { StandbyController } from "../shared-volumes/standby-controller.ts";
+import { deleteExportedHolder } from "../shared-volumes/exported-holder.ts";
 
 type Input<Kind extends CohortInput["kind"]> = Extract<CohortInput, { readonly kind: Kind }>;
 
@@ -53,6 +55,7 @@ export class CohortLeader {
   readonly load = new Autoscaler();
   readonly search = new FleetSearch();
   readonly jobs: JobController;
+  volumes: LeaderStep["volumes"] = new Map();
   readonly #options: CohortOptions;
   readonly #proposals: Proposals;
   readonly #scheduler: Scheduler;
@@ -113,6 +116,8 @@ export class CohortLeader {
         preparation: this.#preparation,
       }),
       this.#copies,
+      new StandbyController(),
+      { advance: deleteExportedHolder },
       new ForgottenDataNodes(),
       this.load,
       new OneOffExpiry(),
@@ -150,6 +155,12 @@ export class CohortLeader {
 
   dependencyChanged(input: Input<"other">, now: Instant): void {
     this.#dependencies.reported(input, now);
+  }
+
+  volumesChanged({ volumes }: Input<"volumes">, now: Instant): void {
+    this.volumes = volumes;
+    this.#scheduler.restart(now);
+    this.#preparation.cancel();
   }
 
   handlePrepareResponse({ node, replaces, response }: Input<"prepare-answer">): void {

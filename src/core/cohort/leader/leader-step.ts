@@ -2,12 +2,13 @@
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
 import type { CohortRef } from "../../../model/cohort/promise.ts";
 import type { Instant } from "../../machine.ts";
-import type { OwnChange, LeaderChange } from "../log/commands.ts";
+import type { OwnChange, CohortCommand } from "../log/commands.ts";
 import type { KnownFleet } from "../fleet.ts";
 import type { CohortEffect } from "../messages.ts";
 import type { CohortOptions } from "../options.ts";
 import type { CohortState } from "../state.ts";
 import type { PlacementRequest, Refusal } from "../../../model/scheduling/offers.ts";
+import type { VolumeNodes } from "../../../model/network/endpoints.ts";
 
 export interface GroupConfig {
   readonly voters: readonly NodeId[];
@@ -23,6 +24,8 @@ export interface LeaderStep {
   /** The Raft configuration, or undefined until Raft has reported it. */
   readonly config: GroupConfig | undefined;
   readonly options: CohortOptions;
+  /** By name, the machines of the shared replicated volumes in `watchedVolumesOf`, as far as they are known. */
+  readonly volumes: ReadonlyMap<string, VolumeNodes>;
   /** See `FleetSearch`. */
   readonly search: {
     readonly isPending: boolean;
@@ -39,7 +42,7 @@ export interface LeaderStep {
   readonly emit: (effect: CohortEffect) => void;
   readonly propose: (change: OwnChange) => void;
   /** Returns whether a change of this kind is proposed but not yet committed or dropped. */
-  readonly isInFlight: (kind: LeaderChange["kind"] | "met") => boolean;
+  readonly isInFlight: (kind: CohortCommand["kind"]) => boolean;
 }
 
 /** One task of the leader. Each reconciliation pass advances all controllers in a fixed order. */

@@ -1,6 +1,6 @@
 /** The leader's controller for replicas: it schedules, replaces and releases them to match the spec. */
 import { causeText } from "../../../model/causes/cause.ts";
-import { keepsData } from "../../../model/deployment/template.ts";
+import { usesData } from "../../../model/deployment/template.ts";
 import { parallelOf } from "../../../model/deployment/update-policy.ts";
 import { isEverywhere } from "../../../model/scheduling/constraints.ts";
 import type { Instant } from "../../machine.ts";
@@ -88,7 +88,7 @@ export class ReplicaController implements Controller {
     this.#deadline = earlier(this.#deadline, trial.dueAt);
     this.#deadline = earlier(this.#deadline, watchVersion(step, this.#observations));
     const { spec, rollout } = step.state;
-    const about = { replicas: spec.replicas, keepsData: keepsData(spec.template) };
+    const about = { replicas: spec.replicas, keepsData: usesData(spec.template) };
     const pace = {
       isTried: trial.isOver,
       parallel: trial.isProven ? parallelOf(spec.update ?? {}, about) : 1,

@@ -8,7 +8,7 @@ import type { NodeId } from "../../../model/ids.ts";
 import { limitHitsOverMs, formatLimitHits, type LimitHits } from "../../../model/problems/limit-hits.ts";
 import type { InstancePhase, InstanceReport } from "../../../model/cohort/promise.ts";
 import { unreachable } from "../../../model/assert.ts";
-import { keepsData } from "../../../model/deployment/template.ts";
+import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { LeaderChange } from "./commands.ts";
 import { note, slotsWithout, type Draft } from "./draft.ts";
@@ -21,6 +21,7 @@ import { isOccupying, isServing, type PromiseRecord } from "../state.ts";
 import { settlePins } from "../versions/pins.ts";
 import { noteSleep } from "./sleep-events.ts";
 import { cancelMove } from "../storage/apply-roles.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -177,7 +178,9 @@ function recordDataNode(
 ): void {
   const template = draft.base.templates.get(templateHash);
   if (!hasRun(phase) || draft.copies.has(replica) || draft.homes.get(replica) === node) return;
-  if (template !== undefined && keepsData(template)) draft.homes = new Map([...draft.homes, [replica, node]]);
+  if (template === undefined || !keepsData(template)) return;
+  // The plain shared volumes of an outdated replica may be about to become replicated.
+  if (keepsOwnData(template) || heldVolumesOf(draft.spec.template).length === 0) draft.homes = new Map([...draft.homes, [replica, node]]);
 }
 
 /**

@@ -14,7 +14,7 @@ import {
   type Rollout,
   type VersionFailure,
 } from "../versions/versions.ts";
-import { aroundCopies, bindSlots } from "../storage/spec-rules.ts";
+import { aroundCopies, bindSlots, unbindSlots } from "../storage/spec-rules.ts";
 
 /**
  * Time that a restarted replica must run before it counts as healthy when choosing which replicas to remove.
@@ -57,6 +57,7 @@ export function changeSpec(
       ...omitUndefined({ aroundCopies: aroundCopies(draft, spec) }),
     };
   bindSlots(draft, spec);
+  unbindSlots(draft, spec);
   applyDependencies(draft, spec);
   draft.spec = spec;
   draft.templateHash = templateHash;

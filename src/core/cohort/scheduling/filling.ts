@@ -5,6 +5,7 @@
  */
 import type { CohortState } from "../state.ts";
 import { lastThatRan, mayFail, type FormerVersion } from "../versions/versions.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 
 type Filled = Pick<FormerVersion, "template" | "templateHash">;
 type Wanted = Pick<CohortState, "rollout" | "templateHash"> & {
@@ -32,7 +33,8 @@ export function nextFilling(
   if (
     back !== undefined &&
     back.template.restart !== "never" &&
-    back.template.copies === state.spec.template.copies
+    back.template.copies === state.spec.template.copies &&
+    heldVolumesOf(back.template).join() === heldVolumesOf(state.spec.template).join()
   ) {
     const successors = new Set(state.replacements.values());
     // Find each slot's previous version from the promise that broke when its node died. New slots have no

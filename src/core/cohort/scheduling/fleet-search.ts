@@ -17,6 +17,7 @@ import type { Instant } from "../../machine.ts";
 import type { Controller, LeaderStep } from "../leader/leader-step.ts";
 import { isOccupying, isServing } from "../state.ts";
 import { backoffMs } from "../../../model/backoff.ts";
+import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
 
 const retryMs = { min: 2_000, max: 5 * 60_000 };
 /** How often `everywhere` searches, and how long unused nodes stay in the view. */
@@ -113,7 +114,7 @@ export function isViewTooSmall(
   nodes: readonly NodeAttributes[],
   missing: readonly number[],
 ): boolean {
-  if (!mayTakeTime(step, missing)) return false;
+  if (!mayTakeTime(step, missing) || followedPrimary(step) !== undefined) return false;
   const { spec, promises } = step.state;
   const { runtime, volumes } = callNeedsOf(spec);
   const held = new Set(promises.values().map(({ node }) => node));

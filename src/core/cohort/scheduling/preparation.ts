@@ -29,6 +29,7 @@ import { storageNeedOf } from "../../../model/storage/replication.ts";
 import { withoutDocument } from "../../../model/deployment/template-document.ts";
 import { compareReliability } from "../../../model/fleet/outages.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
+import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -142,7 +143,7 @@ export function prepareEffect(
   { deployment, spec, pins, templateHash }: CohortState,
   to: NodeId,
   { id, replica }: PromiseRecord,
-): CohortEffect {
+): Extract<CohortEffect, { readonly kind: "prepare" }> {
   const volumes = sharedVolumesOf(spec);
   return {
     kind: "prepare",
@@ -205,6 +206,8 @@ function nextOf(
 ): NodeId | undefined {
   if (refusedBy.size >= nodesMax) return undefined;
   const { fleet, state } = step;
+  const primary = state.spec.holder === undefined ? followedPrimary(step) : undefined;
+  if (primary !== undefined) return refusedBy.has(primary) ? undefined : primary;
   const { id, node: own, replica } = outdated;
   const { place } = state.spec;
   const others = [...state.promises.values()].filter((promise) => promise.id !== id && isServing(promise));

@@ -34,10 +34,11 @@ import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
+import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf, preferring } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
+import { fitsUsers, followedPrimary, isFollowedUnknown } from "../shared-volumes/volume-nodes.ts";
 
 interface Spare {
   readonly callId: number;
@@ -63,6 +64,7 @@ export class Scheduler {
   /** Set while a slot cannot be scheduled: the time of the next round, and the number of failed rounds. */
   #retry: { at: Instant; readonly attempt: number } | undefined;
   #lastClosedAt: Instant | undefined;
+  #volumeDueAt: Instant | undefined;
   /** By slot, the node that is prepared to run the next replica once the old one has stopped. */
   readonly #expected = new Map<number, NodeId>();
   /** By slot, the node that is to preempt replicas of lower priority. */
@@ -110,6 +112,12 @@ export class Scheduler {
   /** Retries immediately, because a released replica or a new request may have made scheduling possible. */
   retryNow(now: Instant): void {
     if (this.#retry !== undefined) this.#retry.at = now;
+  }
+
+  /** Discards the responses so far, because a volume has changed machines. */
+  restart(now: Instant): void {
+    this.#round = this.#spare = undefined;
+    this.#retry &&= { at: now, attempt: -1 };
   }
 
   /** Retries after a user request, because the user may have fixed the problem. */
@@ -242,6 +250,12 @@ export class Scheduler {
     if (this.#retry !== undefined && (step.now < this.#retry.at || step.search.isPending)) return;
     const request = withSlots(requestFor(step.state, missing.length), missing);
     const candidates = this.#candidates(step);
+    // The volume that a new volume follows is probably being created too.
+    this.#volumeDueAt ??= step.now + this.#options.callTimeoutMaxMs;
+    if (step.now < this.#volumeDueAt && isFollowedUnknown(step)) {
+      this.#retry = { at: this.#volumeDueAt, attempt: -1 };
+      return;
+    }
     if (isViewTooSmall(step, candidates, missing) && step.search.widen(step, request)) return;
     const { first, rest } = withPackedNodes(step.state, this.#policy.sample(candidates, request));
     this.#round = new OfferRound(
@@ -389,7 +403,8 @@ export class Scheduler {
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
     // Add the logged awards that had not reached the node's promise table when it made its offer.
-    const offers = awardable(step, from.offers).map((offer) => {
+    const fitting = preferring(awardable(step, from.offers), (offer) => fitsUsers(step.state.spec, offer));
+    const offers = fitting.map((offer) => {
       const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
       return {
         ...offer,
@@ -417,11 +432,12 @@ export class Scheduler {
    * have no broken promise of this deployment left to stop.
    */
   #candidates(step: LeaderStep): readonly Candidate[] {
+    const primary = followedPrimary(step);
     const tainted = nodesToClear(step.state);
     const protocol = protocolOfReplica(step.state.spec);
     return [...step.fleet.alive.values()].filter(
       (node) =>
-        node.isLeaving !== true &&
+        (primary === undefined ? node.isLeaving !== true : node.id === primary) &&
         (node.isClosed !== true || isGuest(step.state.spec.template)) &&
         supportsProtocol(node, protocol) &&
         !tainted.has(node.id) &&

@@ -11,6 +11,7 @@ import { Evictions } from "../scheduling/misplaced.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import type { Scheduler } from "../scheduling/scheduler.ts";
 import { SecondaryWatch, type WatchedSlot } from "./secondary-watch.ts";
+import { groupMoveReason } from "../shared-volumes/volume-group.ts";
 
 export class CopiesController implements Controller {
   readonly #policy: PlacementPolicy;
@@ -86,7 +87,7 @@ export class CopiesController implements Controller {
       if (now < pausedUntil) this.#deadline = earlier(this.#deadline, pausedUntil);
       const staysPut =
         now < pausedUntil || holder.phase === "completed" || state.spec.template.restart === "never";
-      const eviction = staysPut ? undefined : toGo.get(holder.id);
+      const eviction = staysPut ? undefined : (toGo.get(holder.id) ?? groupMoveReason(step, record));
       const moveReason =
         record.moveTo === undefined
           ? eviction

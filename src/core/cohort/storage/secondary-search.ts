@@ -2,7 +2,7 @@
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import type { NodeId } from "../../../model/ids.ts";
-import type { Offer, OfferResponse } from "../../../model/scheduling/offers.ts";
+import type { OfferResponse, Offer } from "../../../model/scheduling/offers.ts";
 import { storageNeedOf, type SlotCopies } from "../../../model/storage/replication.ts";
 import type { Instant } from "../../machine.ts";
 import { nodeName, supportsProtocol } from "../fleet.ts";
@@ -10,6 +10,9 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { OfferRound } from "../scheduling/offer-round.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import { backoffMs } from "../../../model/backoff.ts";
+import { preferring } from "../scheduling/slot-offers.ts";
+import { fitsUsers } from "../shared-volumes/volume-nodes.ts";
+import { groupSecondary } from "../shared-volumes/volume-group.ts";
 
 export interface SearchPorts {
   readonly policy: PlacementPolicy;
@@ -49,11 +52,11 @@ export class SecondarySearch {
     if (this.#round?.id === callId) this.#round.handleResponse(node, response);
   }
 
-  /** Returns the best node once a round has ended with an offer. */
-  advance(step: LeaderStep, slot: number, record: SlotCopies): NodeId | undefined {
+  /** Returns the best node once a round has ended with an offer. With `only`, no other node is asked. */
+  advance(step: LeaderStep, slot: number, record: SlotCopies, only?: NodeId): NodeId | undefined {
     const { now, options } = step;
     if (this.#round === undefined && now < this.#retryAt) return undefined;
-    const round = (this.#round ??= this.#open(step, slot, record));
+    const round = (this.#round ??= this.#open(step, slot, record, only));
     // The choice is costly to change, so the fastest nodes must not decide it.
     if (!round.isComplete && now < round.closesAt) return undefined;
     if (round.verdict(now) === "widen")
@@ -61,7 +64,13 @@ export class SecondarySearch {
     this.#round = undefined;
     this.#retryAt = now + backoffMs(options.backoffMinMs, options.backoffMaxMs, this.#attempt++);
     const zone = step.fleet.alive.get(record.primary)?.zone;
-    const apart = preferring(round.offers, (offer) => offer.zone !== zone);
+    const fits = (offer: Offer): boolean => fitsUsers(step.state.spec, offer);
+    const old = step.fleet.alive.get(record.secondary ?? "");
+    // A working copy that cannot run the volume's users gives way only to one that can.
+    const isWorking = old !== undefined && old.isLeaving !== true && record.current.includes(old.id);
+    const offers = isWorking ? round.offers.filter(fits) : preferring(round.offers, fits);
+    const grouped = preferring(offers, (offer) => offer.node === groupSecondary(step, record));
+    const apart = preferring(grouped, (offer) => offer.zone !== zone);
     const [node] = this.#ports.policy.assign(
       preferring(apart, (offer) => offer.hasCopy === true),
       round.request,
@@ -70,7 +79,7 @@ export class SecondarySearch {
     return node;
   }
 
-  #open(step: LeaderStep, slot: number, { primary, secondary, outdated }: SlotCopies): OfferRound {
+  #open(step: LeaderStep, slot: number, { primary, secondary, outdated }: SlotCopies, only?: NodeId): OfferRound {
     const { deployment, spec, templateHash } = step.state;
     const request = { deployment, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, slot) };
     const candidates = [...step.fleet.alive.values()]
@@ -78,7 +87,7 @@ export class SecondarySearch {
         ({ id, isLeaving, isClosed }) =>
           id !== primary && id !== secondary && isLeaving !== true && isClosed !== true,
       )
-      .filter((node) => supportsProtocol(node, protocolOfReplica(spec)));
+      .filter((node) => node.id === (only ?? node.id) && supportsProtocol(node, protocolOfReplica(spec)));
     const zone = step.fleet.alive.get(primary)?.zone;
     const { policy, nextCallId } = this.#ports;
     const sample = policy.sample(candidates, request);
@@ -118,8 +127,4 @@ export class SecondarySearch {
 
 function requestOffers({ emit }: LeaderStep, { id, request }: OfferRound, nodes: Iterable<NodeId>): void {
   for (const to of nodes) emit({ kind: "call", callId: id, to, request });
-}
-
-function preferring(offers: readonly Offer[], isBetter: (offer: Offer) => boolean): readonly Offer[] {
-  return offers.some(isBetter) ? offers.filter(isBetter) : offers;
 }

@@ -18,6 +18,8 @@ import type { SecondaryStep } from "./apply-roles.ts";
 import { hasUndecidedCopies } from "./records.ts";
 import { detailLengthMax, SecondarySearch, type SearchPorts } from "./secondary-search.ts";
 import { maintenanceGraceMs } from "../../../model/fleet/maintenance.ts";
+import { canGroupSwap, groupSecondary } from "../shared-volumes/volume-group.ts";
+import { userResourcesOf } from "../shared-volumes/volume-nodes.ts";
 
 export interface WatchedSlot {
   readonly holder: PromiseRecord;
@@ -55,7 +57,7 @@ export class SecondaryWatch {
     const { secondary, current, moveTo } = record;
     this.#deadline = undefined;
     const maySwap =
-      moveReason !== undefined && record.isPending !== true && current.some((node) => node === secondary);
+      moveReason !== undefined && record.isPending !== true && current.some((node) => node === secondary) && canGroupSwap(step, record);
     this.#prepare(step, slot, maySwap);
     const refusal = this.#refusal(record);
     const isReplaced = secondary === undefined || this.#isReplacementDue(step, slot, secondary);
@@ -70,9 +72,11 @@ export class SecondaryWatch {
     const target = step.fleet.alive.get(secondary ?? "");
     const isReady = this.#response?.kind === "ready" && target !== undefined && target.isLeaving !== true;
     if (maySwap && isReady && !isReplaced) return { kind: "swap", reason: moveReason };
-    const isHeld = isReplaced && hasUndecidedCopies(record);
-    this.search = isReplaced && !isHeld ? (this.search ?? new SecondarySearch(this.#ports)) : undefined;
-    const node = this.search?.advance(step, holder.replica, record);
+    const wanted = isReplaced ? undefined : groupSecondary(step, record);
+    const needsOther = isReplaced || (wanted ?? secondary) !== secondary;
+    const isHeld = needsOther && hasUndecidedCopies(record);
+    this.search = needsOther && !isHeld ? (this.search ?? new SecondarySearch(this.#ports)) : undefined;
+    const node = this.search?.advance(step, holder.replica, record, wanted);
     this.#deadline = earlier(this.#deadline, this.search?.deadline());
     if (node !== undefined) return { kind: "choose", node };
     const placementProblem = isHeld
@@ -94,7 +98,10 @@ export class SecondaryWatch {
     const pauseMs = kind === "pulling" ? options.resendMs : options.secondaryCheckMs;
     if (now >= this.#askedAt + pauseMs) {
       this.#askedAt = now;
-      step.emit(prepareEffect(state, node.id, holder));
+      // The users of a volume that is mounted there already take up some of that room.
+      const isJoining = step.volumes.values().some(({ primary }) => primary === node.id);
+      const userResources = isJoining ? undefined : userResourcesOf(state.spec);
+      step.emit({ ...prepareEffect(state, node.id, holder), ...omitUndefined({ userResources }) });
     }
     this.#deadline = this.#askedAt + pauseMs;
   }

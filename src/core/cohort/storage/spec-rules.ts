@@ -9,6 +9,8 @@ import { isOccupying } from "../state.ts";
 import type { Rollout } from "../versions/versions.ts";
 import { copiesConflict, resizeProblem } from "../../../model/storage/copies-conflicts.ts";
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
   return resizeProblem(spec, declared, [...copies.values()], exactBytes);
@@ -22,6 +24,13 @@ export function bindSlots(draft: Draft, declared: DeploymentSpec): void {
   if (draft.spec.template.copies !== undefined || declared.template.copies === undefined) return;
   const occupied = [...draft.promises.values()].filter(isOccupying);
   draft.homes = new Map([...occupied.map(({ replica, node }) => [replica, node] as const), ...draft.homes]);
+}
+
+/** Frees the slots of a deployment whose shared volumes become replicated, because their data will move. */
+export function unbindSlots(draft: Draft, declared: DeploymentSpec): void {
+  const { template } = draft.spec;
+  if (heldVolumesOf(declared.template).length > 0 && keepsData(template) && !keepsOwnData(template))
+    draft.homes = new Map();
 }
 
 /** Returns whether a replica from before `copies` was added may still run without a lease. */

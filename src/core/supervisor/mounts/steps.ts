@@ -11,6 +11,7 @@ import { entryOf, isCompleted, setMessage, type Instance } from "../promises/ins
 import { mayRun } from "../reconcile/next-step.ts";
 import type { MountInput, MountStepName } from "./protocol.ts";
 import type { Mounts } from "./state.ts";
+import { isHolderTemplate } from "../../../model/deployment/template.ts";
 
 export interface MountPass {
   readonly now: Instant;
@@ -118,7 +119,9 @@ function trackStall(instance: Instance, mounts: Mounts, pass: MountPass): Instan
   if (mounts.stall === undefined) return undefined;
   const { killGraceMs, abortIoAfterMs, abortUnmountAfterMs } = pass.options;
   if (mounts.brokenBy !== undefined) return mounts.stall.since + killGraceMs;
-  return mounts.stall.since + (of === "unmount" && !pass.isHalted ? abortUnmountAfterMs : abortIoAfterMs);
+  // The unmount of a shared volume waits for killed users, whose writes may be held.
+  const isUrgent = pass.isHalted || (isHolderTemplate(instance.entry.terms.template) && hasLeaseExpired(instance, pass.now));
+  return mounts.stall.since + (of === "unmount" && !isUrgent ? abortUnmountAfterMs : abortIoAfterMs);
 }
 
 function abortIfStalled(instance: Instance, mounts: Mounts, pass: MountPass): void {

@@ -2,7 +2,7 @@
  * One reconciliation pass over the promise table, oldest promise first. The pass derives each promise's next
  * steps from the current state, and skips promises that are unchanged and have no timer due.
  */
-import { causeText } from "../../../model/causes/cause.ts";
+import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { probeTimeoutOf } from "../../../model/runtimes/vm.ts";
 import { isPlannedEnd } from "../../../model/cohort/promise.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
@@ -27,6 +27,7 @@ import { advanceStage } from "../sleep/stages.ts";
 import { beginSleepStep, nextSleepStep } from "../sleep/steps.ts";
 import { advanceMounts, settleMounts, type MountPass } from "../mounts/steps.ts";
 import { awaitsUnmounts } from "../mounts/csi-order.ts";
+import { awaitsUsers, usersOf, volumeStopOf } from "../mounts/volume-users.ts";
 
 export interface PassPorts {
   readonly table: PromiseTable;
@@ -70,9 +71,12 @@ export class ReconcilePass {
   run(effects: Effects, now: Instant): Instant | undefined {
     this.#now = now;
     let next: Instant | undefined;
-    for (const instance of this.#ports.table.instances.values()) {
-      const isDue = instance.wakeAt !== undefined && instance.wakeAt <= now;
-      if (isDue || instance.needsVisit || this.#canProceed(instance)) this.#visit(instance, effects);
+    const { table } = this.#ports;
+    const isDue = ({ needsVisit, wakeAt: at = Infinity }: Instance): boolean => needsVisit || at <= now;
+    for (const instance of table.instances.values())
+      if (isDue(instance)) for (const user of usersOf(instance, table)) user.needsVisit = true;
+    for (const instance of table.instances.values()) {
+      if (isDue(instance) || this.#canProceed(instance)) this.#visit(instance, effects);
       if (instance.wakeAt !== undefined && (next === undefined || instance.wakeAt < next))
         next = instance.wakeAt;
     }
@@ -97,8 +101,8 @@ export class ReconcilePass {
     this.#settle(instance, effects);
     this.#lease(instance, effects);
     wakeAt(instance, enforceTimeLimit(instance, this.#now, table.wallMs(this.#now)));
-    const halt = table.haltCauseOf(instance);
-    if (awaitsUnmounts(instance, table)) {
+    const halt = this.#haltCauseOf(instance, effects);
+    if (awaitsUnmounts(instance, table) || awaitsUsers(instance, table, this.#now)) {
       enqueue(instance, undefined);
       return this.#report(instance, effects);
     }
@@ -129,6 +133,16 @@ export class ReconcilePass {
     this.#report(instance, effects);
     if (instance.entry.phase === "stopped")
       wakeAt(instance, table.forgetStopped(instance, effects, this.#now));
+  }
+
+  /** Also gives back a replica whose shared replicated volume has left this node. */
+  #haltCauseOf(instance: Instance, effects: Effects): Cause | undefined {
+    const { table } = this.#ports;
+    const stop = volumeStopOf(instance, table, this.#now);
+    if (stop?.leaves !== true) return table.haltCauseOf(instance) ?? stop?.cause;
+    table.release(instance.entry.terms.id, { reason: stop.cause }, effects, this.#now);
+    setMessage(instance, stop.cause);
+    return table.haltCauseOf(instance);
   }
 
   #lease(instance: Instance, effects: Effects): void {

@@ -13,6 +13,7 @@ import { indexRefOf } from "./cohort-records.ts";
 import type { DataLocations } from "./data-locations.ts";
 import type { Directory } from "./directory.ts";
 import type { Discovery } from "../discovery/discovery.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 
 export interface ImageOwnersPorts {
   readonly directory: Pick<Directory, "get" | "put">;
@@ -47,7 +48,7 @@ export class ImageOwners {
     const owners = entries.map(async ({ id: deployment, name }) => {
       const remedy = await this.#discardRemedy({ deployment, namespace, name }, volume);
       if (remedy === undefined) return [];
-      const reason = causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
+      const reason = name === holderNameOf(volume) ? causeText("volume-replicated", { volume, remedy }) : causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
       return [{ deployment, reason }];
     });
     return (await Promise.all(owners)).flat();

@@ -15,8 +15,8 @@ import type {
 } from "../../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
-import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { boundPathsOf, needsOf } from "../../../model/deployment/template.ts";
+import type { PortSpec, ReplicaTemplate, Resources } from "../../../model/deployment/spec.ts";
+import { boundPathsOf, needsOf, allVolumeMountsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
@@ -28,7 +28,7 @@ import type { StorageNeed } from "../../../model/storage/replication.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { StandbyImages } from "./standby-images.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
-import { formatMissingOwner } from "../../../model/storage/guest-volume.ts";
+import { formatMissingOwner, guestVolumesOf, isHeld, type GuestVolume } from "../../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../../model/storage/guest.ts";
 import { csiNeedsOf } from "../../../model/storage/csi.ts";
 import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
@@ -98,6 +98,8 @@ export class Offers {
     name,
     storage,
     place,
+    userResources,
+    isStandby,
   }: {
     readonly replaces: PromiseId;
     readonly deployment: DeploymentId;
@@ -107,13 +109,18 @@ export class Offers {
     readonly name?: DeploymentName;
     readonly place?: Place;
     readonly storage?: StorageNeed;
+    readonly userResources?: Resources;
+    readonly isStandby?: true;
   }): Promise<PreparationResponse> {
+    const held = guestVolumesOf(name?.split("/")[0] ?? "", allVolumeMountsOf(template).filter(isHeld));
     const unfit =
+      // The old replica keeps serving until an import has succeeded.
+      (isStandby === true ? undefined : this.#missingOwner(held, "mounted")) ??
       this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
       (await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) }));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
-    if (storage !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
-    const needs = needsOf(template);
+    if ((storage ?? isStandby) !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
+    const needs = { ...needsOf(template), ...omitUndefined({ resources: userResources }) };
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
@@ -126,7 +133,7 @@ export class Offers {
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     // A cordoned secondary still takes over in a failover.
     const isClosed =
-      summary.isClosed === true && storage === undefined && lines.length === summary.lines.length;
+      summary.isClosed === true && (storage ?? held[0]) === undefined && lines.length === summary.lines.length;
     const request = { deployment, count: 1, ...needs, ...omitUndefined({ name, place, storage }) };
     const result = await withStorage(
       this.#ports.disks,
@@ -163,17 +170,21 @@ export class Offers {
     Refusal | undefined
   > {
     const { promiseTable, volumeLocations, volumes: store } = this.#ports;
-    const missing = guestVolumes.find(
-      (volume) =>
-        !promiseTable
-          .entries()
-          .some(({ terms, desired }) => desired === "running" && ownsVolume(terms, volume)),
-    );
-    if (missing !== undefined)
-      return { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
+    const missing = this.#missingOwner(guestVolumes, "promised");
+    if (missing !== undefined) return missing;
     const path = paths.length === 0 ? undefined : await store.firstMissingPath(paths);
     if (path === undefined) return volumeLocations.elsewhere(volumes, deployment);
     return { node: promiseTable.summary().node, reason: "path", detail: causeText("path-missing", { path }) };
+  }
+
+  #missingOwner(volumes: readonly GuestVolume[], stage: "promised" | "mounted"): Refusal | undefined {
+    const { promiseTable } = this.#ports;
+    const isThere = ({ desired, report }: PromiseEntryView): boolean =>
+      desired === "running" && (stage === "promised" || report.phase === "running");
+    const missing = volumes.find(
+      (volume) => !promiseTable.entries().some((entry) => isThere(entry) && ownsVolume(entry.terms, volume)),
+    );
+    return missing && { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
   }
 
   async #summary(

@@ -1,0 +1,55 @@
+/**
+ * The machines of shared replicated volumes. A holder's leader lists them with its endpoints, and the leaders of
+ * the volume's users and of the other volumes in its group read them. They are hints: only a node knows its mounts.
+ */
+import type { DeploymentSpec, Resources } from "../../../model/deployment/spec.ts";
+import type { NodeId } from "../../../model/ids.ts";
+import type { VolumeNodes } from "../../../model/network/endpoints.ts";
+import { omitUndefined } from "../../../model/omit-undefined.ts";
+import type { Offer } from "../../../model/scheduling/offers.ts";
+import { shortageOf } from "../../../model/scheduling/resources.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import type { LeaderStep } from "../leader/leader-step.ts";
+import type { CohortState } from "../state.ts";
+import { holderOfSlot } from "../storage/records.ts";
+
+export function volumeNodesOf(state: CohortState): VolumeNodes | undefined {
+  if (state.spec.holder === undefined || state.status !== "active") return undefined;
+  const promise = holderOfSlot(state, 0);
+  const primary = promise?.stage === "promised" ? promise.node : undefined;
+  const record = state.copies.get(0);
+  // The record changes roles only once the new primary has mounted its copy.
+  const secondary = record?.secondary === primary ? record?.primary : record?.secondary;
+  return { ...omitUndefined({ primary, secondary }), current: record?.current ?? [] };
+}
+
+/** Returns the volumes whose machines the deployment's leader needs to know. */
+export function watchedVolumesOf({ holder, template }: DeploymentSpec): readonly string[] {
+  if (holder === undefined) return heldVolumesOf(template);
+  return holder.beside === undefined ? (holder.followers ?? []) : [holder.beside];
+}
+
+/** Returns the machines of the volume that the deployment's replicas run beside. */
+export function followedNodes({ state: { spec }, volumes }: LeaderStep): VolumeNodes | undefined {
+  return volumes.get(spec.holder?.beside ?? heldVolumesOf(spec.template)[0] ?? "");
+}
+
+/** Returns the only node that is worth asking for a new replica, if that node is known and alive. */
+export function followedPrimary(step: LeaderStep): NodeId | undefined {
+  return step.fleet.alive.get(followedNodes(step)?.primary ?? "")?.id;
+}
+
+export function isFollowedUnknown(step: LeaderStep): boolean {
+  return step.state.spec.holder?.beside !== undefined && followedPrimary(step) === undefined;
+}
+
+/** Returns whether a node that offers to keep a copy could also run the volume's users. */
+export function fitsUsers(spec: DeploymentSpec, { free }: Offer): boolean {
+  const needs = userResourcesOf(spec);
+  return needs === undefined || shortageOf(free, needs) === undefined;
+}
+
+/** A follower does not choose its machines, so it needs no room of its own. */
+export function userResourcesOf({ holder }: DeploymentSpec): Resources | undefined {
+  return holder?.beside === undefined ? holder?.userResources : undefined;
+}
