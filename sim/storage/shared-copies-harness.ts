@@ -55,12 +55,18 @@ export function usersRun(fleet: OneVolume, node?: SimulatedNode, limitMs?: numbe
 }
 
 /** Waits until all volumes have current copies on the same two running nodes, in the same roles. */
-export async function isRedundant(fleet: OneVolume, specs: readonly DeploymentSpec[], limitMs?: number): Promise<void> {
+export async function isRedundant(
+  fleet: OneVolume,
+  specs: readonly DeploymentSpec[],
+  limitMs?: number,
+): Promise<void> {
   const holds = async (): Promise<boolean> => {
     const pairs = new Set<string>();
     for (const spec of specs.filter(({ holder }) => holder !== undefined)) {
       const view = await fleet.view(spec);
-      const current = view?.copies?.[0]?.copies.filter(({ state, isNodeUp }) => state === "current" && isNodeUp);
+      const current = view?.copies?.[0]?.copies.filter(
+        ({ state, isNodeUp }) => state === "current" && isNodeUp,
+      );
       const primary = view?.replicas.find(({ ready }) => ready)?.node;
       if (current?.length !== 2 || primary === undefined) return false;
       pairs.add([primary, ...current.map(({ node }) => node).toSorted()].join());

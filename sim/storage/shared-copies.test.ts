@@ -8,7 +8,18 @@ import { timeShutdown } from "../fleet/reboot-harness.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { rolesOf } from "./copy-commands.ts";
 import { OneVolume } from "./one-volume.ts";
-import { checkMounted, cutOff, group, held, isRedundant, runningUsers, startShared, users, usersRun, volume } from "./shared-copies-harness.ts";
+import {
+  checkMounted,
+  cutOff,
+  group,
+  held,
+  isRedundant,
+  runningUsers,
+  startShared,
+  users,
+  usersRun,
+  volume,
+} from "./shared-copies-harness.ts";
 
 const fast = { failover: "fast" } as const;
 const [db, web] = users(held());
@@ -32,8 +43,14 @@ test.each([
 });
 
 test("without fast, the users on a cut-off machine end before their successors start", async () => {
-  const programOf = (args: readonly string[]) => ({ ...waitingProgram, ignoresSignals: !args.includes("internal-pause") });
-  const slow = users(held()).map((spec) => ({ ...spec, template: { ...spec.template, stopTimeoutMs: 60_000 } }));
+  const programOf = (args: readonly string[]) => ({
+    ...waitingProgram,
+    ignoresSignals: !args.includes("internal-pause"),
+  });
+  const slow = users(held()).map((spec) => ({
+    ...spec,
+    template: { ...spec.template, stopTimeoutMs: 60_000 },
+  }));
   await using fleet = await startShared([volume(), ...slow], { programOf });
   const [primary, secondary] = rolesOf(fleet);
   cutOff(fleet, primary);
@@ -57,19 +74,23 @@ test("a short cut and an agent restart stop no user", async () => {
   expect(containers()).toEqual(before);
 });
 
-test.each(["a move", "a drain", "a shutdown"])("%s gives the users their stop signal before the unmount", async (kind) => {
-  await using fleet = await startShared(group());
-  const { world } = fleet;
-  const [primary, secondary] = rolesOf(fleet);
-  const containers = primary.machine.all();
-  world.afterEvent = () => checkMounted(fleet);
-  if (kind === "a move") await move(fleet, secondary);
-  else if (kind === "a drain") await fleet.request((agent) => agent.fleet.availabilities.set(primary.name, "draining"));
-  else expect(await timeShutdown(world, primary)).toBeLessThan(10_000);
-  expect(await usersRun(fleet, secondary)).toBeLessThan(4_000);
-  expect(containers.map(({ signals }) => signals)).toEqual(containers.map(() => [15]));
-  expect(fleet.files()).toEqual(["first"]);
-});
+test.each(["a move", "a drain", "a shutdown"])(
+  "%s gives the users their stop signal before the unmount",
+  async (kind) => {
+    await using fleet = await startShared(group());
+    const { world } = fleet;
+    const [primary, secondary] = rolesOf(fleet);
+    const containers = primary.machine.all();
+    world.afterEvent = () => checkMounted(fleet);
+    if (kind === "a move") await move(fleet, secondary);
+    else if (kind === "a drain")
+      await fleet.request((agent) => agent.fleet.availabilities.set(primary.name, "draining"));
+    else expect(await timeShutdown(world, primary)).toBeLessThan(10_000);
+    expect(await usersRun(fleet, secondary)).toBeLessThan(4_000);
+    expect(containers.map(({ signals }) => signals)).toEqual(containers.map(() => [15]));
+    expect(fleet.files()).toEqual(["first"]);
+  },
+);
 
 test("an update replaces one replica at a time, and keeps the mount and the other users", async () => {
   await using fleet = await startShared();
@@ -79,7 +100,10 @@ test("an update replaces one replica at a time, and keeps the mount and the othe
   fleet.world.afterEvent = () => void counts.add(runningUsers(fleet).length);
   await fleet.request((agent) => agent.fleet.availabilities.set(fleet.primary.name, "cordoned"));
   await fleet.declare({ ...web, template: { ...web.template, labels: { version: "2" } } });
-  await fleet.until("the update", () => runningUsers(fleet).filter(({ promise }) => !before.includes(promise)).length === 2);
+  await fleet.until(
+    "the update",
+    () => runningUsers(fleet).filter(({ promise }) => !before.includes(promise)).length === 2,
+  );
   expect(counts).toEqual(new Set([2, 3]));
   expect(before).toContain(defined(fleet.replica, "db").promise);
   expect(fleet.primary.disks.mounts.values().next().value === mount).toBe(true);
@@ -95,8 +119,14 @@ test("the secondary keeps the images of the users", async () => {
 
 test("both copies avoid the machines that lack room for the users", async () => {
   const memoryBytes = 2 ** 30;
-  await using fleet = await OneVolume.empty({ nodes: 5, capacity: { cpuMillis: 4_000, memoryBytes: 1.5 * memoryBytes } });
-  const template = singleContainer({ image: "web", resources: { ...containerResourcesDefault, memoryBytes } });
+  await using fleet = await OneVolume.empty({
+    nodes: 5,
+    capacity: { cpuMillis: 4_000, memoryBytes: 1.5 * memoryBytes },
+  });
+  const template = singleContainer({
+    image: "web",
+    resources: { ...containerResourcesDefault, memoryBytes },
+  });
   await fleet.declare({ ...web, name: "large", replicas: 3, template });
   await fleet.until("the large replicas", () => fleet.world.running().length === 3);
   const full = fleet.world.running().map(({ node }) => node);
@@ -113,8 +143,14 @@ test("a job's run continues beside the volume after a move", async () => {
   const job = { ...jobDefaults, tries: 2 };
   await using fleet = await startShared();
   const [primary, secondary] = rolesOf(fleet);
-  const runsOn = (on: SimulatedNode) => () => fleet.world.running().some(({ deployment, node }) => deployment.endsWith("backup") && node === on);
-  await fleet.declare({ ...db, name: "backup", job, template: { ...db.template, restart: restartOfJob(job) } });
+  const runsOn = (on: SimulatedNode) => () =>
+    fleet.world.running().some(({ deployment, node }) => deployment.endsWith("backup") && node === on);
+  await fleet.declare({
+    ...db,
+    name: "backup",
+    job,
+    template: { ...db.template, restart: restartOfJob(job) },
+  });
   await fleet.until("the run", runsOn(primary));
   await move(fleet, secondary);
   await fleet.until("the next try", runsOn(secondary));

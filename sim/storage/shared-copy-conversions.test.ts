@@ -4,41 +4,60 @@ import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
 import { exportingHolderSpec } from "../../src/model/storage/volume-holder.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { key, OneVolume, withDiskHook } from "./one-volume.ts";
-import { checkMounted, held, isRedundant, plain, runningUsers, startShared, users, usersRun, volume } from "./shared-copies-harness.ts";
+import {
+  checkMounted,
+  held,
+  isRedundant,
+  plain,
+  runningUsers,
+  startShared,
+  users,
+  usersRun,
+  volume,
+} from "./shared-copies-harness.ts";
 
 const replicated = [volume(), ...users(held())];
 const exported = [exportingHolderSpec("data", { namespace: key.namespace }), ...users(plain)];
 
 /** Returns the time until all users have been replaced. */
-async function convert(fleet: OneVolume, specs: readonly DeploymentSpec[], limitMs?: number): Promise<number> {
+async function convert(
+  fleet: OneVolume,
+  specs: readonly DeploymentSpec[],
+  limitMs?: number,
+): Promise<number> {
   const before = runningUsers(fleet).map(({ promise }) => promise);
   for (const spec of specs) await fleet.declare(spec);
   const isOver = () => runningUsers(fleet).filter(({ promise }) => !before.includes(promise)).length === 3;
   return fleet.until("new replicas", isOver, limitMs);
 }
 
-test.each(["first", "last"])("the data survives both conversions if the volume is declared %s", async (order) => {
-  const inOrder = (specs: readonly DeploymentSpec[]) => (order === "first" ? specs : specs.toReversed());
-  await using fleet = await startShared(users(plain), { nodes: 4 });
-  fleet.world.afterEvent = () => checkMounted(fleet);
-  expect(await convert(fleet, inOrder(replicated))).toBeLessThan(6_000);
-  await isRedundant(fleet, replicated);
-  await fleet.write("second");
-  expect(await fleet.failOver()).toEqual(["first", "second"]);
-  await usersRun(fleet);
-  expect(await convert(fleet, inOrder(exported))).toBeLessThan(6_000);
-  expect(fleet.files()).toEqual(["first", "second"]);
-  await fleet.until("the end of the holder", () => fleet.world.running().length === 3);
-  expect(fleet.primary.disks.mounts.size).toBe(0);
+test.each(["first", "last"])(
+  "the data survives both conversions if the volume is declared %s",
+  async (order) => {
+    const inOrder = (specs: readonly DeploymentSpec[]) => (order === "first" ? specs : specs.toReversed());
+    await using fleet = await startShared(users(plain), { nodes: 4 });
+    fleet.world.afterEvent = () => checkMounted(fleet);
+    expect(await convert(fleet, inOrder(replicated))).toBeLessThan(6_000);
+    await isRedundant(fleet, replicated);
+    await fleet.write("second");
+    expect(await fleet.failOver()).toEqual(["first", "second"]);
+    await usersRun(fleet);
+    expect(await convert(fleet, inOrder(exported))).toBeLessThan(6_000);
+    expect(fleet.files()).toEqual(["first", "second"]);
+    await fleet.until("the end of the holder", () => fleet.world.running().length === 3);
+    expect(fleet.primary.disks.mounts.size).toBe(0);
 
-  await fleet.write("third");
-  await fleet.world.run(5_000);
-  await convert(fleet, inOrder(replicated));
-  expect(fleet.files()).toEqual(["first", "second", "third"]);
-});
+    await fleet.write("third");
+    await fleet.world.run(5_000);
+    await convert(fleet, inOrder(replicated));
+    expect(fleet.files()).toEqual(["first", "second", "third"]);
+  },
+);
 
 test("a slow import rolls no user back", async () => {
-  const slow = withDiskHook("create", ({ clock }, [, { conversion }]) => pause(clock, conversion === undefined ? 0 : 60_000));
+  const slow = withDiskHook("create", ({ clock }, [, { conversion }]) =>
+    pause(clock, conversion === undefined ? 0 : 60_000),
+  );
   await using fleet = await startShared(users(plain), slow);
   const impatient = users(held()).map((spec) => ({ ...spec, update: { readyWithinMs: 10_000 } }));
   await convert(fleet, [volume(), ...impatient], 90_000);
@@ -77,7 +96,10 @@ test("a volume does not start empty beside a deployment's replicated volume of t
   expect(fleet.world.running()).toHaveLength(1);
 });
 
-test.each([["replicated", replicated], ["plain", exported]])("a deleted application finds its data again as a %s volume", async (_, specs) => {
+test.each([
+  ["replicated", replicated],
+  ["plain", exported],
+])("a deleted application finds its data again as a %s volume", async (_, specs) => {
   await using fleet = await startShared();
   for (const { namespace, name } of replicated.toReversed())
     await fleet.request((agent, options) => agent.deployments.delete({ namespace, name }, options));

@@ -38,7 +38,14 @@ export interface DeploymentFields
   extends
     Omit<
       DeploymentSpec,
-      "template" | "namespace" | "after" | "place" | "holder" | keyof Scaling | keyof MixedReach | keyof ReachMaps
+      | "template"
+      | "namespace"
+      | "after"
+      | "place"
+      | "holder"
+      | keyof Scaling
+      | keyof MixedReach
+      | keyof ReachMaps
     >,
     MixedReach {
   readonly scaling?: Scaling;

@@ -50,5 +50,13 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
 }
 
 function holderKey({ holder }: DeploymentSpec): string | undefined {
-  return holder && [holder.beside, holder.followers, holder.userResources?.cpuMillis, holder.userResources?.memoryBytes].join();
+  return (
+    holder &&
+    [
+      holder.beside,
+      holder.followers,
+      holder.userResources?.cpuMillis,
+      holder.userResources?.memoryBytes,
+    ].join()
+  );
 }

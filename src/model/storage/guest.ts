@@ -42,7 +42,9 @@ export function asGuest(
 
 /** Returns the sorted names of the shared replicated volumes that the template mounts. */
 export function heldVolumesOf(template: ReplicaTemplate): readonly string[] {
-  const names = allVolumeMountsOf(template).filter(isHeld).map(({ volume }) => volume);
+  const names = allVolumeMountsOf(template)
+    .filter(isHeld)
+    .map(({ volume }) => volume);
   return [...new Set(names)].toSorted();
 }
 

@@ -120,7 +120,9 @@ export async function initialPlacement(
     // If replicas already have data on some node, leave scheduling to the leader, which can make a replica
     // wait for that node. Only the leader also knows where a holder's users fit.
     places:
-      replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting && spec.holder === undefined ? places.slice(0, replicas) : [],
+      replicas <= initialPlacementsMax && dataNodes.size === 0 && !isWaiting && spec.holder === undefined
+        ? places.slice(0, replicas)
+        : [],
     homes: dataNodes,
     hadCopies,
     placeable: places.length,

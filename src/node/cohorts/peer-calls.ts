@@ -77,7 +77,8 @@ async function execute(
     case "prepare": {
       const { kind: _kind, to: _to, ...request } = pendingCall;
       const response = await peers.call(node, methods.prepare, request, callTimeoutMs);
-      if (request.isStandby !== true) member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
+      if (request.isStandby !== true)
+        member.feed({ kind: "prepare-answer", node, replaces: pendingCall.replaces, response });
       return;
     }
     case "award": {

@@ -33,7 +33,11 @@ export class WatchedVolumes {
     const spec = member.isClosed || member.state?.status !== "active" ? undefined : member.state.spec;
     const before = this.#watches.get(member);
     if (before !== undefined && before.spec === spec) return this.#report(member, before);
-    const holders = spec && watchedVolumesOf(spec).map((volume) => [deploymentIdOf(spec.namespace, holderNameOf(volume)), volume] as const);
+    const holders =
+      spec &&
+      watchedVolumesOf(spec).map(
+        (volume) => [deploymentIdOf(spec.namespace, holderNameOf(volume)), volume] as const,
+      );
     if (before === undefined && holders?.[0] === undefined) return;
     const watch = { spec, volumes: new Map(holders) };
     for (const holder of watch.volumes.keys()) this.#endpoints.follow(holder);
@@ -44,7 +48,8 @@ export class WatchedVolumes {
   }
 
   changed({ deployment }: Followed): void {
-    for (const [member, watch] of this.#watches) if (watch.volumes.has(deployment)) this.#report(member, watch);
+    for (const [member, watch] of this.#watches)
+      if (watch.volumes.has(deployment)) this.#report(member, watch);
   }
 
   #report(member: CohortMember, watch: Watch): void {
@@ -58,7 +63,9 @@ export class WatchedVolumes {
     const report = JSON.stringify([member.isCurrentLeader && member.state?.stewardTerm, mounted, ...volumes]);
     if (report === watch.reported) return;
     watch.reported = report;
-    const nodes = [...volumes.values()].flatMap(({ primary = [], secondary = [] }) => [primary, secondary].flat());
+    const nodes = [...volumes.values()].flatMap(({ primary = [], secondary = [] }) =>
+      [primary, secondary].flat(),
+    );
     this.#discovery.subscribe(`volumes/${member.serial}`, nodes);
     if (member.isCurrentLeader) member.feed({ kind: "volumes", volumes });
   }

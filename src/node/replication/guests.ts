@@ -4,7 +4,12 @@ import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allVolumeMountsOf, type VolumeMount } from "../../model/deployment/template.ts";
 import type { PromiseId, DeploymentId } from "../../model/ids.ts";
 import { machineAccessOf } from "../../model/permissions/machine-access.ts";
-import { formatMissingOwner, guestVolumesOf, type GuestVolume, holderNameOf } from "../../model/storage/guest-volume.ts";
+import {
+  formatMissingOwner,
+  guestVolumesOf,
+  type GuestVolume,
+  holderNameOf,
+} from "../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../model/storage/guest.ts";
 import { deploymentIdOf } from "../../wire/encoding/digest.ts";
 import { MachineMountError, type VolumeMounter } from "../promises/mounts/volume-mounter.ts";
@@ -99,11 +104,15 @@ export class Guests implements VolumeMounter {
     const { clock, cohortOf, mountFailed } = this.#ports;
     const ends = [...this.#guests].map(async ([promise, volumes]) => {
       const guest = volumes.find(
-        ({ namespace, name, replica }) => deploymentIdOf(namespace, name) === slot.deployment && replica === slot.replica,
+        ({ namespace, name, replica }) =>
+          deploymentIdOf(namespace, name) === slot.deployment && replica === slot.replica,
       );
       if (guest === undefined) return;
       const { name: owner, volume } = guest;
-      const cause = owner === holderNameOf(volume) ? causeText("volume-unavailable", { volume }) : causeText("volume-unmounting", { owner, volume });
+      const cause =
+        owner === holderNameOf(volume)
+          ? causeText("volume-unavailable", { volume })
+          : causeText("volume-unmounting", { owner, volume });
       // A `mount` after the `unmount` makes a new entry, and gets no directory from a primary that is closing.
       while (this.#guests.get(promise) === volumes && cohortOf(promise) !== undefined) {
         mountFailed(promise, cause);

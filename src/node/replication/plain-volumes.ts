@@ -2,7 +2,12 @@
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { deploymentName } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf, sharedVolumesOf, volumeName, isHolderTemplate } from "../../model/deployment/template.ts";
+import {
+  localVolumeMountsOf,
+  sharedVolumesOf,
+  volumeName,
+  isHolderTemplate,
+} from "../../model/deployment/template.ts";
 import type { NodeId, PromiseId } from "../../model/ids.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
@@ -172,8 +177,9 @@ export class PlainVolumes {
       const volume = shared.find((one) => sharedVolumesOf(spec).includes(`${namespace}/${one}`));
       if (volume !== undefined && status === "active" && spec.name !== name)
         throw new Error(
-          isHolderTemplate(template) ? `${deploymentName(spec)} still mounts ${volume} as a plain volume; apply that deployment again` :
-          `the shared volume ${volume} cannot be replicated while ${deploymentName(spec)} mounts it; remove that mount, or give one of the volumes another name`,
+          isHolderTemplate(template)
+            ? `${deploymentName(spec)} still mounts ${volume} as a plain volume; apply that deployment again`
+            : `the shared volume ${volume} cannot be replicated while ${deploymentName(spec)} mounts it; remove that mount, or give one of the volumes another name`,
         );
     }
   }
@@ -182,7 +188,8 @@ export class PlainVolumes {
   async #checkSize([volume]: readonly string[], sizeBytes: number): Promise<void> {
     if (volume === undefined) return;
     const { deployment } = sharedOwner(this.#terms.namespace, volume);
-    const { bytes = 0 } = (await this.#ports.volumes.list()).find(({ owner }) => owner.deployment === deployment) ?? {};
+    const { bytes = 0 } =
+      (await this.#ports.volumes.list()).find(({ owner }) => owner.deployment === deployment) ?? {};
     if (bytes > 0.9 * sizeBytes)
       throw new Error(`volume ${volume} does not fit into ${formatBytes(sizeBytes)}; increase its storage`);
   }
@@ -191,7 +198,11 @@ export class PlainVolumes {
    * Returns the replicas that use the plain volumes. Rejects if the import must wait for one instead of stopping it.
    * A holder stops services, because their rolling updates wait for the import.
    */
-  #stoppableUsers(own: readonly string[], shared: readonly string[], isHolder: boolean): ReadonlyMap<PromiseId, string> {
+  #stoppableUsers(
+    own: readonly string[],
+    shared: readonly string[],
+    isHolder: boolean,
+  ): ReadonlyMap<PromiseId, string> {
     const users = new Map<PromiseId, string>();
     // A replica of an earlier spec reaches a shared volume under the deployment's own name too.
     const places = this.#placesOf([...own, ...shared], shared);

@@ -12,7 +12,12 @@ import { tagsPerRequestMax } from "../../model/images/pin.ts";
 import { constraintsMax, strategies } from "../../model/scheduling/constraints.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Demand, Intent } from "../../model/quota/quota.ts";
-import { pullPolicies, replicasMax, type DeploymentSpec, volumeFollowersMax } from "../../model/deployment/spec.ts";
+import {
+  pullPolicies,
+  replicasMax,
+  type DeploymentSpec,
+  volumeFollowersMax,
+} from "../../model/deployment/spec.ts";
 import { failureActions, updateOrders } from "../../model/deployment/update-policy.ts";
 import { inviteTtlMsMax, inviteTtlMsMin } from "../../node/identity/invite.ts";
 import { closedObject } from "../../manifest/validation/check.ts";
@@ -121,7 +126,7 @@ export const storedSpecSchema = v.pipe(
     holder: v.exactOptional(
       closedObject({
         beside: v.exactOptional(nameSchema),
-followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
+        followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
         userResources: v.exactOptional(
           closedObject({
             cpuMillis: integerInRange(0, Number.MAX_SAFE_INTEGER),

@@ -19,7 +19,21 @@ import {
 } from "../cohort/log-entries.ts";
 import { wireguardEndpoints } from "./wireguard.ts";
 import { snapshotSchema } from "../cohort/consensus.ts";
-import { offerResponseSchema, cohortRecordSchema, cohortRefSchema, pinsSchema, placementRequestSchema, problemSchema, refusalSchema, reportSchema, sharedVolumeSchema, sharedVolumesSchema, termsSchema, storageNeedSchema, userResourcesSchema } from "../schemas/domain.ts";
+import {
+  offerResponseSchema,
+  cohortRecordSchema,
+  cohortRefSchema,
+  pinsSchema,
+  placementRequestSchema,
+  problemSchema,
+  refusalSchema,
+  reportSchema,
+  sharedVolumeSchema,
+  sharedVolumesSchema,
+  termsSchema,
+  storageNeedSchema,
+  userResourcesSchema,
+} from "../schemas/domain.ts";
 import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
 import { jobStateSchema } from "../schemas/job.ts";

@@ -180,7 +180,8 @@ function recordDataNode(
   if (!hasRun(phase) || draft.copies.has(replica) || draft.homes.get(replica) === node) return;
   if (template === undefined || !keepsData(template)) return;
   // The plain shared volumes of an outdated replica may be about to become replicated.
-  if (keepsOwnData(template) || heldVolumesOf(draft.spec.template).length === 0) draft.homes = new Map([...draft.homes, [replica, node]]);
+  if (keepsOwnData(template) || heldVolumesOf(draft.spec.template).length === 0)
+    draft.homes = new Map([...draft.homes, [replica, node]]);
 }
 
 /**

@@ -19,8 +19,12 @@ export function groupSecondary(step: LeaderStep, record: SlotCopies): NodeId | u
  * Returns a reason to swap roles, if the secondary is the primary of another volume of the group. A follower always
  * gives way. The followed volume gives way if the follower would first need a resync.
  */
-export function groupMoveReason(step: LeaderStep, { primary, secondary, current }: SlotCopies): Cause | undefined {
-  if (secondary === undefined || !current.includes(secondary) || !isStaying(step, secondary)) return undefined;
+export function groupMoveReason(
+  step: LeaderStep,
+  { primary, secondary, current }: SlotCopies,
+): Cause | undefined {
+  if (secondary === undefined || !current.includes(secondary) || !isStaying(step, secondary))
+    return undefined;
   const isFollower = step.state.spec.holder?.beside !== undefined;
   for (const [volume, other] of step.volumes)
     if (other.primary === secondary && (isFollower || !other.current.includes(primary)))

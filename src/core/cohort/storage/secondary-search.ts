@@ -79,7 +79,12 @@ export class SecondarySearch {
     return node;
   }
 
-  #open(step: LeaderStep, slot: number, { primary, secondary, outdated }: SlotCopies, only?: NodeId): OfferRound {
+  #open(
+    step: LeaderStep,
+    slot: number,
+    { primary, secondary, outdated }: SlotCopies,
+    only?: NodeId,
+  ): OfferRound {
     const { deployment, spec, templateHash } = step.state;
     const request = { deployment, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, slot) };
     const candidates = [...step.fleet.alive.values()]

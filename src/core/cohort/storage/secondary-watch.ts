@@ -57,7 +57,10 @@ export class SecondaryWatch {
     const { secondary, current, moveTo } = record;
     this.#deadline = undefined;
     const maySwap =
-      moveReason !== undefined && record.isPending !== true && current.some((node) => node === secondary) && canGroupSwap(step, record);
+      moveReason !== undefined &&
+      record.isPending !== true &&
+      current.some((node) => node === secondary) &&
+      canGroupSwap(step, record);
     this.#prepare(step, slot, maySwap);
     const refusal = this.#refusal(record);
     const isReplaced = secondary === undefined || this.#isReplacementDue(step, slot, secondary);

@@ -120,7 +120,8 @@ function trackStall(instance: Instance, mounts: Mounts, pass: MountPass): Instan
   const { killGraceMs, abortIoAfterMs, abortUnmountAfterMs } = pass.options;
   if (mounts.brokenBy !== undefined) return mounts.stall.since + killGraceMs;
   // The unmount of a shared volume waits for killed users, whose writes may be held.
-  const isUrgent = pass.isHalted || (isHolderTemplate(instance.entry.terms.template) && hasLeaseExpired(instance, pass.now));
+  const isUrgent =
+    pass.isHalted || (isHolderTemplate(instance.entry.terms.template) && hasLeaseExpired(instance, pass.now));
   return mounts.stall.since + (of === "unmount" && !isUrgent ? abortUnmountAfterMs : abortIoAfterMs);
 }
 

@@ -15,7 +15,8 @@ export function usersOf({ entry: { terms } }: Instance, table: PromiseTable): re
   const volume = isHolderTemplate(terms.template) ? volumeOfHolderName(terms.name) : undefined;
   if (volume === undefined) return [];
   return [...table.instances.values()].filter(
-    ({ entry }) => entry.terms.namespace === terms.namespace && heldVolumesOf(entry.terms.template).includes(volume),
+    ({ entry }) =>
+      entry.terms.namespace === terms.namespace && heldVolumesOf(entry.terms.template).includes(volume),
   );
 }
 
@@ -37,7 +38,9 @@ export function volumeStopOf(
   if (user.mounts === undefined || user.entry.desired === "released" || isCompleted(user)) return undefined;
   const holders = heldVolumesOf(template).map((volume) => {
     const held = { namespace, name: holderNameOf(volume), replica: 0, volume };
-    const holder = table.instances.values().find(({ entry }) => entry.desired === "running" && ownsVolume(entry.terms, held));
+    const holder = table.instances
+      .values()
+      .find(({ entry }) => entry.desired === "running" && ownsVolume(entry.terms, held));
     return { volume, holder };
   });
   const gone = holders.find(({ holder }) => holder === undefined);

@@ -48,7 +48,10 @@ export class ImageOwners {
     const owners = entries.map(async ({ id: deployment, name }) => {
       const remedy = await this.#discardRemedy({ deployment, namespace, name }, volume);
       if (remedy === undefined) return [];
-      const reason = name === holderNameOf(volume) ? causeText("volume-replicated", { volume, remedy }) : causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
+      const reason =
+        name === holderNameOf(volume)
+          ? causeText("volume-replicated", { volume, remedy })
+          : causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
       return [{ deployment, reason }];
     });
     return (await Promise.all(owners)).flat();

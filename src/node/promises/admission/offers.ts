@@ -28,7 +28,12 @@ import type { StorageNeed } from "../../../model/storage/replication.ts";
 import type { ReplicatedDisks } from "../../../ports/replicated-disks.ts";
 import type { StandbyImages } from "./standby-images.ts";
 import type { PromiseEntryView } from "../../../core/supervisor/protocol.ts";
-import { formatMissingOwner, guestVolumesOf, isHeld, type GuestVolume } from "../../../model/storage/guest-volume.ts";
+import {
+  formatMissingOwner,
+  guestVolumesOf,
+  isHeld,
+  type GuestVolume,
+} from "../../../model/storage/guest-volume.ts";
 import { ownsVolume } from "../../../model/storage/guest.ts";
 import { csiNeedsOf } from "../../../model/storage/csi.ts";
 import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network/floating-ip.ts";
@@ -133,7 +138,9 @@ export class Offers {
     // Ignore a cordon if the replaced promise is on this node, because the replica is then replaced in place.
     // A cordoned secondary still takes over in a failover.
     const isClosed =
-      summary.isClosed === true && (storage ?? held[0]) === undefined && lines.length === summary.lines.length;
+      summary.isClosed === true &&
+      (storage ?? held[0]) === undefined &&
+      lines.length === summary.lines.length;
     const request = { deployment, count: 1, ...needs, ...omitUndefined({ name, place, storage }) };
     const result = await withStorage(
       this.#ports.disks,
@@ -184,7 +191,9 @@ export class Offers {
     const missing = volumes.find(
       (volume) => !promiseTable.entries().some((entry) => isThere(entry) && ownsVolume(entry.terms, volume)),
     );
-    return missing && { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) };
+    return (
+      missing && { node: promiseTable.summary().node, reason: "path", detail: formatMissingOwner(missing) }
+    );
   }
 
   async #summary(

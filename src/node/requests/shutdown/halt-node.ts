@@ -23,6 +23,9 @@ import { ReplicaHandover, type ReplicaHandoverPorts } from "./hand-over-replicas
 import type { Replication } from "../../replication/replication.ts";
 import { timing } from "../../../core/replication/protocol.ts";
 import type { Candidate } from "../../../core/cohort/messages.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { deploymentIdOf } from "../../../wire/encoding/digest.ts";
 
 export interface HaltPorts
   extends WithdrawPorts, Omit<HandoverPorts, "fleet">, Omit<ReplicaHandoverPorts, "peers"> {
@@ -106,7 +109,11 @@ async function deploymentsWithUnnamedData(ports: HaltPorts): Promise<readonly De
       deployment: deploymentName(terms),
       replica: terms.replica,
     });
-  return [...entries].map(({ terms }) => terms.deployment);
+  // A replica would leave with its shared replicated volumes, so they stay too.
+  return [...entries].flatMap(({ terms: { deployment, namespace, template } }) => [
+    deployment,
+    ...heldVolumesOf(template).map((volume) => deploymentIdOf(namespace, holderNameOf(volume))),
+  ]);
 }
 
 async function endLinks(ports: HaltPorts, signal: AbortSignal): Promise<void> {
