@@ -34,6 +34,8 @@ export async function startShared(
   options: Partial<WorldOptions> = {},
 ): Promise<OneVolume> {
   const fleet = await OneVolume.empty(options);
+  // With partial views, a new field needs a census of the protocol versions.
+  if (options.viewSize !== undefined) await fleet.world.run(45_000);
   for (const spec of specs) await fleet.declare(spec);
   await usersRun(fleet);
   await isRedundant(fleet, specs);

@@ -136,7 +136,7 @@ test("both copies avoid the machines that lack room for the users", async () => 
   expect(full.map(({ disks }) => disks.copies.size)).toEqual([0, 0, 0]);
   await fleet.declare({ ...web, name: "large", replicas: 5, template });
   await fleet.world.run(60_000);
-  await fleet.shows("of memory", spec);
+  await fleet.shows("not enough memory", spec);
 });
 
 test("a job's run continues beside the volume after a move", async () => {

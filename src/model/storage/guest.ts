@@ -48,7 +48,7 @@ export function heldVolumesOf(template: ReplicaTemplate): readonly string[] {
   return [...new Set(names)].toSorted();
 }
 
-type GuestFields = Pick<DeploymentSpec, "template" | "job" | "place">;
+type GuestFields = Pick<DeploymentSpec, "template" | "job"> & { readonly place?: { readonly everywhere?: boolean | undefined } };
 
 /** Returns the reason why the spec cannot mount volumes with `from`. */
 export function guestConflict(spec: GuestFields): string | undefined {
