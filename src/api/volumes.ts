@@ -6,6 +6,7 @@ import type { Problem } from "../model/problems/problem.ts";
 import type { Confinement } from "../model/permissions/confinement.ts";
 import type { VolumesView, VolumeView } from "../model/views.ts";
 import type { NodeSelection } from "../model/fleet/listing.ts";
+import type { WriteOptions } from "./writes.ts";
 
 /** All methods reject with ProblemError. */
 export interface VolumesApi {
@@ -20,6 +21,8 @@ export interface VolumesApi {
    * volume itself.
    */
   removeOld(key: VolumeKey, volume: string): Promise<void>;
+  /** Deletes a shared replicated volume with its copies on all nodes. Fails with `conflict` if it has a user. */
+  removeReplicated(namespace: string, volume: string, options: WriteOptions): Promise<void>;
 }
 
 /** Identifies the volumes of a deployment or, without `name`, the shared volumes of a namespace. */

@@ -475,6 +475,10 @@ export class MusterClient {
     await this.#text(isOld ? "DELETE /v1/volumes/old" : "DELETE /v1/volumes", { query });
   }
 
+  async removeReplicatedVolume(namespace: string, volume: string): Promise<void> {
+    await this.#text("DELETE /v1/volumes/replicated", { query: { namespace, volume } });
+  }
+
   images() {
     return this.#json("GET /v1/images", {});
   }

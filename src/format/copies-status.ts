@@ -117,3 +117,7 @@ export function formatBriefCopies(slots: readonly CopiesView[]): string {
 export function formatCopyTime(wallMs: number): string {
   return `${new Date(wallMs).toISOString().slice(0, 19).replace("T", " ")} UTC`;
 }
+
+export function formatUsers(names: readonly string[]): string {
+  return names.length === 0 ? "no known user" : `used by ${names.join(", ")}`;
+}

@@ -1,5 +1,5 @@
 /** Formats a deployment's problems and suggested fixes. The diagnosis itself is in src/model/problems/diagnosis.ts. */
-import { findCause, parseCause } from "../model/causes/parse.ts";
+import { findCause, parseCause, parseField } from "../model/causes/parse.ts";
 import { commandOf } from "../model/problems/advice-text.ts";
 import type { Advice } from "../model/problems/advice.ts";
 import { unreachable } from "../model/assert.ts";
@@ -20,6 +20,7 @@ import { formatReason, formatSchedulingReasons } from "./event-cause.ts";
 import { formatHealthy } from "./sleep-status.ts";
 import { formatDifference, formatOneCopy, formatOutdatedOn } from "./copies-status.ts";
 import type { Symptom, Help, DeploymentProblem } from "../model/problems/deployment-problem.ts";
+import { isHolderName, volumePrefix, wordedFor } from "./volume-names.ts";
 
 type Key = Pick<DeploymentView, "namespace" | "name">;
 
@@ -28,7 +29,10 @@ type Key = Pick<DeploymentView, "namespace" | "name">;
  * cause.
  */
 export type SuggestedFix =
-  Help | { readonly kind: "raise-memory" } | { readonly kind: "fix-dependency"; readonly name: string };
+  | Help
+  | { readonly kind: "raise-memory" }
+  | { readonly kind: "fix-dependency"; readonly name: string }
+  | { readonly kind: "inspect-volume"; readonly volume: string };
 
 /** Returns the problem's suggested fixes, made more specific where its message or cause allows. */
 export function hintsOf(problem: DeploymentProblem): readonly SuggestedFix[] {
@@ -38,6 +42,17 @@ export function hintsOf(problem: DeploymentProblem): readonly SuggestedFix[] {
       help.kind === "apply-again" && name !== undefined ? { kind: "fix-dependency", name } : help,
     );
   }
+  const causes =
+    problem.kind === "no-place"
+      ? parseField("causes", problem.reasons.join("; ")).map(({ text }) => text)
+      : "message" in problem
+        ? [problem.message]
+        : [];
+  const [volume] = causes.flatMap(
+    (text) =>
+      findCause(text, "volume-not-mounted", "volume-unavailable", "volume-converting")?.fields.volume ?? [],
+  );
+  if (volume !== undefined) return [{ kind: "inspect-volume", volume }];
   const isOomKill = "restarts" in problem && findCause(problem.message, "oom-killed") !== undefined;
   return isOomKill ? [{ kind: "raise-memory" }, ...problem.helps] : problem.helps;
 }
@@ -48,7 +63,7 @@ export function formatProblem(
   problem: DeploymentProblem,
 ): { readonly what: string; readonly next: string } {
   return {
-    what: formatSymptom(problem),
+    what: wordedFor(key.name, formatSymptom(problem)),
     next: hintsOf(problem)
       .map((help) => formatHelp(key, help))
       .join("; "),
@@ -84,7 +99,8 @@ export function details(
 /** Returns key-value rows: each problem, followed by its hint. */
 export function problemFacts(key: Key, problems: readonly DeploymentProblem[]): readonly [string, string][] {
   // A reported problem needs no prefix here, because the row has the label "problem".
-  const format = (one: Symptom): string => (one.kind === "reported" ? one.message : formatSymptom(one));
+  const format = (one: Symptom): string =>
+    one.kind === "reported" ? one.message : wordedFor(key.name, formatSymptom(one));
   return details(problems, format).flatMap(({ problem, what }): [string, string][] => {
     if (problem.needs === "time") return [["in progress", what]];
     const { next } = formatProblem(key, problem);
@@ -151,7 +167,7 @@ export function formatBriefProblems(
   problems: readonly DeploymentProblem[],
   format = formatSymptom,
 ): readonly string[] {
-  return summary(problems, format).map(({ problem, what }) =>
+  return summary(problems, (one) => wordedFor(key.name, format(one))).map(({ problem, what }) =>
     "volumes" in problem ? `${what}; ${formatProblem(key, problem).next}` : what,
   );
 }
@@ -310,6 +326,10 @@ function formatReplicaProblem(
 }
 
 export function formatHelp(key: Key, help: SuggestedFix): string {
+  return wordedFor(key.name, formatFix(key, help));
+}
+
+function formatFix(key: Key, help: SuggestedFix): string {
   const name = deploymentName(key);
   switch (help.kind) {
     case "declare-anew":
@@ -322,6 +342,8 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
       return "apply what is missing, or remove the reference to it";
     case "fix-dependency":
       return `fix ${help.name}, then apply both deployments again`;
+    case "inspect-volume":
+      return `muster inspect ${key.namespace}/${volumePrefix}${help.volume} shows the state of the volume`;
     case "raise-memory":
       return "raise the container's memory limit and apply again";
     case "follow-program":
@@ -333,6 +355,11 @@ export function formatHelp(key: Key, help: SuggestedFix): string {
     case "verify-again":
       return `fix the cause, and run muster volume verify ${name}`;
     case "check-data":
+      // A restart of the users leaves a shared volume mounted, but a swap mounts it again.
+      if (isHolderName(name))
+        return help.swap === undefined
+          ? "check the data"
+          : `swap the roles with ${commandOf(help.swap)} and check the data, then swap back and check it again (until a swap, the page cache can hide damage)`;
       return `check the data after muster restart ${name} (the page cache can hide damage)${help.swap === undefined ? "" : `, swap the roles with ${commandOf(help.swap)}, and check it again`}`;
     case "raise-max":
       return "raise scale.max, or give each replica more CPU";

@@ -10,6 +10,7 @@ import {
 } from "../model/causes/parse.ts";
 import { showCause, showCauses } from "../model/causes/show.ts";
 import type { HistoryEvent, HistoryKind } from "../model/cohort/event.ts";
+import { withVolumeNames } from "./volume-names.ts";
 
 const kindLabels: ReadonlyMap<string, string> = new Map(
   Object.entries({
@@ -51,7 +52,7 @@ export function formatCause(event: Pick<HistoryEvent, "kind" | "cause">): string
  * or why a replica exited.
  */
 export function formatReason(text: string): string {
-  return showCause(parseCause(text));
+  return withVolumeNames(showCause(parseCause(text)));
 }
 
 /** Like `formatReason`, for an exit cause that may begin with the name of a container. */
@@ -61,7 +62,7 @@ export function formatExitReason(text: string): string {
 
 /** Joins and rewords the stored reasons why a deployment or its update is not scheduled. */
 export function formatSchedulingReasons(lines: readonly string[]): string {
-  return showCauses(parseField("causes", lines.join("; ")));
+  return withVolumeNames(showCauses(parseField("causes", lines.join("; "))));
 }
 
 /**

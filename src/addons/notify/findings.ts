@@ -14,9 +14,11 @@ import type { DeploymentView, NodeView } from "../../model/views.ts";
 import type { FleetState } from "./fleet-state.ts";
 import type { DeploymentProblem } from "../../model/problems/deployment-problem.ts";
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
+import { isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
+import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 
 export interface Finding {
-  readonly about: "machine" | "deployment" | "store";
+  readonly about: "machine" | "deployment" | "volume" | "store";
   readonly name: string;
   /**
    * `well` is healthy and `unwell` is unhealthy. `unsettled` means that a change is in progress, so the
@@ -73,7 +75,11 @@ export function findingsOf(
       view === undefined
         ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
         : problemsOfWatched(view, source, { nowMs, others });
-    found.set(name, deploymentFinding(name, problems, view?.job));
+    const finding = deploymentFinding(name, problems, view?.job);
+    found.set(
+      name,
+      (view === undefined ? isHolderName(name) : view.outline.isHolder) ? asVolumeFinding(finding) : finding,
+    );
   }
   const deaths = [...state.histories.values()].flatMap((history) => history.filter(isDeath));
   const byNode = Map.groupBy(deaths, ({ node }) => node);
@@ -87,6 +93,17 @@ export function findingsOf(
   for (const store of state.stores ?? [])
     found.set(storeSubjectPrefix + storeName(store), storeFinding(store));
   return found;
+}
+
+function asVolumeFinding({ name, headline, details: lines, ...finding }: Finding): Finding {
+  const [namespace, holder = ""] = name.split("/");
+  return {
+    ...finding,
+    about: "volume",
+    name: `${namespace}/${volumeOfHolderName(holder)}`,
+    headline: wordedFor(name, headline),
+    details: lines.map((line) => wordedFor(name, line)),
+  };
 }
 
 function storeFinding(store: StoreView): Finding {
@@ -182,7 +199,7 @@ export function replicaOutcomesOf(
     return fate === undefined ? [] : { deployment, fate };
   });
   return [...Map.groupBy(outcomes, ({ fate }) => fate)].map(([fate, group]) => {
-    const named = group.slice(0, 8).map(({ deployment }) => deployment);
+    const named = group.slice(0, 8).map(({ deployment }) => withVolumeNames(deployment));
     const more = group.length > named.length ? ` and ${counted(group.length - named.length, "other")}` : "";
     return `${named.join(", ")}${more}${group.length > 1 ? " (each)" : ""}: ${fate}`;
   });

@@ -6,7 +6,7 @@ import { withheld } from "../../model/permissions/redaction.ts";
 import { sanitize } from "../../model/sanitize.ts";
 
 export interface Item {
-  readonly about: "machine" | "deployment" | "store" | "fleet";
+  readonly about: "machine" | "deployment" | "volume" | "store" | "fleet";
   readonly name: string;
   readonly state: "unwell" | "well" | "greeting";
   readonly headline: string;

@@ -88,7 +88,8 @@ export class Notifier {
   greeting(state: FleetState, nowMs: number, isFirst: boolean): Message {
     const unhealthy = [...this.#findings(state, nowMs)].filter(([, { state }]) => state === "unwell");
     if (isFirst) for (const [subject, finding] of unhealthy) this.#markReported(subject, finding, nowMs);
-    const watched = `${counted(state.fleetSize ?? state.machines.size, "node")} and ${counted(state.deployments.size, "deployment")}`;
+    const deployments = [...state.deployments.values()].filter(({ outline }) => outline.isHolder !== true);
+    const watched = `${counted(state.fleetSize ?? state.machines.size, "node")} and ${counted(deployments.length, "deployment")}`;
     const details =
       unhealthy.length === 0 ? [] : [`currently unhealthy: ${joined(unhealthy.map(([, { name }]) => name))}`];
     const headline = `Test message: Muster is monitoring ${watched}`;

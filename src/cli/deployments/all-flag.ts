@@ -7,6 +7,7 @@ import type { ListedDeployment } from "../../model/deployment/listed-deployment.
 import { readAll } from "../../client/queries/known-views.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import { usageFailure } from "../terminal/failure.ts";
+import { isHolder } from "../../model/storage/held-volumes.ts";
 
 export const allOption = ["--all", "select all deployments of the namespace instead of one name"] as const;
 
@@ -28,10 +29,17 @@ export function nameUnlessAll(
   return name;
 }
 
-/** Returns the deployments of the namespace, sorted by name. Throws if there are none. */
-export async function allOf(client: MusterClient, namespace: string): Promise<readonly ListedDeployment[]> {
-  const views = await readAll(() => client.deployments(namespace));
-  if (views.length > 0) return views.toSorted((a, b) => (a.name < b.name ? -1 : 1));
+/** Returns the deployments of the namespace, sorted by name, and then any holders. Throws if there are none. */
+export async function allOf(
+  client: MusterClient,
+  namespace: string,
+  { withHolders = false } = {},
+): Promise<readonly ListedDeployment[]> {
+  const views = (await readAll(() => client.deployments(namespace))).filter(
+    (one) => withHolders || !isHolder(one),
+  );
+  if (views.length > 0)
+    return views.toSorted((a, b) => Number(isHolder(a)) - Number(isHolder(b)) || (a.name < b.name ? -1 : 1));
   const members = (await client.nodes({ scope: "view" })).filter(({ status }) => status !== "left");
   const away = members.filter(({ status }) => status !== "alive").length;
   if (2 * away > members.length)

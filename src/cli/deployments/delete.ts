@@ -22,6 +22,9 @@ import { announceLoss } from "../terminal/confirm.ts";
 import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { warnOfUnnamedData } from "./unnamed-data-warning.ts";
 import { discardOption } from "../terminal/discard-option.ts";
+import { counted } from "../../format/counting.ts";
+import { formatSubject } from "../../format/volume-names.ts";
+import { isHolder } from "../../model/storage/held-volumes.ts";
 
 export function registerDelete(program: Program, context: CliContext): void {
   program
@@ -62,7 +65,8 @@ export function registerDelete(program: Program, context: CliContext): void {
       const name = nameUnlessAll(nameArgument, flags);
       const client = connect(flags, context);
       if (name === undefined) {
-        const all = await allOf(client, flags.namespace);
+        const all = await allOf(client, flags.namespace, { withHolders: true });
+        const names = all.filter((one) => !isHolder(one)).map(deploymentName);
         const warning = unnamedDataWarning(
           "the deletion",
           await findUnnamedData(client, all.filter(isKnown)),
@@ -70,7 +74,9 @@ export function registerDelete(program: Program, context: CliContext): void {
         await announceLoss(context.console, flags, warning === undefined ? [] : [warning]);
         if (options.yes !== true)
           throw usageFailure(
-            `this would permanently delete ${all.length === 1 ? "1 deployment" : `${all.length} deployments`}: ${all.map(deploymentName).join(", ")}`,
+            names.length === 0
+              ? `this would unmount ${all.map(formatSubject).join(", ")}`
+              : `this would permanently delete ${counted(names.length, "deployment")}: ${names.join(", ")}`,
             "add --yes to confirm; their volumes are kept, and muster volume ls lists them",
           );
         const noteGitops = await prepareGitopsNotes(context, flags, client, all);

@@ -4,11 +4,19 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { parseDuration } from "../../manifest/values/quantity.ts";
 import { flag } from "../terminal/flags.ts";
 import { showWrites, waitTimeoutMsDefault } from "./writes.ts";
+import type { DeploymentKey } from "../../api/deployments.ts";
+import type { MusterClient } from "../../client/muster-client.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
+import { deploymentName } from "../../model/deployment/spec.ts";
+import { ignoreRefusal } from "../../model/problems/problem.ts";
+import { isGuest } from "../../model/storage/guest.ts";
+import { isHolder, usersOf, usesHolder } from "../../model/storage/held-volumes.ts";
+import { onDeploymentOrVolume } from "../volumes/volume-target.ts";
 
 export function registerRecover(program: Program, context: CliContext): void {
   program
     .command("recover")
-    .argument("<name>", "NAME or NAMESPACE/NAME")
+    .argument("<name>", "NAME or NAMESPACE/NAME of a deployment, or of a shared replicated volume")
     .option(
       "--may-run-twice",
       "also recover an exclusive deployment; a machine that is wrongly considered lost may then run a second copy, and a replicated volume continues from its surviving copy without that machine's later writes",
@@ -18,8 +26,30 @@ export function registerRecover(program: Program, context: CliContext): void {
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
-      const key = deploymentTarget(name, flags.namespace);
-      const response = await client.recover(key, options.mayRunTwice === true);
-      await showWrites(context, client, [{ kind: "deployment", key, response }], flags);
+      const { key, response } = await onDeploymentOrVolume(
+        client,
+        deploymentTarget(name, flags.namespace),
+        async (one) => ({ key: one, response: await client.recover(one, options.mayRunTwice === true) }),
+      );
+      const notes = [...response.notes, ...(await remainingRecoveries(client, key))];
+      await showWrites(
+        context,
+        client,
+        [{ kind: "deployment", key, response: { ...response, notes } }],
+        flags,
+      );
     });
+}
+
+/** A shared replicated volume and each of its users have their own cohorts, which are recovered separately. */
+async function remainingRecoveries(client: MusterClient, key: DeploymentKey): Promise<readonly string[]> {
+  const view = await client.inspect(key).catch(ignoreRefusal);
+  if (view === undefined || !(isHolder(view) || isGuest(view.spec.template))) return [];
+  const all = (await client.deployments(key.namespace).catch(ignoreRefusal)) ?? [];
+  return [...all.filter((one) => usesHolder(view, one)), ...usersOf(view, all)]
+    .filter(({ freshness }) => freshness.source !== "steward")
+    .map(deploymentName)
+    .map(
+      (deployment) => `${deployment} has no leader either; run ${commandOf({ kind: "recover", deployment })}`,
+    );
 }

@@ -17,6 +17,7 @@ import { waitWithProgress } from "./wait-with-progress.ts";
 import { shortList } from "../../model/short-list.ts";
 import type { Key } from "../../applying/declared.ts";
 import type { Write, DeploymentWrite } from "../../applying/changes.ts";
+import { formatSubject, isHolderName, withVolumeNames } from "../../format/volume-names.ts";
 
 export const waitTimeoutMsDefault = 60_000;
 
@@ -44,7 +45,7 @@ export async function showWrites(
     for (const write of writes)
       for (const note of write.end === undefined ? notesOf(write) : [])
         await context.console.writeError(
-          withoutControlChars(`note: ${deploymentName(write.key)}: ${note}\n`),
+          withoutControlChars(withVolumeNames(`note: ${deploymentName(write.key)}: ${note}\n`)),
         );
   const work = flags.outlastsJobs === true ? { work: { seenMs: 0 } } : {};
   const { arrived, missed }: Waited =
@@ -55,7 +56,7 @@ export async function showWrites(
       : { arrived: writes.map((write) => ({ write, reached: "accepted" })), missed: [] };
   const failures = [...refusals, ...missed.map(({ failure }) => failure)];
   if (arrived.length > 0 || failures.length === 0)
-    await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).join(""));
+    await show(context, flags, arrived.map(jsonOf), () => arrived.map(lineOf).map(withVolumeNames).join(""));
   const failed = missed.map(({ write }) => write.key);
   if (flags.json !== true && failed.length > 0) await printCrashOutput(context, client, failed);
   if (flags.json !== true && failures.length > 0)
@@ -91,7 +92,7 @@ function jsonOf({ write }: Arrived): object {
 const namedMax = 8;
 
 function someOf(keys: readonly Key[]): string {
-  return shortList(keys.map(deploymentName), namedMax);
+  return shortList(keys.map(formatSubject), namedMax);
 }
 
 function lineOf({ write, reached }: Arrived): string {
@@ -103,6 +104,8 @@ function lineOf({ write, reached }: Arrived): string {
 }
 
 export function deletionLine(key: Key, hasWaited: boolean): string {
+  if (isHolderName(key.name))
+    return `${formatSubject(key)}: ${hasWaited ? "unmounted" : "being unmounted"}; its data is kept\n`;
   return `${deploymentName(key)}: ${hasWaited ? "gone" : "being deleted"}\n`;
 }
 

@@ -48,12 +48,20 @@ export function registerNamespace(program: Program, context: CliContext): void {
 
 function formatNamespaces(namespaces: readonly NamespaceView[]): string {
   const shown = namespaces.some(({ quota }) => quota !== undefined) ? quotaResources : [];
+  const hasVolumes = namespaces.some(({ replicatedVolumes }) => replicatedVolumes !== undefined);
   return formatTable(
-    ["NAMESPACE", "STATUS", "DEPLOYMENTS", ...shown.map((resource) => resourceNames[resource].toUpperCase())],
+    [
+      "NAMESPACE",
+      "STATUS",
+      "DEPLOYMENTS",
+      ...(hasVolumes ? ["REPLICATED VOLUMES"] : []),
+      ...shown.map((resource) => resourceNames[resource].toUpperCase()),
+    ],
     namespaces.map((view) => [
       view.name,
       view.isOpen ? "open" : "closed",
       `${view.deployments}`,
+      ...(hasVolumes ? [`${view.replicatedVolumes ?? 0}`] : []),
       ...shown.map((resource) => formatUsageOfQuota(view, resource) ?? "-"),
     ]),
   );

@@ -3,6 +3,7 @@ import { untilInterrupted } from "../../client/bounded-input.ts";
 import { CommandFailure } from "../../client/failures.ts";
 import type { Console } from "./console.ts";
 import { sanitize } from "../../model/sanitize.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 const answerLengthMax = 100;
 
@@ -12,7 +13,7 @@ const answerLengthMax = 100;
  */
 export async function confirm(console: Console, warning: string, skipFlag = "--yes"): Promise<void> {
   if (console.terminal === undefined) return;
-  await console.writeError(`${warning}\nContinue? [y/N] `);
+  await console.writeError(`${withVolumeNames(warning)}\nContinue? [y/N] `);
   let answer = "";
   for await (const chunk of untilInterrupted(console.input(), console.interrupted)) {
     answer += Buffer.from(chunk).toString();
@@ -37,7 +38,7 @@ export async function announceLoss(
   skipFlag?: string,
 ): Promise<void> {
   if (warnings.length === 0) return;
-  const lines = warnings.map((warning) => sanitize(warning));
+  const lines = warnings.map((warning) => sanitize(withVolumeNames(warning)));
   if (skipFlag !== undefined && console.terminal !== undefined)
     await confirm(console, lines.join("\n"), skipFlag);
   else if (json !== true) await console.writeError(lines.map((line) => `note: ${line}\n`).join(""));

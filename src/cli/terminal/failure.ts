@@ -9,6 +9,7 @@ import {
   Interrupted,
   type ReportedProblem,
 } from "../../client/failures.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 /**
  * The exit codes, which are part of the CLI's contract (docs/reference/cli.md). `exec` exits with the code of
@@ -139,12 +140,12 @@ function messageOf(error: unknown): string {
 
 /** Formats a problem: its message, one line per source location, and the hint. */
 export function formatProblem(problem: ReportedProblem): string {
-  const lines = [`muster: ${problem.message}`];
+  const lines = [`muster: ${withVolumeNames(problem.message)}`];
   for (const place of problem.places ?? []) {
     const where = [place.file, place.line, place.column].filter((part) => part !== undefined).join(":");
     const parts = [where, place.path ?? ""].filter((part) => part !== "");
     lines.push(`  ${[...parts, place.message].join(": ")}`);
   }
-  if (problem.next !== undefined) lines.push(`next: ${problem.next}`);
+  if (problem.next !== undefined) lines.push(`next: ${withVolumeNames(problem.next)}`);
   return withoutControlChars(`${lines.join("\n")}\n`);
 }

@@ -1,6 +1,7 @@
 /** A single terminal line that shows the progress of a long operation. Prints nothing without a terminal. */
 import { controlCharPattern } from "../../model/sanitize.ts";
 import type { CliContext } from "./console.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 const clearToEnd = "\u001b[K";
 
@@ -16,7 +17,9 @@ export class ProgressLine {
     const { terminal } = this.#context.console;
     if (terminal === undefined) return;
     this.#isShown = true;
-    const line = text.replace(controlCharPattern, " ").slice(0, terminal.size().columns - 1);
+    const line = withVolumeNames(text)
+      .replace(controlCharPattern, " ")
+      .slice(0, terminal.size().columns - 1);
     await this.#context.console.writeError(`\r${line}${clearToEnd}`);
   }
 

@@ -4,6 +4,8 @@ import type { Outcome } from "../../model/outcome.ts";
 import { labelOf } from "../../model/deployment/dns-label.ts";
 import { namePattern, parseName } from "../../manifest/values/fields.ts";
 import { usageFailure } from "./failure.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { volumePrefix } from "../../format/volume-names.ts";
 
 export interface Target {
   readonly key: DeploymentKey;
@@ -19,6 +21,13 @@ function asDeclared(text: string): string {
   return namePattern.test(name) ? name : text;
 }
 
+/** Also converts `volume:uploads` to the name of that volume's holder. */
+function asStored(text: string): string {
+  return text.startsWith(volumePrefix)
+    ? holderNameOf(asDeclared(text.slice(volumePrefix.length)))
+    : asDeclared(text);
+}
+
 /** Parses a name, and also accepts its Compose spelling. */
 export function parseNameArgument(text: string): Outcome<string, string> {
   return parseName(asDeclared(text));
@@ -26,7 +35,7 @@ export function parseNameArgument(text: string): Outcome<string, string> {
 
 /** Parses `NAME` or `NAMESPACE/NAME`. A namespace in the text takes precedence over `--namespace`. */
 export function deploymentTarget(text: string, namespace: string): DeploymentKey {
-  const parts = text.split("/").map(asDeclared);
+  const parts = text.split("/").map(asStored);
   const [first = "", second] = parts;
   const key = second === undefined ? { namespace, name: first } : { namespace: first, name: second };
   if (parts.length > 2 || !namePattern.test(key.name) || !namePattern.test(key.namespace))

@@ -4,6 +4,7 @@ import { completionScript, shells } from "./completion-scripts.ts";
 import { completionTree } from "./completion-tree.ts";
 import type { CliContext } from "../terminal/console.ts";
 import { connect, type Program } from "../root.ts";
+import { shownName } from "../../format/volume-names.ts";
 
 export function registerCompletion(program: Program, context: CliContext): void {
   program
@@ -25,7 +26,7 @@ export function registerCompletion(program: Program, context: CliContext): void 
         .then(
           (views) =>
             views.map(({ namespace, name }) =>
-              namespace === flags.namespace ? name : `${namespace}/${name}`,
+              namespace === flags.namespace ? shownName(name) : `${namespace}/${shownName(name)}`,
             ),
           // Print nothing if the agent is unreachable, because an error message would disturb the shell's
           // prompt during completion.

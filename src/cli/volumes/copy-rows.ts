@@ -10,9 +10,14 @@ import { hasWritesOf, type VolumeCopyView } from "../../model/storage/volume-cop
 import type { DeploymentView, VolumesView, VolumeView } from "../../model/views.ts";
 import { formatBytes } from "../../format/bytes.ts";
 import type { CopyView } from "../../model/problems/deployment-problem.ts";
+import { formatUsers } from "../../format/copies-status.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { usersOf } from "../../model/storage/held-volumes.ts";
 
 export interface CopyRow extends Omit<VolumeView, "copy" | "usedAtMs"> {
   readonly node: string;
+  /** Set for a shared volume: the deployments that mount it. */
+  readonly users?: readonly string[];
   /** Absent, like the other facts from the disk, unless the node has listed the copy. */
   readonly usedAtMs?: number;
   readonly copy: Partial<VolumeCopyView> &
@@ -55,6 +60,9 @@ export async function copyRows(client: MusterClient, { nodes }: VolumesView): Pr
   });
   return [...logged, ...unlogged].map((row) => ({
     ...row,
+    ...(row.name === holderNameOf(row.volume) && {
+      users: usersOf({ ...row, name: row.name }, deployments).map(({ name }) => name),
+    }),
     node: members.find(({ id }) => id === row.node)?.name ?? shortId(row.node),
   }));
 }
@@ -128,12 +136,20 @@ export function formatCopyCells({
   copy,
   isInUse,
   usedAtMs,
+  users,
 }: CopyRow): readonly [size: string, lastUsed: string, status: string] {
   const { role, state, isNodeUp, sizeBytes, usedBytes, outdatedSinceMs, problems = [] } = copy;
+  const use = users === undefined ? "" : `; ${formatUsers(users)}`;
   const atMs = usedAtMs ?? outdatedSinceMs;
   return [
     `${usedBytes === undefined ? "" : `${formatBytes(usedBytes)} of `}${formatBytes(sizeBytes)}`,
     isInUse ? "now" : atMs === undefined ? "?" : `${formatAge(Date.now() - atMs)} ago`,
-    `${role ?? "copy"}: ${[state, ...problems].join(", ")}${isNodeUp ? "" : ", machine down"}`,
+    `${role ?? "copy"}: ${[state, ...problems].join(", ")}${isNodeUp ? "" : ", machine down"}${use}`,
   ];
+}
+
+/** Drops the holder's name from the row of a shared replicated volume. */
+export function asShared<Row extends Pick<VolumeView, "name" | "volume">>(row: Row): Row | Omit<Row, "name"> {
+  const { name, ...shared } = row;
+  return name === holderNameOf(row.volume) ? shared : row;
 }

@@ -12,7 +12,13 @@ import {
 } from "../../model/storage/volume-users.ts";
 import type { VolumesView } from "../../model/views.ts";
 import { formatSize } from "../images/image-format.ts";
-import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
+import { copyRows, formatCopyCells, type CopyRow, asShared } from "./copy-rows.ts";
+import { findHolder, holderKey } from "./volume-target.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { joined } from "../../format/counting.ts";
+import { usageFailure } from "../terminal/failure.ts";
+import { usersOf } from "../../model/storage/held-volumes.ts";
+import { wordedFor } from "../../format/volume-names.ts";
 
 export interface RemovalLoss {
   readonly text: string;
@@ -24,12 +30,42 @@ export interface RemovalTarget {
   readonly key: VolumeKey;
   /** As the user wrote it: one name, several names with commas, or `NAME@DRIVER`. */
   readonly volume: string;
+  /** Set for a shared replicated volume that is removed from all nodes: the nodes that list a copy. */
+  readonly everywhere?: readonly string[];
 }
 
 type Named = VolumeKey & { readonly volume: string };
 
 export function formatVolumeName({ namespace, name, volume }: Named): string {
-  return [namespace, name ?? [], volume].flat().join("/");
+  return [namespace, name === holderNameOf(volume) ? [] : (name ?? []), volume].flat().join("/");
+}
+
+/** Finds out whether a shared volume is replicated. A plain volume of that name on this node takes precedence. */
+export async function removalTargets(
+  client: MusterClient,
+  target: RemovalTarget,
+  { old, copy }: { readonly old?: true; readonly copy?: true },
+): Promise<readonly RemovalTarget[]> {
+  const { key, volume } = target;
+  if (key.name !== undefined) {
+    if (copy === undefined) return [target];
+    throw usageFailure("--copy requires a shared replicated volume", "omit --copy, or name only the volume");
+  }
+  const held = { key: holderKey(key.namespace, volume), volume };
+  if (copy === true) return [held];
+  const [{ id }, all] = await Promise.all([client.status(), client.allVolumes({}).catch(ignoreRefusal)]);
+  const own = all?.nodes.find(({ node }) => node === id);
+  if (all === undefined || own === undefined) return [target];
+  const isIn = (list: readonly Named[], one: RemovalTarget): boolean =>
+    list.some((each) => overlaps(each, { ...one.key, volume }));
+  if (old === true) {
+    const found = [target, held].filter((one) => isIn(own.oldCopies ?? [], one));
+    return found.length > 0 ? found : [target];
+  }
+  if (isIn(own.volumes, target)) return [target];
+  const everywhere = all.nodes.filter(({ volumes }) => isIn(volumes, held)).map(({ nodeName }) => nodeName);
+  const exists = everywhere.length > 0 || (await findHolder(client, { ...key, name: volume })) !== undefined;
+  return [exists ? { ...target, everywhere } : target];
 }
 
 /** Returns nothing for an absent volume, or for a plain one whose removal the agent will refuse. */
@@ -46,17 +82,25 @@ export async function removalLoss(
       needsConfirmation: true,
     },
   ];
-  return losses.map((loss) => ({ ...loss, text: `removing ${name} ${loss.text}` }));
+  return losses.map((loss) => ({
+    ...loss,
+    text: `removing ${name} ${wordedFor(target.key.name ?? "", loss.text)}`,
+  }));
 }
 
 async function findLoss(
   client: MusterClient,
-  { key, volume }: RemovalTarget,
+  { key, volume, everywhere }: RemovalTarget,
   isOld: boolean,
 ): Promise<readonly RemovalLoss[] | undefined> {
   const [names = "", driver] = volume.split("@");
   const isTarget = (one: Named): boolean => overlaps(one, { ...key, volume: names });
   const deployments = await client.deployments(key.namespace);
+  if (everywhere !== undefined) {
+    if (usersOf(holderKey(key.namespace, volume), deployments).length > 0) return [];
+    const where = everywhere.length === 0 ? "" : `, on ${joined(everywhere)}`;
+    return [{ text: `deletes every copy of the replicated volume${where}`, needsConfirmation: true }];
+  }
   if (driver !== undefined) {
     const { csi = [] } = await client.allVolumes({ limit: 1 });
     const idle = csi.filter((one) => isTarget(one) && one.driver === driver && one.attachedTo.length === 0);
@@ -82,7 +126,7 @@ async function findLoss(
   const replicas = new Set(named.flatMap(({ copy }) => copy?.replica ?? []));
   if (old.length + replicas.size === 0) return plain;
   const all = await client.allVolumes({});
-  const copies = (await copyRows(client, all)).filter(isTarget);
+  const copies = (await copyRows(client, all)).filter((row) => isTarget(row) || isTarget(asShared(row)));
   return [
     ...plain,
     ...old.map((one) => oldCopyLoss(one, all, copies)),

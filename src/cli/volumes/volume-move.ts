@@ -29,6 +29,10 @@ import { readAll } from "../../client/queries/known-views.ts";
 import { formatSize } from "../images/image-format.ts";
 import { usesCopies } from "../../model/storage/replication.ts";
 import type { VolumeCommand } from "./volume-command.ts";
+import { findHolder, holderKey, onDeploymentOrVolume } from "./volume-target.ts";
+import { formatSubject } from "../../format/volume-names.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
+import { isHolder } from "../../model/storage/held-volumes.ts";
 
 export interface MoveOptions extends DiscardOption {
   readonly to?: string;
@@ -75,7 +79,10 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const { key, replica } = replicaTarget(text, flags.namespace);
-      const view = options.shared === true ? undefined : await deploymentUnlessShared(client, key);
+      const view =
+        options.shared === true
+          ? await findHolder(client, key).then((holder) => holder && client.inspect(holder))
+          : await deploymentUnlessShared(client, key);
       const mover = new Mover(client, context, options);
       if (view === undefined) {
         if (replica !== undefined || options.from !== undefined)
@@ -86,9 +93,9 @@ export function registerMove(volume: VolumeCommand, context: CliContext): void {
         await mover.move({ namespace: key.namespace, volume: key.name });
       } else
         await mover.reportCompletedOnFailure(
-          mover.moveReplicas(view, selectReplicas(view, replica, options)),
+          mover.moveReplicas(view, selectReplicas(view, isHolder(view) ? undefined : replica, options)),
         );
-      const nothing = `${deploymentName(key)}: the data is already on ${options.to}\n`;
+      const nothing = `${formatSubject(view ?? key)}: the data is already on ${options.to}\n`;
       await show(
         context,
         flags,
@@ -103,7 +110,9 @@ async function deploymentUnlessShared(
   key: { namespace: string; name: string },
 ): Promise<DeploymentView | undefined> {
   try {
-    return await client.inspect(key);
+    const view = await onDeploymentOrVolume(client, key, (one) => client.inspect(one));
+    const [used] = heldVolumesOf(view.spec.template);
+    return used === undefined ? view : await client.inspect(holderKey(key.namespace, used));
   } catch (error) {
     if (!(error instanceof ProblemError) || error.problem.code !== "not-found") throw error;
     const volumes = (await client.allVolumes()).nodes.flatMap((node) => node.volumes);

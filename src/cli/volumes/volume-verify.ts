@@ -18,6 +18,8 @@ import { ProgressLine } from "../terminal/progress-line.ts";
 import { replicaTarget, type Target } from "../terminal/target.ts";
 import { parseMachine } from "./volume-move.ts";
 import type { VolumeCommand } from "./volume-command.ts";
+import { dataOwner } from "./volume-target.ts";
+import { withVolumeNames, wordedFor } from "../../format/volume-names.ts";
 
 type Flags = AgentFlags & { readonly json?: true };
 
@@ -29,7 +31,7 @@ export function registerVerify(volume: VolumeCommand, context: CliContext): void
     .description(
       "compare the two copies of replicated volumes while the replicas run, or choose the copy to keep",
     )
-    .argument("<deployment>", "a deployment, or DEPLOYMENT/REPLICA")
+    .argument("<deployment>", "a deployment, DEPLOYMENT/REPLICA, or a shared replicated volume")
     .option("--no-wait", "do not wait for the result of the comparison")
     .option(
       "--timeout <duration>",
@@ -45,13 +47,15 @@ export function registerVerify(volume: VolumeCommand, context: CliContext): void
     .option("--yes", "with --keep: skip the confirmation prompt")
     .action(async (text, options, command) => {
       const flags = command.optsWithGlobals();
-      const target = replicaTarget(text, flags.namespace);
-      if (options.keep !== undefined) return keep(context, flags, target, { ...options, node: options.keep });
-      if (options.yes === true)
+      const given = replicaTarget(text, flags.namespace);
+      if (options.keep === undefined && options.yes === true)
         throw usageFailure(
           "--yes confirms the choice of a copy, so it requires --keep",
           "add --keep NODE, or remove --yes",
         );
+      const key = await dataOwner(connect(flags, context), given.key);
+      const target = { key, replica: key.name === given.key.name ? given.replica : undefined };
+      if (options.keep !== undefined) return keep(context, flags, target, { ...options, node: options.keep });
       return verify(context, flags, target, options);
     });
 }
@@ -67,6 +71,7 @@ async function verify(
     show(context, flags, { ...key, replicas }, () =>
       replicas
         .map((one) => `${deploymentName(key)}/${one.replica}: ${sanitize(formatResult(one))}\n`)
+        .map(withVolumeNames)
         .join(""),
     );
   const started = await client.verifyCopies(key, replica);
@@ -115,16 +120,20 @@ async function keep(
 ): Promise<void> {
   const client = connect(flags, context);
   const preview = await client.keepCopy(key, { node, ...omitUndefined({ replica }), dryRun: true });
-  await announceLoss(context.console, flags, preview.notes, yes === true ? undefined : "--yes");
+  await announceLoss(
+    context.console,
+    flags,
+    preview.notes.map((note) => wordedFor(key.name, note)),
+    yes === true ? undefined : "--yes",
+  );
   const kept = await client.keepCopy(key, {
     node: preview.node,
     replica: preview.replica,
     mayLoseWrites: !preview.isCurrent,
   });
-  await show(
-    context,
-    flags,
-    { ...key, ...kept },
-    () => `${deploymentName(key)}/${kept.replica}: the copy on ${sanitize(kept.nodeName)} is kept\n`,
+  await show(context, flags, { ...key, ...kept }, () =>
+    withVolumeNames(
+      `${deploymentName(key)}/${kept.replica}: the copy on ${sanitize(kept.nodeName)} is kept\n`,
+    ),
   );
 }

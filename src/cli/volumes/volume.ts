@@ -16,7 +16,7 @@ import { deploymentTarget } from "../terminal/target.ts";
 import { registerMove } from "./volume-move.ts";
 import { registerVerify } from "./volume-verify.ts";
 import type { CsiVolumeView } from "../../model/storage/csi.ts";
-import { copyRows, formatCopyCells, type CopyRow } from "./copy-rows.ts";
+import { copyRows, formatCopyCells, type CopyRow, asShared } from "./copy-rows.ts";
 import { afterOption, limitOption, noteNextPage, pageFrom } from "../terminal/page-flags.ts";
 import type { AbandonedView } from "../../api/deployments.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
@@ -24,8 +24,11 @@ import { omitUndefined } from "../../model/omit-undefined.ts";
 import { ignoreRefusal, ProblemError } from "../../model/problems/problem.ts";
 import { sanitize } from "../../model/sanitize.ts";
 import { formatDeclaration } from "../../model/storage/volume-users.ts";
-import { formatVolumeName, removalLoss, type RemovalTarget } from "./removal-loss.ts";
+import { formatVolumeName, removalLoss, type RemovalTarget, removalTargets } from "./removal-loss.ts";
 import { volumeCommand, type VolumeCommand } from "./volume-command.ts";
+import { dataOwner } from "./volume-target.ts";
+import { isHolderName, volumePrefix, wordedFor } from "../../format/volume-names.ts";
+import { volumeOfHolderName } from "../../model/storage/guest-volume.ts";
 
 const emptyStart =
   "Its replicas start on another machine with an empty volume, unless that machine has older data";
@@ -51,9 +54,9 @@ export function registerVolume(program: Program, context: CliContext): void {
       const isLimited = command.getOptionValueSourceWithGlobals("namespace") === "cli";
       const isListed = ({ namespace }: VolumeKey): boolean => !isLimited || namespace === flags.namespace;
       const plain = await plainRows(client, all, isListed);
-      const volumes = [...plain, ...(await copyRows(client, all))].filter(isListed);
+      const volumes = [...plain, ...(await copyRows(client, all)).map(asShared)].filter(isListed);
       const old = nodes.flatMap(({ oldCopies = [], nodeName }) =>
-        oldCopies.filter(isListed).map((each) => ({ ...each, node: nodeName })),
+        oldCopies.filter(isListed).map((each) => asShared({ ...each, node: nodeName })),
       );
       volumes.push(...csi.filter(isListed).map(csiRow));
       // Without `--old`, JSON output omits the old copies that moves left behind. Otherwise a script that
@@ -78,18 +81,18 @@ function registerForget(volume: VolumeCommand, context: CliContext): void {
     .description(
       "abandon the data on a permanently lost machine, so that the replicas waiting for it start elsewhere, from another copy or with an empty volume",
     )
-    .argument("<deployment>", "NAME or NAMESPACE/NAME")
+    .argument("<deployment>", "NAME or NAMESPACE/NAME of a deployment, or of a shared replicated volume")
     .argument("<node>", "the lost machine")
     .option("--yes", "skip the confirmation prompt")
     .option("--dry-run", "only show what would be lost, and from which data each replica would continue")
     .action(async (name, node, options, command) => {
       const flags = command.optsWithGlobals();
-      const key = deploymentTarget(name, flags.namespace);
-      const deployment = deploymentName(key);
       const client = connect(flags, context);
+      const key = await dataOwner(client, deploymentTarget(name, flags.namespace));
+      const deployment = deploymentName(key);
       const formatPreview = ({ notes = [] }: AbandonedView): string =>
         [`This abandons the data of ${deployment} on ${node}:`, ...notes]
-          .map((line) => sanitize(line))
+          .map((line) => sanitize(wordedFor(key.name, line)))
           .join("\n  ");
       if (options.dryRun === true) {
         const preview = { ...key, node, forgotten: false, ...(await client.previewForgetData(key, node)) };
@@ -97,18 +100,18 @@ function registerForget(volume: VolumeCommand, context: CliContext): void {
       }
       if (options.yes !== true && context.console.terminal !== undefined) {
         const preview = await client.previewForgetData(key, node).catch(generalPreview);
+        const stop = isHolderName(key.name)
+          ? "stop the volume's users"
+          : `run: ${commandOf({ kind: "stop", deployment })}`;
         await confirm(
           context.console,
-          `${formatPreview(preview)}\nTo restore a backup before the replicas start, first run: ${commandOf({ kind: "stop", deployment })}`,
+          `${formatPreview(preview)}\nTo restore a backup before the replicas start, first ${stop}`,
         );
       }
       const abandoned = await client.forgetData(key, node);
       const outcome = abandoned.notes?.map((note) => `\n  ${note}`).join("") ?? ` ${emptyStart}.`;
-      await show(
-        context,
-        flags,
-        { ...key, node, forgotten: true, ...abandoned },
-        () => `${deployment}: the data on ${node} is abandoned.${outcome}\n`,
+      await show(context, flags, { ...key, node, forgotten: true, ...abandoned }, () =>
+        wordedFor(key.name, `${deployment}: the data on ${node} is abandoned.${outcome}\n`),
       );
     });
 }
@@ -128,33 +131,43 @@ function generalPreview(error: unknown): AbandonedView {
 function registerRemove(volume: VolumeCommand, context: CliContext): void {
   volume
     .command("rm")
-    .description("remove unused volumes on this node or of a CSI driver, including all their data")
+    .description(
+      "remove unused volumes on this node or of a CSI driver, including all their data; a shared replicated volume is removed from all nodes",
+    )
     .argument(
       "<volume...>",
       "[NAMESPACE/]DEPLOYMENT/VOLUME, or just VOLUME for a shared volume; name the volumes of a replicated copy together, as in db/data,logs, and a CSI volume with its driver, as in db/data@disks",
     )
     .option("--old", "remove only the old copies of these volumes on this node")
+    .option("--copy", "remove only this node's copy of a shared replicated volume")
     .option("--yes", "skip the confirmation prompt")
     .action(async (names, options, command) => {
       const isOld = options.old === true;
       const flags = command.optsWithGlobals();
-      const targets = names.map((text) => volumeTarget(text, flags.namespace));
+      const given = names.map((text) => volumeTarget(text, flags.namespace));
       const client = connect(flags, context);
+      const targets = (await Promise.all(given.map((one) => removalTargets(client, one, options)))).flat();
       const losses = (await Promise.all(targets.map((one) => removalLoss(client, one, isOld)))).flat();
       const notes = losses.map(({ text }) => text);
       const asks = options.yes !== true && losses.some(({ needsConfirmation }) => needsConfirmation);
       await announceLoss(context.console, flags, notes, asks ? "--yes" : undefined);
       const removed: string[] = [];
       const failures: unknown[] = [];
-      for (const { key, volume: name } of targets)
-        await client.removeVolume(key, name, { isOld }).then(
+      for (const { key, volume: name, everywhere } of targets)
+        await (
+          everywhere === undefined
+            ? client.removeVolume(key, name, { isOld })
+            : client.removeReplicatedVolume(key.namespace, name)
+        ).then(
           () => removed.push(formatVolumeName({ ...key, volume: name })),
           (error: unknown) => failures.push(error),
         );
       // Print the successful removals before reporting the first failure.
       if (removed.length > 0)
         await show(context, flags, { removed, notes }, () =>
-          removed.map((name) => `${name}: ${isOld ? "old copy " : ""}removed\n`).join(""),
+          removed
+            .map((name) => `${name}: ${isOld ? "old copy " : options.copy === true ? "copy " : ""}removed\n`)
+            .join(""),
         );
       if (failures.length > 0) throw failures[0];
     });
@@ -162,6 +175,10 @@ function registerRemove(volume: VolumeCommand, context: CliContext): void {
 
 function volumeTarget(text: string, namespace: string): RemovalTarget {
   const at = text.lastIndexOf("/");
+  if (text.startsWith(volumePrefix, at + 1)) {
+    const holder = deploymentTarget(text, namespace);
+    return { key: { namespace: holder.namespace }, volume: volumeOfHolderName(holder.name) ?? "" };
+  }
   if (at === -1 && text !== "")
     return { key: { namespace }, volume: /^[a-z0-9][\w.-]*$/i.test(text) ? volumeNameOf(text) : text };
   if (at < 1 || at === text.length - 1)

@@ -6,6 +6,9 @@ import type { DeploymentView, PromiseView } from "../../model/views.ts";
 import { isKnown, type ListedDeployment } from "../../model/deployment/listed-deployment.ts";
 import { formatSchedulingReasons } from "../../format/event-cause.ts";
 import type { CopiesView } from "../../model/storage/replication.ts";
+import { formatSubject, isHolderName, withVolumeNames, wordedFor } from "../../format/volume-names.ts";
+import { isHolder, usesHolder } from "../../model/storage/held-volumes.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 export interface Held {
   /** The replica, such as `shop/web/2`. */
@@ -14,6 +17,8 @@ export interface Held {
   readonly reason?: string;
   /** Set if only its data keeps the replica on the node, so that a volume move would free it. */
   readonly hasData?: true;
+  /** Set for a shared replicated volume, whose `replica` is a text such as `volume shop/uploads`. */
+  readonly isVolume?: true;
 }
 
 export interface HeldThere {
@@ -35,6 +40,7 @@ export function heldOn(
 ): HeldThere {
   const going: Held[] = [];
   const staying: Held[] = [];
+  const allHolders = deployments.filter(isHolder);
   for (const view of deployments) {
     if (!isKnown(view)) {
       const name = deploymentName(view);
@@ -52,11 +58,17 @@ export function heldOn(
           reason: found.reason,
         });
     }
+    const holders = allHolders.filter((one) => usesHolder(view, one));
     for (const { node: at, phase, replica } of view.replicas) {
       if (view.copies?.some((slot) => slot.replica === replica) === true) continue;
       if (at !== node || phase === "broken" || phase === "stopped") continue;
       const hasMoved = view.homes?.some((home) => home.replica === replica && home.node !== node) === true;
-      const why = hasMoved && phase === "completed" ? { reason: "has ended there" } : reasonToStay(view);
+      const why =
+        (hasMoved || holders.length > 0) && phase === "completed"
+          ? { reason: "has ended there" }
+          : holders.length > 0
+            ? stayingVolume(node, holders)
+            : reasonToStay(view);
       const held = { replica: `${deploymentName(view)}/${replica}` };
       const [unplaced] = view.unplaced;
       if (why !== undefined) staying.push({ ...held, ...why });
@@ -64,7 +76,33 @@ export function heldOn(
         going.push(unplaced === undefined ? held : { ...held, reason: formatSchedulingReasons([unplaced]) });
     }
   }
-  return { going, staying };
+  return { going: going.map(reworded), staying: staying.map(reworded) };
+}
+
+function reworded({ replica, reason, ...rest }: Held): Held {
+  return {
+    replica: withVolumeNames(replica),
+    ...omitUndefined({ reason: reason && wordedFor(replica, reason) }),
+    ...rest,
+    ...(isHolderName(replica) && { isVolume: true }),
+  };
+}
+
+/** The user of shared replicated volumes leaves with them, so it stays only if a primary copy stays. */
+function stayingVolume(
+  node: string,
+  holders: readonly ListedDeployment[],
+): Omit<Held, "replica"> | undefined {
+  const holder = holders
+    .filter(isKnown)
+    .find((view) =>
+      view.copies?.some(
+        (slot) =>
+          slot.copies.some((copy) => copy.node === node && copy.isPrimary) &&
+          heldCopy(node, view, slot)?.stays,
+      ),
+    );
+  return holder && { reason: `uses ${formatSubject(holder)}, which stays there` };
 }
 
 /** Returns why a replica with replicated volumes still needs the node, if it does. */

@@ -4,6 +4,7 @@ import { isKnown, type ListedDeployment } from "../../model/deployment/listed-de
 import { deploymentName } from "../../model/deployment/spec.ts";
 import type { PromiseView } from "../../model/views.ts";
 import type { Held } from "./drained.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 /** Returns one line for each of the `going` replicas that has a resync. Only a primary's node knows the progress. */
 export async function describeResyncs(
@@ -18,7 +19,11 @@ export async function describeResyncs(
       const name = `${deploymentName(view)}/${replica}`;
       const source = copies.find(({ isPrimary }) => isPrimary)?.node;
       const target = copies.find(({ state }) => state === "syncing");
-      if (source === undefined || target === undefined || !going.some((held) => held.replica === name))
+      if (
+        source === undefined ||
+        target === undefined ||
+        !going.some((held) => held.replica === withVolumeNames(name))
+      )
         continue;
       if (!promises.has(source)) promises.set(source, await promisesOn(source));
       const resync = promises

@@ -9,6 +9,8 @@ import { readAll } from "../queries/known-views.ts";
 import { CommandFailure, Interrupted } from "../failures.ts";
 import type { MusterClient } from "../muster-client.ts";
 import { poll } from "./wait.ts";
+import { isGuest } from "../../model/storage/guest.ts";
+import { volumeOf } from "../../model/storage/held-volumes.ts";
 
 export interface Moved extends MoveView {
   /**
@@ -51,6 +53,7 @@ export async function moveData(client: MusterClient, request: MoveRequest, watch
       });
     if (ready.length === 0) return view;
     await untilReady(client, view, ready, watch);
+    if (view.deployments.length === 0) return view;
     return { ...view, outageMs: Math.round(performance.now() - stoppedAt) };
   } catch (error) {
     if (error instanceof Interrupted) throw await cancelled(client, begun);
@@ -138,11 +141,11 @@ interface Replica {
 
 async function movedDeployments(
   client: MusterClient,
-  { namespace, deployments }: MoveView,
+  { namespace, deployments, volumes }: MoveView,
 ): Promise<readonly ListedDeployment[]> {
   return readAll(async () =>
-    (await client.deployments(namespace)).filter((view) =>
-      deployments.some(({ name }) => name === view.name),
+    (await client.deployments(namespace)).filter(
+      (view) => deployments.some(({ name }) => name === view.name) || volumes.includes(volumeOf(view) ?? ""),
     ),
   );
 }
@@ -153,13 +156,16 @@ async function movedDeployments(
  */
 async function readyReplicas(client: MusterClient, move: MoveView): Promise<readonly Replica[]> {
   return (await movedDeployments(client, move)).filter(isKnown).flatMap(({ name, replicas, spec }) => {
-    const moving = move.deployments.find((one) => one.name === name)?.replicas ?? [];
+    const moving = spec.holder ? [0] : (move.deployments.find((one) => one.name === name)?.replicas ?? []);
     // A swap of roles may have stopped the replica already, so its readiness before the move is unknown.
     if (spec.template.copies !== undefined)
       return moving.filter((replica) => replica < spec.replicas).map((replica) => ({ name, replica }));
-    const serving = replicas.filter(({ replica, ready }) => ready && moving.includes(replica));
+    // For the same reason, a move lists only those replicas of a guest that were ready.
+    const serving = isGuest(spec.template)
+      ? moving
+      : moving.filter((replica) => replicas.some((one) => one.replica === replica && one.ready));
     return spec.template.restart === "always" && workloadOf(spec).kind !== "job"
-      ? serving.map(({ replica }) => ({ name, replica }))
+      ? serving.map((replica) => ({ name, replica }))
       : [];
   });
 }
@@ -171,7 +177,7 @@ async function untilReady(
   watch: MoveWatch,
 ): Promise<void> {
   const aim = {
-    name: `the data has moved to ${move.toName}, but ${move.deployments.map(({ name }) => name).join(", ")}`,
+    name: `the data has moved to ${move.toName}, but ${[...new Set(awaited.map(({ name }) => name))].join(", ")}`,
     lacks: "does not run there yet",
     next: `muster ps -n ${move.namespace} says why`,
   };

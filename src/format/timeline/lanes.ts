@@ -37,7 +37,7 @@ export function lanesOf(moments: readonly TimedEvent[], names: NodeNames): reado
 }
 
 function stateOf(moment: TimedEvent): Segment["state"] | undefined {
-  if (isCause(moment.cause, "stopped-for-move")) return "ended";
+  if (isCause(moment.cause, "stopped-for-move", "volume-unavailable", "volume-converting")) return "ended";
   return hasEndedBadly(moment) ? "failing" : states.get(moment.kind);
 }
 

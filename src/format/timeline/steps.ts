@@ -6,6 +6,7 @@ import { previousExit, formatExit, isDeath, causeDetail } from "./causes.ts";
 import type { NodeNames, Step } from "./incident.ts";
 import { lastSeenAfterMs, type TimedEvent } from "./event-groups.ts";
 import { formatCause, formatKind } from "../event-cause.ts";
+import { wordedFor } from "../volume-names.ts";
 
 /**
  * Returns the steps of an incident. A repeated step is listed at its last occurrence, so that a replica's
@@ -23,7 +24,7 @@ export function stepsOf(moments: readonly TimedEvent[], names: NodeNames): reado
         kind: "heard",
         words: sanitize(`last contact with ${names(node)}`),
       });
-    const words = sanitize(formatStep(moment, names));
+    const words = sanitize(wordedFor(moment.deployment, formatStep(moment, names)));
     const times = (byText.get(words)?.times ?? 0) + 1;
     byText.delete(words);
     byText.set(words, { afterMs, kind, times });
@@ -63,7 +64,8 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
       return `${node} refused ${replica}${why}`;
     case "starting":
     case "running": {
-      if (isCause(event.cause, "stopped-for-move")) return `${replica} on ${node} is ${news}`;
+      if (isCause(event.cause, "stopped-for-move", "volume-unavailable", "volume-converting"))
+        return `${replica} on ${node} is ${news}`;
       const does = `${replica} ${event.kind === "starting" ? "starts" : "runs"} on ${node}`;
       const end = previousExit(event);
       return end === undefined ? `${does}${why}` : `${does} again after ${formatExit("it", end)}`;
@@ -79,7 +81,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "limited":
       return `${replica} hit a limit on ${node}${why}`;
     case "backoff":
-      return isCause(event.cause, "stopped-for-move")
+      return isCause(event.cause, "stopped-for-move", "volume-unavailable", "volume-converting")
         ? `${replica} on ${node} is ${news}`
         : formatExit(`${replica} on ${node}`, event.cause);
     case "completed":

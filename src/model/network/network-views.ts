@@ -94,6 +94,8 @@ export interface NamespaceView {
   /** Whether the namespace is open. Replicas in open namespaces can reach each other. */
   readonly isOpen: boolean;
   readonly deployments: number;
+  /** The number of shared replicated volumes. Absent if there are none. */
+  readonly replicatedVolumes?: number;
   /** `quota` and `use` are absent if the namespace has no quota. */
   readonly quota?: Quota;
   readonly use?: NamespaceUse;

@@ -121,12 +121,13 @@ export function limitsOf(template: ReplicaTemplate): ReplicaLimits {
 
 /**
  * Returns a spec's demand on the quota. An autoscaled deployment counts `scale.max` replicas, because its
- * leader scales without a quota check. A job counts its maximum parallelism.
+ * leader scales without a quota check. A job counts its maximum parallelism, and a volume's holder nothing.
  */
 export function demandOf(spec: DeploymentSpec): Demand {
   const { name, template } = spec;
   const place = template.runtime === "vm" ? withoutKvm(spec.place) : spec.place;
-  const replicas = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
+  const peak = isAutoscaled(spec) ? spec.scale.max : replicasAtOnce(spec);
+  const replicas = spec.holder === undefined ? peak : 0;
   return { name, replicas, limits: limitsOf(template), ...omitUndefined({ place }) };
 }
 

@@ -48,7 +48,7 @@ function replicaOf(volume: string): number | undefined {
 }
 
 /** Formats deployments of one namespace, as in `job backup, web (stopped)`. */
-function formatVolumeUsers(users: readonly DeploymentView[]): string {
+export function formatVolumeUsers(users: readonly DeploymentView[]): string {
   return users
     .map(
       ({ name, spec }) =>

@@ -39,8 +39,9 @@ import { previousLogs } from "./previous-logs.ts";
 import { OutputSweep } from "./output-sweep.ts";
 import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
-import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts } from "./usage.ts";
+import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, withoutHolders } from "./usage.ts";
 import type { MemberSelection } from "../fleet/listings.ts";
+import { formatSubject } from "../../format/volume-names.ts";
 
 export interface ContainersPorts
   extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
@@ -183,6 +184,12 @@ export class Containers implements ContainersApi {
       isHeld,
       async ({ replica: { node, nodeName, promise } }, { spec }) => {
         const name = deploymentName(key);
+        if (spec.holder !== undefined)
+          throw new ProblemError({
+            code: "conflict",
+            message: `${formatSubject(key)} has no replica to restart`,
+            next: "restart the deployments that use it",
+          });
         if (spec.template.restart === "never")
           throw new ProblemError({
             code: "conflict",
@@ -240,9 +247,8 @@ export class Containers implements ContainersApi {
   }
 
   async #ownUsage(): Promise<NodeUsageView> {
-    return withSleepingContainers(
-      await ownUsage(this.#ports, this.#node),
-      this.#ports.promiseTable.entries(),
-    );
+    const usage = await ownUsage(this.#ports, this.#node);
+    const entries = this.#ports.promiseTable.entries();
+    return withSleepingContainers(withoutHolders(usage, entries), entries);
   }
 }

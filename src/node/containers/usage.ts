@@ -6,7 +6,7 @@ import {
   endpointIdOf,
 } from "../../core/supervisor/containers/container-ids.ts";
 import type { NodeId } from "../../model/ids.ts";
-import { mainContainerName } from "../../model/deployment/template.ts";
+import { mainContainerName, isHolderTemplate } from "../../model/deployment/template.ts";
 import type {
   ContainerCounters,
   ContainerUsageView,
@@ -81,6 +81,17 @@ export function withSleepingContainers(
     }
   }
   return { ...usage, containers: [...byId.values()].toSorted(byPlace) };
+}
+
+/** Leaves out the idle containers of shared replicated volumes, which are not replicas of a user. */
+export function withoutHolders(usage: NodeUsageView, entries: readonly PromiseEntryView[]): NodeUsageView {
+  const idStarts = entries.flatMap(({ terms }) =>
+    isHolderTemplate(terms.template) ? `${endpointIdOf(terms)}-` : [],
+  );
+  return {
+    ...usage,
+    containers: usage.containers.filter(({ id }) => !idStarts.some((one) => id.startsWith(one))),
+  };
 }
 
 /** Returns undefined for a container that belongs to no deployment. */

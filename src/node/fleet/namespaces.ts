@@ -30,6 +30,7 @@ import { namespacesIn } from "./directory/legacy/records.ts";
 import { isDeployment } from "../../model/deployment/workload.ts";
 import { FleetRecord, type Confirmations, type FleetRecordPorts } from "./directory/fleet-record.ts";
 import { inBatches } from "./directory/forwarder.ts";
+import { isHolderName } from "../../format/volume-names.ts";
 
 /** Maximum time until all nodes have a change: one poll interval plus the response time. */
 export const propagationMs = 10_000;
@@ -205,11 +206,20 @@ export class Namespaces implements NamespacesApi {
         // deployment reaches the directory late, and a cohort member keeps its record for a while after a
         // deletion.
         const here = own.filter(({ namespace }) => namespace === name).map(indexEntryOf);
-        return { name, isOpen, deployments: presentIn([...entries, ...here]) };
+        const names = presentIn([...entries, ...here]);
+        const volumes = names.filter(isHolderName).length;
+        return {
+          name,
+          isOpen,
+          deployments: names.length - volumes,
+          ...(volumes > 0 && { replicatedVolumes: volumes }),
+        };
       },
     );
     // Hide closed namespaces without deployments, which behave like nonexistent ones.
-    return views.filter(({ isOpen, deployments }) => isOpen || deployments > 0);
+    return views.filter(
+      ({ isOpen, deployments, replicatedVolumes = 0 }) => isOpen || deployments + replicatedVolumes > 0,
+    );
   }
 
   async set(namespace: string, isOpen: boolean): Promise<Outcome<NamespaceChange, Problem>> {
@@ -375,13 +385,13 @@ function digestOfNamespaces(entries: readonly NamespaceEntry[]): string {
   return sha256Hex(entries.map(kinds.namespaces.text).toSorted().join("\n")).slice(0, 32);
 }
 
-/** Counts the deployments that exist according to the winning entry for each name. */
-function presentIn(entries: readonly IndexEntry[]): number {
+/** Returns the names of the deployments that exist according to the winning entry for each name. */
+function presentIn(entries: readonly IndexEntry[]): readonly string[] {
   const byName = Map.groupBy(
     entries.filter((entry) => isDeployment(entry)),
     ({ name }) => name,
   );
-  return [...byName.values()].filter((same) => same.reduce(kinds.index.merge).isPresent).length;
+  return [...byName].flatMap(([name, same]) => (same.reduce(kinds.index.merge).isPresent ? name : []));
 }
 
 function openOf(known: Known): readonly string[] {

@@ -7,6 +7,7 @@ import type { GroupStatus } from "../cohorts/raft/group-status.ts";
 import { isDocument } from "../../model/storage/document.ts";
 import { isUnreliable, type Outages } from "../../model/fleet/outages.ts";
 import { mayBeRebooting } from "../../model/fleet/maintenance.ts";
+import { shownName } from "../../format/volume-names.ts";
 
 export interface AgentParts {
   readonly status: StatusView;
@@ -160,7 +161,7 @@ function cohorts(all: readonly Cohort[]): readonly MetricFamily[] {
     all
       .filter(({ record }) => !isDocument(record))
       .map((cohort) => ({
-        labels: { namespace: cohort.record.namespace, deployment: cohort.record.name },
+        labels: { namespace: cohort.record.namespace, deployment: shownName(cohort.record.name) },
         value: value(cohort.status()),
       }));
   return [

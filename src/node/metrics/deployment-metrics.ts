@@ -13,6 +13,8 @@ import { workloadOf } from "../../model/deployment/workload.ts";
 import { deploymentView, type FleetView } from "../cohorts/views/deployment-views.ts";
 import { isAsleepOrWaking } from "../../model/deployment/sleep.ts";
 import { activeCopies, availableCopies, criticalNodes } from "../../model/problems/copies-diagnosis.ts";
+import { isHolder } from "../../model/storage/held-volumes.ts";
+import { shownName } from "../../format/volume-names.ts";
 
 interface Cohort {
   readonly state: CohortState | undefined;
@@ -48,28 +50,9 @@ export function deploymentMetrics(
         value: Math.max(0, ...one.runs.filter(fits).map(({ endedMs = 0 }) => endedMs)) / 1_000,
       })),
   });
-  const gauge = (name: string, help: string, value: (one: DiagnosedDeployment) => number): MetricFamily => ({
-    type: "gauge",
-    name,
-    help,
-    samples: all.map((one) => ({ labels: labelsOf(one), value: value(one) })),
-  });
+  const gauge = gaugeOver(all);
   return [
-    gauge(
-      "muster_deployment_desired_replicas",
-      "Desired number of replicas of a deployment.",
-      ({ desired }) => desired,
-    ),
-    gauge(
-      "muster_deployment_running_replicas",
-      "Replicas that are running and ready.",
-      ({ running }) => running,
-    ),
-    gauge(
-      "muster_deployment_sleeping_replicas",
-      "Replicas that are asleep or waking. These replicas also count as running.",
-      ({ replicas }) => replicas.filter(isAsleepOrWaking).length,
-    ),
+    ...replicaCounts(all.filter((one) => !isHolder(one))),
     gauge(
       "muster_deployment_tolerated_losses",
       "Number of further voters that a deployment can lose before it loses quorum.",
@@ -117,6 +100,36 @@ export function deploymentMetrics(
           .map(({ id }) => ({ labels: { ...labelsOf(one), id }, value: 1 })),
       ),
     },
+  ];
+}
+
+function gaugeOver(views: readonly DiagnosedDeployment[]) {
+  return (name: string, help: string, value: (one: DiagnosedDeployment) => number): MetricFamily => ({
+    type: "gauge",
+    name,
+    help,
+    samples: views.map((one) => ({ labels: labelsOf(one), value: value(one) })),
+  });
+}
+
+function replicaCounts(views: readonly DiagnosedDeployment[]): readonly MetricFamily[] {
+  const gauge = gaugeOver(views);
+  return [
+    gauge(
+      "muster_deployment_desired_replicas",
+      "Desired number of replicas of a deployment.",
+      ({ desired }) => desired,
+    ),
+    gauge(
+      "muster_deployment_running_replicas",
+      "Replicas that are running and ready.",
+      ({ running }) => running,
+    ),
+    gauge(
+      "muster_deployment_sleeping_replicas",
+      "Replicas that are asleep or waking. These replicas also count as running.",
+      ({ replicas }) => replicas.filter(isAsleepOrWaking).length,
+    ),
   ];
 }
 
@@ -179,5 +192,5 @@ function labelsOf({
   namespace,
   name,
 }: Pick<CohortRecord, "namespace" | "name">): Readonly<Record<string, string>> {
-  return { namespace, deployment: name };
+  return { namespace, deployment: shownName(name) };
 }

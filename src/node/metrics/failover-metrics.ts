@@ -5,6 +5,7 @@
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
 import { incidentsOf } from "../../format/timeline/incidents.ts";
+import { shownName } from "../../format/volume-names.ts";
 
 interface Cohort {
   readonly record: { readonly namespace: string; readonly name: string };
@@ -26,7 +27,7 @@ export class FailoverMetrics {
   families(cohorts: readonly Cohort[]): readonly MetricFamily[] {
     const all = cohorts.flatMap(({ record: { namespace, name }, isLeader, state }) => {
       const last = isLeader && state !== undefined ? this.#lastOf(state.history) : undefined;
-      return last === undefined ? [] : { labels: { namespace, deployment: name }, ...last };
+      return last === undefined ? [] : { labels: { namespace, deployment: shownName(name) }, ...last };
     });
     return [
       {

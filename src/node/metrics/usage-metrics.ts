@@ -7,6 +7,7 @@ import type { PromiseEntryView } from "../../core/supervisor/protocol.ts";
 import { single, type MetricFamily, type MetricLabels } from "../../model/usage/metric.ts";
 import type { ContainerReport } from "../../model/cohort/promise.ts";
 import type { ContainerCounters, ContainerUsageView, MachineUsage } from "../../model/usage/usage.ts";
+import { isHolderTemplate } from "../../model/deployment/template.ts";
 
 const microsPerSecond = 1e6;
 
@@ -108,7 +109,9 @@ function containersOf(
   usages: readonly ContainerUsageView[],
 ): readonly Container[] {
   const usagesOf = Map.groupBy(usages, slotOf);
-  const present = entries.filter(({ report }) => report.containers.length > 0);
+  const present = entries.filter(
+    ({ terms, report }) => report.containers.length > 0 && !isHolderTemplate(terms.template),
+  );
   // During an update, a replica and its replacement may run side by side, and their samples would have the
   // same labels. Only the replica that comes first in the promise table is reported, until it stops.
   return [...Map.groupBy(present, ({ terms }) => slotOf(terms))].flatMap(([slot, [entry]]) => {

@@ -1,6 +1,7 @@
 /** Metrics about the space in the replicated volumes that this node has mounted. */
 import type { CopyMetadata } from "../../model/storage/replication.ts";
 import type { MetricFamily } from "../../model/usage/metric.ts";
+import { shownName } from "../../format/volume-names.ts";
 
 interface Usage {
   readonly sizeBytes: number;
@@ -14,10 +15,10 @@ export function volumeMetrics(
     type: "gauge",
     name,
     help,
-    samples: copies.flatMap(({ metadata: { namespace, name: deployment, replica }, usage }) =>
+    samples: copies.flatMap(({ metadata: { namespace, name, replica }, usage }) =>
       usage === undefined
         ? []
-        : { labels: { namespace, deployment, replica: `${replica}` }, value: usage[field] },
+        : { labels: { namespace, deployment: shownName(name), replica: `${replica}` }, value: usage[field] },
     ),
   });
   return [

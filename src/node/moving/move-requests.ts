@@ -38,6 +38,7 @@ import { usesCopies } from "../../model/storage/replication.ts";
 import { PrimaryMoves, type PrimaryMovesPorts } from "./primary-moves.ts";
 import { locatedView } from "../cohorts/views/located-view.ts";
 import { unreachableIn } from "../fleet/listings.ts";
+import { withLeadingHolder } from "./held-moves.ts";
 
 export interface MoveRequestsPorts extends PrimaryMovesPorts, TargetPorts {
   readonly ledger: LedgerLane;
@@ -72,7 +73,10 @@ export class MoveRequests implements MovesApi {
     }));
   }
 
-  async begin({ from, ...request }: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>> {
+  async begin({ from, ...given }: MoveRequest, asker: MoveRequester): Promise<Outcome<MoveView, Problem>> {
+    const redirected = await outcomeOf(withLeadingHolder(this.#ports, given));
+    if (!redirected.ok) return redirected;
+    const request = redirected.value;
     const source = await outcomeOf(this.#sourceOf(request));
     if (!source.ok) return source;
     if (from !== undefined && from !== source.value) {

@@ -22,6 +22,8 @@ import { offerTimeoutMs } from "./targets.ts";
 import { locatedView, type LocatingPorts } from "../cohorts/views/located-view.ts";
 import { advise } from "../../model/problems/advice-text.ts";
 import { secondCopyProblem } from "../../model/problems/copies-diagnosis.ts";
+import { isHolder } from "../../model/storage/held-volumes.ts";
+import { planHeldMove } from "./held-moves.ts";
 
 export interface PrimaryMovesPorts extends LocatingPorts, PlanningPorts, NotifyCohortsPorts {
   readonly peers: Peers;
@@ -72,6 +74,7 @@ export class PrimaryMoves {
       namespace,
       volumes: dataVolumesOf(spec.template).map((volume) => `${name}/${volume}`),
       deployments: [{ name, replicas: [replica] }],
+      ...(isHolder(deployment) && (await planHeldMove(this.#ports, deployment, request))),
       from: peers.self,
       fromName: nodeNameOf(view, peers.self),
       to,

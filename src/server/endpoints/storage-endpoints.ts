@@ -12,11 +12,13 @@ import {
   tagsSchema,
   uploadQuery,
   volumeQuery,
+  replicatedVolumeQuery,
 } from "../requests/request-schemas.ts";
 import { archive, archiveResponse, body, endpoint, json, lines, noInput, query } from "../http/endpoint.ts";
 import { valueOf } from "../http/requests.ts";
 import { spool } from "../http/spooled-archive.ts";
 import { selectionQuery } from "../requests/listing-queries.ts";
+import { idempotent, writeOptions } from "../requests/idempotency-key.ts";
 
 export const storageEndpoints = [
   endpoint({
@@ -176,6 +178,19 @@ export const storageEndpoints = [
     response: json("empty"),
     async handle({ api, given: { volume, ...key } }) {
       await api.volumes.removeOld(key, volume);
+      return {};
+    },
+  }),
+  endpoint({
+    method: "DELETE",
+    path: "/v1/volumes/replicated",
+    needs: "change",
+    summary: "Delete a shared replicated volume that no deployment uses, with its copies on all nodes",
+    takes: query(replicatedVolumeQuery),
+    headers: [idempotent],
+    response: json("empty"),
+    async handle({ api, caller, given: { namespace, volume }, headers, isGivenUp }) {
+      await api.volumes.removeReplicated(namespace, volume, writeOptions({ caller, headers, isGivenUp }));
       return {};
     },
   }),

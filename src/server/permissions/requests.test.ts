@@ -122,6 +122,7 @@ function samplesFor(namespace: string): Readonly<Record<string, Sample>> {
     "POST /v1/images/push": { body: { reference: "absent" } },
     "POST /v1/images/prune": { body: {} },
     "DELETE /v1/volumes": { query: `namespace=${namespace}&name=web&volume=data` },
+    "DELETE /v1/volumes/replicated": { query: `namespace=${namespace}&volume=data` },
     "DELETE /v1/volumes/old": { query: `namespace=${namespace}&name=web&volume=data` },
     "POST /v1/volumes/moves": { body: { namespace, name: "web", to: "absent" } },
     "DELETE /v1/volumes/moves": { query: `from=${"0".repeat(32)}&id=${"0".repeat(16)}` },

@@ -407,6 +407,10 @@ function volumesFor(
     },
     remove: removal("remove"),
     removeOld: removal("removeOld"),
+    async removeReplicated(namespace, volume, options) {
+      requirePermission(caller, "change", namespace);
+      return api.removeReplicated(namespace, volume, { ...options, ...confined });
+    },
   };
 }
 

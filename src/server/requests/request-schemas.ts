@@ -399,6 +399,8 @@ export const tagsSchema = closedObject({
 });
 export const pushSchema = closedObject({ reference: text, destination: v.exactOptional(text) });
 export const pruneSchema = closedObject({ all: v.optional(flag, false) });
+export const replicatedVolumeQuery = closedObject({ namespace: nameSchema, volume: nameSchema });
+
 export const volumeQuery = closedObject({
   namespace: nameSchema,
   name: v.exactOptional(nameSchema),

@@ -135,6 +135,7 @@ const namespace: Checked<NamespaceView> = strictObject({
   name: string(),
   isOpen: boolean(),
   deployments: count,
+  replicatedVolumes: exactOptional(count),
 });
 
 const event: Checked<HistoryEvent> = strictObject({

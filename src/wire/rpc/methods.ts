@@ -383,6 +383,12 @@ export const methods = {
     request: shareVolumeRequestSchema,
     response: shareVolumeResponseSchema,
   },
+  /** Removes the node's copy of a shared replicated volume. */
+  removeHeldCopy: {
+    name: "node.remove-held-copy",
+    request: v.object({ volume: sharedVolumeSchema }),
+    response: v.object({ refusal: v.exactOptional(v.string()) }),
+  },
   ...movingMethods,
   ...layerMethods,
   ...replicationMethods,

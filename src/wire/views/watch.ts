@@ -28,6 +28,8 @@ export function watchedDeploymentOf(is: ViewRules): Checked<WatchedDeployment> {
     outline: is.object({
       images: v.array(is.object({ container: v.string(), image: v.string(), isAlwaysPulled: v.boolean() })),
       dataVolumes: v.array(v.string()),
+      heldVolumes: v.exactOptional(v.array(v.string())),
+      isHolder: v.exactOptional(v.literal(true)),
       canOverlap: v.boolean(),
       networkMode: v.exactOptional(v.string()),
       isOneOff: v.exactOptional(v.literal(true)),

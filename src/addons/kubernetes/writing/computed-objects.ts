@@ -27,7 +27,7 @@ const refusals = new Map([
   ["EndpointSlice", fromServices],
   [
     "PersistentVolumeClaim",
-    "the claim is a replica's volume; change the StatefulSet, or use muster volume rm",
+    "the claim is a replica's volume or a replicated volume; change the StatefulSet or the volume's file, or use muster volume rm",
   ],
   ["Namespace", "the namespace has no Kubernetes objects; use muster delete for its deployments"],
   [

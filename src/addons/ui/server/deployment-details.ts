@@ -15,6 +15,7 @@ import type { DeploymentDetails, Named } from "../page-messages.ts";
 import { applicationOf } from "./application-poller.ts";
 import type { UnnamedDataReport } from "../../../model/storage/unnamed-data.ts";
 import { findUnnamedData } from "../../../client/queries/unnamed-data.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 
 export async function readDetails(
   client: MusterClient,
@@ -97,11 +98,12 @@ function authorOf(events: readonly HistoryEvent[], declaredMs: number): string |
 }
 
 function volumeKind(
-  { remote, csi, from, cache, shared, perReplica }: VolumeMount,
+  { volume, remote, csi, from, cache, shared, perReplica }: VolumeMount,
   { copies }: ReplicaTemplate,
 ): string {
   if (remote !== undefined) return `on a file server (${remote.type})`;
   if (csi !== undefined) return `CSI driver ${csi.driver}`;
+  if (from === holderNameOf(volume)) return "replicated, shared in the namespace";
   if (from !== undefined) return `belongs to ${from}`;
   if (cache === true) return "cache";
   if (copies !== undefined) return "replicated";

@@ -27,6 +27,9 @@ import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sl
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { displayedCopies, formatCopies } from "../../../format/copies-status.ts";
 import { needs, type Need, type DeploymentProblem } from "../../../model/problems/deployment-problem.ts";
+import { availableCopies } from "../../../model/problems/copies-diagnosis.ts";
+import { countedWithVolumes, withVolumeNames, wordedFor } from "../../../format/volume-names.ts";
+import { volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
 
 /** Resource usage. Undefined means unknown. */
 export interface ResourceUsage {
@@ -40,6 +43,8 @@ export interface DeploymentRow extends ResourceUsage {
   readonly key: { readonly namespace: string; readonly name: string };
   /** The display name, such as `web` or `shop/mailer`. */
   readonly label: string;
+  /** Set if the row shows a shared replicated volume. Such a row has no replicas and no images. */
+  readonly volume: { readonly name: string; readonly users: readonly string[] } | undefined;
   /** The deployment's state. Undefined if no member of its cohort has ever responded. */
   readonly is: WatchedDeployment | undefined;
   /** Whether no leader has confirmed the state, so the row shows the last known values. */
@@ -151,14 +156,16 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
   const is = state.deployments.get(name);
   const [namespace = "", own = ""] = name.split("/");
   const key = { namespace, name: own };
-  const label = sanitize(namespace === "default" ? own : name);
+  const volume = is === undefined || is.outline.isHolder ? sharedVolumeOf(key, state) : undefined;
+  const shortName = sanitize(namespace === "default" ? own : name);
+  const label = volume === undefined ? shortName : withVolumeNames(shortName);
   const isUnsure = state.unsure.has(name);
   const problems: readonly DeploymentProblem[] =
     is === undefined
       ? [{ kind: "no-member", needs: "attention", helps: [{ kind: "recover", deployment: name }] }]
       : problemsOfWatched(is, isUnsure ? "member" : "steward", context);
   const need = needs.findLast((one) => problems.some((problem) => problem.needs === one));
-  const replicas = (is?.replicas ?? []).map((one) =>
+  const replicas = (volume === undefined ? (is?.replicas ?? []) : []).map((one) =>
     replicaRow(one, { deployment: name, label }, problems, context),
   );
   const cohortLeader = isUnsure ? undefined : is?.steward;
@@ -168,16 +175,21 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
   const deadVoters = context.machines.filter(
     ({ id, status }) => status === "dead" && is?.voters?.includes(id),
   );
+  const on =
+    volume === undefined
+      ? replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName))
+      : (is?.copies ?? []).flatMap(availableCopies).map(({ nodeName }) => sanitize(nodeName));
   const held = Map.groupBy(replicas, ({ node }) => node);
   return {
     name,
     key,
     label,
+    volume,
     is,
     isUnsure,
     needsAttention: need !== undefined && need !== "time",
     needs: need,
-    runs: formatRuns(is),
+    runs: volume === undefined ? formatRuns(is) : "",
     sleep: isUnsure ? undefined : sleepStateOf(is?.replicas ?? []),
     job: is?.job === undefined ? undefined : jobRow(is.job, context.nowMs),
     status: sanitize(
@@ -192,17 +204,15 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
       ...(problem.kind === "reported" ? { id: problem.id } : {}),
       kind: problem.kind,
       needs: problem.needs,
-      what: sanitize(what),
+      what: sanitize(wordedFor(own, what)),
       next: sanitize(formatProblem(key, problem).next),
       helps: hintsOf(problem),
     })),
-    images: (is?.images ?? []).map(sanitize),
+    images: volume === undefined ? (is?.images ?? []).map(sanitize) : [],
     ports: is === undefined ? [] : formatPublishedPorts(is.ports, is.replicas).map(sanitize),
     names: [],
     labels: Object.entries(is?.labels ?? {}).map((pair) => pair.map(sanitize).join("=")),
-    on: [...new Set(replicas.flatMap((one) => (one.assessment === "broken" ? [] : one.nodeName)))].toSorted(
-      byName,
-    ),
+    on: [...new Set(on)].toSorted(byName),
     leader,
     voters,
     cohortText: formatCohort(
@@ -216,6 +226,34 @@ export function deploymentRow(name: DeploymentName, context: RowContext): Deploy
     cells: context.machines.map((machine) => cellOf(machine, held.get(machine.id) ?? [], is, cohortLeader)),
     ...usageOf(context.rates, state),
   };
+}
+
+function sharedVolumeOf(
+  holder: DeploymentRow["key"],
+  { deployments }: DashboardState,
+): DeploymentRow["volume"] {
+  const name = volumeOfHolderName(holder.name);
+  if (name === undefined) return undefined;
+  const users = [...deployments.values()].filter(
+    ({ namespace, status, outline }) =>
+      namespace === holder.namespace && status === "active" && outline.heldVolumes?.includes(name),
+  );
+  return { name: sanitize(name), users: users.map((user) => sanitize(user.name)).toSorted(byName) };
+}
+
+/** Returns the names of the volumes with data that a deployment mounts. */
+export function mountedVolumes({ is, volume }: DeploymentRow): readonly string[] {
+  return is === undefined || volume !== undefined
+    ? []
+    : [...is.outline.dataVolumes, ...(is.outline.heldVolumes ?? [])];
+}
+
+/** Formats a count such as `3 deployments and 1 volume`. */
+export function countRows(rows: readonly DeploymentRow[]): string {
+  return countedWithVolumes(
+    rows.map(({ volume }) => ({ isVolume: volume !== undefined })),
+    "deployment",
+  );
 }
 
 /**
@@ -254,7 +292,7 @@ function formatRuns(is: WatchedDeployment | undefined): string {
 
 function formatData(is: WatchedDeployment, nowMs: number): string | undefined {
   const copies = formatCopies(is, nowMs);
-  if (copies.length > 0) return sanitize(`copies: ${copies.join("; ")}`);
+  if (copies.length > 0) return sanitize(wordedFor(is.name, `copies: ${copies.join("; ")}`));
   const { homes = [], replicas } = is;
   // Ignore slots without a replica. A slot keeps its data after a scale-down, but no running replica needs
   // that data.

@@ -1,8 +1,17 @@
 /** The phrase that follows a deployment's name in the heading of its page. */
 import { counted } from "../../../format/counting.ts";
 import type { DeploymentRow } from "./deployment-row.ts";
+import { sanitize } from "../../../model/sanitize.ts";
 
-export function formatRunState({ is, job, isUnsure, sleep, status, problems }: DeploymentRow): string {
+export function formatRunState({
+  is,
+  job,
+  isUnsure,
+  sleep,
+  status,
+  problems,
+  volume,
+}: DeploymentRow): string {
   if (is === undefined) return "does not respond";
   const isStopped = is.job === undefined ? is.desired === 0 : is.job.isStopped === true;
   if (isStopped && problems.some(({ kind }) => kind === "missing")) return "is waiting";
@@ -10,6 +19,12 @@ export function formatRunState({ is, job, isUnsure, sleep, status, problems }: D
   if (sleep !== undefined) return `is ${sleep}`;
   const { running, desired } = is;
   if (desired === 0 && running === 0) return "is stopped";
+  if (volume !== undefined) {
+    const primary = is.replicas.find(({ ready }) => ready);
+    return primary === undefined
+      ? "is not mounted"
+      : `${isUnsure ? "was last" : "is"} mounted on ${sanitize(primary.nodeName)}`;
+  }
   if (running === 0 && !isUnsure) return status === "completed" ? "has completed" : "is not running";
   const all = counted(desired, "replica");
   const verb = isUnsure ? "ran when last seen" : running === 1 ? "runs" : "run";

@@ -15,6 +15,7 @@ import {
   type DeploymentRow,
   type ReplicaRow,
   type ResourceUsage,
+  countRows,
 } from "./deployment-row.ts";
 import { ingressViewModel, withIngress, type IngressViewModel } from "./ingress-view-model.ts";
 import type { DashboardState } from "./dashboard-state.ts";
@@ -38,7 +39,7 @@ export interface FleetViewModel {
   readonly unresponsiveText: string;
   /** Whether the headline names a store with too few voters. */
   readonly hasStoreProblem: boolean;
-  /** The deployments that need attention, followed by the others. Both groups are sorted by label. */
+  /** The deployments that need attention, followed by the others. Both groups are sorted by label, with volumes last. */
   readonly rows: readonly DeploymentRow[];
   /** The number of leading rows that need attention. */
   readonly attentionCount: number;
@@ -112,7 +113,10 @@ export function viewModelOf(state: DashboardState, localNowMs: number): FleetVie
     );
   const ingress = ingressViewModel(state, nowMs);
   const rows = withIngress(plain, ingress).toSorted(
-    (a, b) => Number(b.needsAttention) - Number(a.needsAttention) || byName(a.label, b.label),
+    (a, b) =>
+      Number(b.needsAttention) - Number(a.needsAttention) ||
+      Number(a.volume !== undefined) - Number(b.volume !== undefined) ||
+      byName(a.label, b.label),
   );
   const machines = nodes.map((node, at) => nodeRow(node, at, rows, state, nowMs));
   const promises = rows.flatMap(({ replicas }) => replicas);
@@ -152,7 +156,11 @@ function capitalized(text: string): string {
 
 const numerals = ["one", "two", "three", "four", "five", "six", "seven", "eight", "nine", "ten"];
 
-function headlineOf(rows: readonly DeploymentRow[], unresponsiveText: string): string {
+function headlineOf(all: readonly DeploymentRow[], unresponsiveText: string): string {
+  const troubled = all.filter(({ needsAttention }) => needsAttention);
+  if (troubled.some(({ volume }) => volume !== undefined))
+    return `${countRows(troubled)} ${troubled.length === 1 ? "needs" : "need"} attention.`;
+  const rows = all.filter(({ volume }) => volume === undefined);
   const needing = rows.filter(({ needsAttention }) => needsAttention).length;
   const busy = rows.filter(({ needs }) => needs === "time").length;
   if (needing > 0) {

@@ -9,10 +9,11 @@ import { formatRunResult } from "../../../format/job-status.ts";
 import { hasFailed } from "../../../model/jobs/job-problems.ts";
 import type { JobView } from "../../../model/jobs/job.ts";
 import { sanitize } from "../../../model/sanitize.ts";
-import type { DeploymentRow } from "../state/deployment-row.ts";
+import { type DeploymentRow, mountedVolumes } from "../state/deployment-row.ts";
 import { formatTimeOfDay } from "./format-time.ts";
 import { formatApplication, type Fleet } from "./state.ts";
 import { FleetWatcher, type WatchOptions } from "./fleet-watcher.ts";
+import { formatUsers } from "../../../format/copies-status.ts";
 
 export interface LinesOptions extends WatchOptions {
   readonly signal: AbortSignal;
@@ -140,7 +141,7 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const details = [
     ...(version > 1 ? [`version ${version}`] : []),
     ...row.ports.map((port) => `port ${port}`),
-    ...(is?.outline.dataVolumes ?? []).map((name) => `volume ${sanitize(name)}`),
+    ...mountedVolumes(row).map((name) => `volume ${sanitize(name)}`),
     ...(dataText === undefined ? [] : [dataText]),
     row.cohortText,
   ].join("; ");
@@ -149,9 +150,14 @@ function deploymentFact(row: DeploymentRow, aimed: Fleet["aimed"]): Fact {
   const runs =
     is === undefined
       ? []
-      : is.job === undefined
-        ? [`${is.running} of ${is.desired} ${row.sleep ?? "running"}${where}`]
-        : [...jobFacts(is.job, where), ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`])];
+      : row.volume !== undefined
+        ? [formatUsers(row.volume.users)]
+        : is.job === undefined
+          ? [`${is.running} of ${is.desired} ${row.sleep ?? "running"}${where}`]
+          : [
+              ...jobFacts(is.job, where),
+              ...(job?.schedule === undefined ? [] : [`schedule ${job.schedule}`]),
+            ];
   if (!needsAttention) {
     const text = `${label}: ${[...runs, details].join("; ")}.`;
     return { key: text, text, removalText };

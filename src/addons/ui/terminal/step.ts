@@ -103,6 +103,7 @@ function onPage(state: State, key: string, body: Size): Stepped {
     return { state: sideways(state, key === "left" ? -1 : 1, body) };
   if ((key === "enter" || key === "d") && row !== undefined)
     return { state: withPage(state, page === "deployment" ? "fleet" : "deployment") };
+  if (key === "l" && row?.volume !== undefined) return withError(state, "A volume has no logs.");
   if (key === "l" && row !== undefined) return { state: { ...state, logs: logsOf(row) } };
   if (key === "y" && row !== undefined) return load(state, row, "manifest");
   return handleAction(state, key, row);
@@ -225,6 +226,7 @@ function handleAction(state: State, key: string, row: DeploymentRow | undefined)
   const denied = roleRefusal(state, action);
   if (denied !== undefined) return denied;
   if (silence !== undefined) return refusal(`${action.text} is not possible until a node responds.`);
+  if (row.volume !== undefined) return refusal(`${action.text} is not possible for a volume.`);
   const { label, is } = row;
   if (is === undefined) return refusal(`${label}: ${row.status}`);
   if (key === "s") {

@@ -12,6 +12,7 @@ import { usePropose } from "./changes.tsx";
 import { hrefOf } from "./route.ts";
 import { capitalize, sentence } from "./sentences.ts";
 import { Command, Name, useWithTarget } from "./widgets.tsx";
+import { withVolumeNames } from "../../../format/volume-names.ts";
 
 export function ProblemItem({ row, problem }: { readonly row: DeploymentRow; readonly problem: ProblemRow }) {
   const helps = problem.needs === "time" ? [] : problem.helps;
@@ -87,7 +88,7 @@ function commandsOf(row: DeploymentRow, help: SuggestedFix): readonly string[] {
   if (!isAdvice(help)) return [];
   const before: readonly Advice[] =
     help.kind === "recover" ? [{ kind: "show-cohort", deployment: row.name }] : [];
-  return [...before, help].map((advice) => sanitize(commandOf(advice)));
+  return [...before, help].map((advice) => sanitize(withVolumeNames(commandOf(advice))));
 }
 
 function withCommands(text: string, [command, ...later]: readonly string[]): ComponentChildren {

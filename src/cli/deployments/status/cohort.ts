@@ -5,6 +5,8 @@ import { formatSource } from "./state-source.ts";
 import { connect, show, type Program } from "../../root.ts";
 import { formatFacts, formatTable } from "../../terminal/table.ts";
 import { deploymentTarget } from "../../terminal/target.ts";
+import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
+import { shownName } from "../../../format/volume-names.ts";
 
 export function registerCohort(program: Program, context: CliContext): void {
   program
@@ -14,7 +16,10 @@ export function registerCohort(program: Program, context: CliContext): void {
     .argument("<name>", "NAME or NAMESPACE/NAME")
     .action(async (name, _options, command) => {
       const flags = command.optsWithGlobals();
-      const view = await connect(flags, context).cohort(deploymentTarget(name, flags.namespace));
+      const client = connect(flags, context);
+      const view = await onDeploymentOrVolume(client, deploymentTarget(name, flags.namespace), (key) =>
+        client.cohort(key),
+      );
       await show(context, flags, view, formatCohort);
     });
 }
@@ -30,7 +35,7 @@ function formatCohort(view: CohortView): string {
   const { freshness } = view;
   const source = view.members.find(({ node }) => node === freshness.node)?.name ?? shortId(freshness.node);
   const facts: [string, string][] = [
-    ["deployment", `${view.namespace}/${view.name}`],
+    ["deployment", `${view.namespace}/${shownName(view.name)}`],
     ["Raft group", view.group],
     ["term", `${view.term}, committed up to log index ${view.commitIndex}`],
     ["tolerates", formatTolerance(view)],

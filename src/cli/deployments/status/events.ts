@@ -26,6 +26,8 @@ import { formatCause, formatKind, formatReason } from "../../../format/event-cau
 import { verifyEvents } from "../verify/verify-events.ts";
 import { parseCheckpoint } from "../../../model/history/chain.ts";
 import type { Resuming } from "../../../client/connection/failover.ts";
+import { isHolderName, withVolumeNames, wordedFor } from "../../../format/volume-names.ts";
+import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
 
 export function registerEvents(program: Program, context: CliContext): void {
   program
@@ -78,10 +80,12 @@ export function registerEvents(program: Program, context: CliContext): void {
         follow: options.follow === true,
       };
       if (name !== undefined)
-        return showOne(context, deploymentTarget(name, flags.namespace), {
-          ...eventsOptions,
-          sinceIndex: options.since,
-        });
+        return onDeploymentOrVolume(eventsOptions.client, deploymentTarget(name, flags.namespace), (key) =>
+          showOne(context, key, {
+            ...eventsOptions,
+            sinceIndex: options.since,
+          }),
+        );
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
       await showAll(context, { ...eventsOptions, namespace, wantsNodes: options.nodes === true }).catch(
         (error: unknown) => {
@@ -133,7 +137,8 @@ async function showAll(
   try {
     for await (const one of all.read({ namespace, follow, ...retryPolicy(console) })) {
       if (one.kind === "event") await printEvent(one.event);
-      else if (one.kind !== "node") await console.writeError(withoutControlChars(`${formatGap(one)}\n`));
+      else if (one.kind !== "node")
+        await console.writeError(withoutControlChars(`${withVolumeNames(formatGap(one))}\n`));
       else if (timeline !== undefined) continue;
       else if (!isJson) await console.write(formatNodeEvent(one.event));
       // Scripts that read the JSON expect every line to be a deployment event, so node events are printed
@@ -224,7 +229,7 @@ function parseIndex(text: string): Outcome<number, string> {
 
 function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): string {
   const about = [
-    event.replica === undefined ? "" : `replica ${event.replica}`,
+    event.replica === undefined || isHolderName(event.deployment) ? "" : `replica ${event.replica}`,
     event.node === undefined ? "" : `on ${names(event.node)}`,
   ].filter((part) => part !== "");
   const actor = event.actor === "user" ? (event.by ?? "user") : names(event.actor);
@@ -236,11 +241,11 @@ function formatEvent(event: HistoryEvent, names: NodeNames, isNamed: boolean): s
       : `after quorum loss: ${formatReason(recovery.losses)}; ${formatReason(recovery.source)}`;
   const columns = [
     new Date(event.atMs).toISOString(),
-    ...(isNamed ? [event.deployment.padEnd(16)] : []),
+    ...(isNamed ? [withVolumeNames(event.deployment).padEnd(16)] : []),
     `${event.epoch}.${event.index}`.padEnd(6),
     formatKind(event.kind).padEnd(13),
     actor.padEnd(8),
-    [about.join(" "), cause].filter((part) => part !== "").join(": "),
+    [about.join(" "), wordedFor(event.deployment, cause)].filter((part) => part !== "").join(": "),
   ];
   return lineOf(columns);
 }

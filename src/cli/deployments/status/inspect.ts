@@ -25,7 +25,7 @@ import { deploymentTarget } from "../../terminal/target.ts";
 import { formatImages, mainContainer, portsOf, requestOf } from "../../../model/deployment/template.ts";
 import { reservedCpuOf, formatScale } from "../../../model/deployment/autoscaling.ts";
 import { kindOf, formatDeclinedConfigs } from "../../../model/storage/config.ts";
-import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
+import { withPlaceholders, type ListedDeployment } from "../../../model/deployment/listed-deployment.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
@@ -34,27 +34,37 @@ import { storageBytesDefault } from "../../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync-interval.ts";
 import { formatReach } from "../../../model/network/reach.ts";
 import { formatVerifyEvery, verifyEveryMsDefault } from "../../../model/storage/verification.ts";
+import { type SharedVolumeView, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { isHolder } from "../../../model/storage/held-volumes.ts";
+import { onDeploymentOrVolume } from "../../volumes/volume-target.ts";
+import { wordedFor } from "../../../format/volume-names.ts";
 
 const withheldNote = `viewers see ${withheld} instead of commands, variables and file contents`;
 
 export function registerInspect(program: Program, context: CliContext): void {
   program
     .command("inspect")
-    .argument("<name>", "NAME or NAMESPACE/NAME")
+    .argument("<name>", "NAME or NAMESPACE/NAME of a deployment, or of a shared replicated volume")
     .option("--manifest", "print the deployment as a manifest")
     .action(async (name, options, command) => {
       const flags = command.optsWithGlobals();
       const client = connect(flags, context);
       const key = deploymentTarget(name, flags.namespace);
-      const view =
-        options.manifest === true
-          ? await client.inspect(key)
-          : withProblems(withPlaceholders(await client.find(key)), { nowMs: Date.now() });
+      const view = await onDeploymentOrVolume(client, key, async (one) =>
+        options.manifest === true ? client.inspect(one) : diagnosed(await client.find(one)),
+      );
       if (options.manifest === true) {
         if (hasWithheld(view.spec))
           await context.console.writeError(`note: ${withheldNote}; this manifest cannot be applied\n`);
         await show(context, flags, shortManifest(view.spec), manifestText);
         return;
+      }
+      const needsList = isHolder(view) || heldVolumesOf(view.spec.template).length > 0;
+      const all = needsList ? await client.deployments(key.namespace) : [];
+      if (isHolder(view)) {
+        const holder = diagnosed(view);
+        return show(context, flags, sharedVolumeView(holder, all), (volume) => formatVolume(volume, holder));
       }
       const names = flags.json === true ? String : await nodeNames(client, key);
       const text = flags.json === true ? "" : await formatFailedVersionOutput(context, client, view);
@@ -62,13 +72,37 @@ export function registerInspect(program: Program, context: CliContext): void {
       await show(
         context,
         flags,
-        withProblems(view, diagnosisContext),
-        (shown) => formatDeployment(shown, names) + text,
+        withVolumes(withProblems(view, diagnosisContext), all.filter(isHolder).map(diagnosed), all),
+        (shown) => formatDeployment(shown, names, shown.volumes) + text,
       );
     });
 }
 
-function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
+function diagnosed(listed: ListedDeployment): DiagnosedDeployment {
+  return withProblems(withPlaceholders(listed), { nowMs: Date.now() });
+}
+
+function formatVolume(
+  { namespace, volume, users, status }: SharedVolumeView,
+  holder: DiagnosedDeployment,
+): string {
+  const { application, place, holder: settings } = holder.spec;
+  const facts: [string, string][] = [
+    ["volume", `${namespace}/${volume}`],
+    ["used by", users.join(", ")],
+  ];
+  if (holder.troubles.length === 0) facts.push(["status", status]);
+  if (application !== undefined) facts.push(["application", application]);
+  if (place !== undefined) facts.push(["place", formatPlace(place)]);
+  if (settings?.beside !== undefined) facts.push(["moves with", settings.beside]);
+  return formatFacts([...facts, ...copiesFacts(holder), ...problemFacts(holder, holder.troubles)]);
+}
+
+function formatDeployment(
+  view: DiagnosedDeployment,
+  names: NodeNames,
+  volumes: readonly SharedVolumeView[] = [],
+): string {
   const { template } = view.spec;
   const sleep = sleepStateOf(view.replicas);
   const facts: [string, string][] = [
@@ -118,13 +152,8 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
   if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
-  if (template.copies !== undefined)
-    facts.push(
-      ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
-      ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
-      ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
-    );
-  for (const text of formatCopies(view, Date.now())) facts.push(["copies", text]);
+  facts.push(...copiesFacts(view));
+  for (const { volume, status } of volumes) facts.push(["volume", `${volume} (replicated): ${status}`]);
   const { job } = view.spec;
   if (job !== undefined)
     facts.push(["job", formatJob(job).replace(/^job /, "")], ...runFacts(view.job ?? {}, job.timeZone));
@@ -136,6 +165,18 @@ function formatDeployment(view: DiagnosedDeployment, names: NodeNames): string {
   if (hasWithheld(view.spec)) facts.push(["note", withheldNote]);
   facts.push(...problemFacts(view, view.troubles));
   return `${formatFacts(facts)}\n${formatReplicas(view)}${formatContainers(view)}`;
+}
+
+function copiesFacts(view: DeploymentView): readonly [string, string][] {
+  const facts: [string, string][] = [];
+  if (view.spec.template.copies !== undefined)
+    facts.push(
+      ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
+      ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
+      ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
+    );
+  for (const text of formatCopies(view, Date.now())) facts.push(["copies", wordedFor(view.name, text)]);
+  return facts;
 }
 
 function scaleFacts(view: DeploymentView): readonly [string, string][] {

@@ -7,6 +7,7 @@ import { formatTable } from "../../terminal/table.ts";
 import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { afterOption, limitOption, noteNextPage, pageFrom } from "../../terminal/page-flags.ts";
+import { shownName } from "../../../format/volume-names.ts";
 
 export function registerPromises(program: Program, context: CliContext): void {
   program
@@ -33,7 +34,7 @@ function formatPromises({ promises }: Awaited<ReturnType<MusterClient["promises"
     ["NODE", "DEPLOYMENT", "REPLICA", "PHASE", "ASSESSMENT", "FOR", "RESTARTS", "CPU", "MEMORY", "MESSAGE"],
     promises.map((promise) => [
       promise.nodeName,
-      `${promise.namespace}/${promise.name}`,
+      `${promise.namespace}/${shownName(promise.name)}`,
       `${promise.replica}`,
       phaseWithSleep(promise.phase, promise),
       promise.assessment,

@@ -16,22 +16,35 @@ import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatBriefCopies } from "../../../format/copies-status.ts";
 import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
+import { formatVolumeTable, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
+import { isHolder } from "../../../model/storage/held-volumes.ts";
 
 export function registerPs(program: Program, context: CliContext): void {
   program
     .command("ps")
     .option("-A, --all-namespaces", "list the deployments of all namespaces")
+    .option("--volumes", "list only the shared replicated volumes")
     .action(async (options, command) => {
       const flags = command.optsWithGlobals();
       const namespace = options.allNamespaces === true ? undefined : flags.namespace;
       const client = connect(flags, context);
       const views = (await client.deployments(namespace)).map(withPlaceholders);
       const diagnosisContext = await diagnosisContextOf(client, views);
+      const diagnosed = views.map((view) => withProblems(view, diagnosisContext));
+      const holders = diagnosed.filter(isHolder);
+      const volumeTable = (): string => formatVolumeTable(holders, views);
+      if (options.volumes === true)
+        return show(
+          context,
+          flags,
+          holders.map((holder) => sharedVolumeView(holder, views)),
+          volumeTable,
+        );
       await show(
         context,
         flags,
-        views.map((view) => withProblems(view, diagnosisContext)),
-        formatDeployments,
+        diagnosed.filter((view) => !isHolder(view)).map((view) => withVolumes(view, holders, views)),
+        (shown) => `${formatDeployments(shown)}${holders.length === 0 ? "" : `\n${volumeTable()}`}`,
       );
       if (flags.json === true) return;
       const problem = formatMissingVoters(await listStores(client, namespace));

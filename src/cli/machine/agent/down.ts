@@ -16,6 +16,7 @@ import { announceLoss } from "../../terminal/confirm.ts";
 import { discardOption } from "../../terminal/discard-option.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import type { DiscardOption } from "../../../model/storage/volume-move.ts";
+import { isHolderName, withVolumeNames } from "../../../format/volume-names.ts";
 
 const exitTimeoutMs = 10_000;
 
@@ -105,7 +106,9 @@ export function registerDown(program: Program, context: CliContext): void {
 }
 
 function leasesNote(leases: readonly ExpiringLease[]): string {
-  const names = [...new Set(leases.map(({ deployment }) => deployment))].join(", ");
+  const names = [...new Set(leases.map(({ deployment }) => deployment))]
+    .map((name) => (isHolderName(name) ? `the users of ${withVolumeNames(name)}` : name))
+    .join(", ");
   const seconds = Math.floor(Math.min(...leases.map(({ stopsInMs }) => stopsInMs)) / 1_000);
   return `note: start the agent within ${seconds} s, or replicas of ${names} stop, because their leases run out\n`;
 }

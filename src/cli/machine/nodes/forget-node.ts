@@ -8,6 +8,7 @@ import type { CliContext } from "../../terminal/console.ts";
 import { usageFailure } from "../../terminal/failure.ts";
 import { nodeDataLoss } from "../../../client/queries/node-data-loss.ts";
 import type { NodeCommand } from "./node-command.ts";
+import { withVolumeNames } from "../../../format/volume-names.ts";
 
 export function registerForget(node: NodeCommand, context: CliContext): void {
   node
@@ -33,7 +34,8 @@ export function registerForget(node: NodeCommand, context: CliContext): void {
       }
       const response = await client.forgetNode(wanted, options.force === true);
       await show(context, flags, response, ({ name }) => `${name} is forgotten: the fleet has new keys\n`);
-      for (const note of notesOn(response, stores)) await context.console.writeError(`note: ${note}\n`);
+      for (const note of notesOn(response, stores))
+        await context.console.writeError(`note: ${withVolumeNames(note)}\n`);
     });
 }
 

@@ -24,6 +24,7 @@ import { formatMoved, Mover, parseWithin, withinHelp } from "../../volumes/volum
 import { usageFailure } from "../../terminal/failure.ts";
 import { nodeCommand } from "./node-command.ts";
 import { describeResyncs } from "../../../client/waiting/resync-progress.ts";
+import { countedWithVolumes } from "../../../format/volume-names.ts";
 
 const drainTimeoutMs = 5 * 60_000;
 
@@ -174,7 +175,7 @@ async function waitUntilDrained(
     );
     if (problem !== undefined) throw new CommandFailure(problem);
     const reasons = new Set(held.going.flatMap(({ reason }) => reason ?? []));
-    const count = held.going.length === 1 ? "1 replica is" : `${held.going.length} replicas are`;
+    const count = `${countedWithVolumes(held.going, "replica")} ${held.going.length === 1 ? "is" : "are"}`;
     const resyncs = await describeResyncs(
       held.going,
       deployments,
@@ -195,7 +196,7 @@ function formatDrained({ name }: NodeAvailability, held: HeldThere | undefined):
   const rest =
     staying.length === 0
       ? ""
-      : `these replicas keep running there until the machine stops:\n${staying.join("")}`;
+      : `these ${held.staying.some(({ isVolume }) => isVolume) ? "stay" : "replicas keep running"} there until the machine stops:\n${staying.join("")}`;
   const hasData = held.staying.some((one) => one.hasData);
   const advice = hasData ? `muster node drain ${name} --move-data moves their data too\n` : "";
   return `${name} is drained, and accepts no new replicas until you run muster node uncordon ${name}\n${rest}${advice}`;

@@ -74,6 +74,7 @@ import type { KeepCopyRequest } from "../../../api/volumes.ts";
 import { keepCopy, verifyCopies } from "../volumes/verify-requests.ts";
 import type { PendingWrites, WithDeadline } from "../../cohorts/routing/write-deadline.ts";
 import { writeToCohort, writeToLeader } from "../../cohorts/routing/cohort-write.ts";
+import { holderProblem } from "../volumes/holder-guard.ts";
 
 interface OwnPorts extends BootstrapPorts, TagsPorts {
   readonly csiVolumes: { readonly requests: CsiVolumesApi };
@@ -356,7 +357,10 @@ export class DeploymentRequests implements DeploymentsApi {
   async #delete(key: DeploymentKey, options: WithDeadline): Promise<Written> {
     const lookedUp = await lookUp(this.#ports, deploymentIdOf(key.namespace, key.name));
     const { record } = lookedUp;
-    if (record && (await isLost(this.#ports, record))) return deleteLost(this.#ports, record, options);
+    if (record && (await isLost(this.#ports, record))) {
+      const problem = await holderProblem(this, key, { kind: "delete" });
+      return problem === undefined ? deleteLost(this.#ports, record, options) : refused(problem);
+    }
     const exists =
       record !== undefined &&
       (!record.deleted || (await this.#reads.readDeleted(record))?.status === "deleting");
@@ -466,6 +470,8 @@ export class DeploymentRequests implements DeploymentsApi {
   }
 
   async #change(record: CohortRecord, options: WithDeadline, input: UserChange): Promise<Written> {
+    const problem = await holderProblem(this, record, input);
+    if (problem !== undefined) return refused(problem);
     const { requestId, deadline, isConfined } = options;
     const change = isConfined === true ? { ...input, isConfined } : input;
     const request = { group: record.group, requestId, change, ...byField(options.by) };

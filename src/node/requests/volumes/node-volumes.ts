@@ -25,8 +25,11 @@ import { jsonAs } from "../../../wire/encoding/codec.ts";
 import { volumeViewsSchema } from "../../../wire/views/deployments.ts";
 import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import type { SharedVolume } from "../../../model/scheduling/offers.ts";
+import { HeldRemoval, type HeldRemovalPorts } from "./held-removal.ts";
+import type { WriteOptions } from "../../../api/writes.ts";
 
 export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
+  readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
   readonly volumes: VolumeStore;
   readonly copier: Pick<VolumeCopier, "oldCopies" | "sizeOfOld" | "removeOld">;
   readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
@@ -41,10 +44,12 @@ export class NodeVolumes implements VolumesApi {
   readonly #ports: NodeVolumesPorts;
   readonly #removalChecks: ((volume: MoveSetVolume) => void)[] = [];
   readonly #copies: NodeCopies;
+  readonly #heldRemoval: HeldRemoval;
 
   constructor(ports: NodeVolumesPorts) {
     this.#ports = ports;
     this.#copies = new NodeCopies(ports);
+    this.#heldRemoval = new HeldRemoval(ports, this);
     ports.discovery.serve(methods.volumes);
     ports.discovery.serve(methods.oldCopies);
     ports.peers.handle(methods.volumes, async () => ({ json: JSON.stringify(await this.list()) }));
@@ -125,6 +130,10 @@ export class NodeVolumes implements VolumesApi {
       });
     }
     return [...views, ...(await withProblemErrors(this.#copies.listOld()))];
+  }
+
+  removeReplicated(namespace: string, volume: string, options: WriteOptions): Promise<void> {
+    return this.#heldRemoval.remove(namespace, volume, options);
   }
 
   async removeOld(key: VolumeKey, volume: string): Promise<void> {

@@ -31,6 +31,7 @@ export function withCsiVolumes(
   return {
     list: () => local.list(),
     removeOld: (...args) => local.removeOld(...args),
+    removeReplicated: (...args) => local.removeReplicated(...args),
     async listAll(selection) {
       // The first page has the CSI volumes, which belong to no node.
       if ((selection?.after ?? selection?.node) !== undefined) return local.listAll(selection);

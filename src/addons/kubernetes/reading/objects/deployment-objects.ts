@@ -7,6 +7,10 @@ import { controllerOf, versionObjectsOf } from "./controllers.ts";
 import { cronJobObjectsOf, jobObjectsOf, type WorkloadObjects } from "./jobs.ts";
 import { claimsOf, podsOf, singlePodOf } from "./pods.ts";
 import { workloadOf, type Workload } from "./workload.ts";
+import type { KubernetesObject } from "../../../../kubernetes/object.ts";
+import { heldVolumeOf } from "../../../../model/storage/volume-holder.ts";
+import { storageBytesDefault } from "../../../../model/storage/replication.ts";
+import { timestampOf, uidOf } from "./metadata.ts";
 
 /** A deployment, with the details that requests have needed so far. */
 export interface DeploymentState {
@@ -24,6 +28,15 @@ export interface DeploymentObjects extends WorkloadObjects {
 export const deploymentObjectsOf = memoized(
   ({ view, versions, stuckView }: DeploymentState): DeploymentObjects => {
     const workload = { ...workloadOf(view, versions), isStuck: stuckView === view };
+    const volume = heldVolumeOf(view.spec);
+    if (volume !== undefined) {
+      const object = sharedClaimOf(workload, volume);
+      return {
+        workload: { ...workload, object },
+        objects: view.status === "active" ? [object] : [],
+        pods: [],
+      };
+    }
     const { objects, pods } = workloadObjectsOf(workload);
     // As in Kubernetes' background deletion, the workload disappears at once and its Pods terminate.
     if (view.status !== "active")
@@ -35,6 +48,18 @@ export const deploymentObjectsOf = memoized(
     return { workload, objects, pods };
   },
 );
+
+/** A shared replicated volume appears as a claim, and has no Pod. */
+function sharedClaimOf({ object, view: { id, namespace, spec } }: Workload, name: string): KubernetesObject {
+  const { creationTimestamp = timestampOf(0) } = object.metadata;
+  const storage = `${Math.ceil((spec.storageBytes ?? storageBytesDefault) / 2 ** 20)}Mi`;
+  return {
+    apiVersion: "v1",
+    kind: "PersistentVolumeClaim",
+    metadata: { namespace, name, uid: uidOf(id, name), creationTimestamp },
+    spec: { accessModes: ["ReadWriteOnce"], resources: { requests: { storage } } },
+  };
+}
 
 function workloadObjectsOf(workload: Workload): WorkloadObjects {
   const { kind } = workload.object;

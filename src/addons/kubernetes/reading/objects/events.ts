@@ -7,6 +7,10 @@ import type { HistoryEvent } from "../../../../model/cohort/event.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import { deploymentObjectsOf, type DeploymentState } from "./deployment-objects.ts";
 import { referenceTo, timestampOf, uidOf, type Cause } from "./metadata.ts";
+import { copiesProblems } from "../../../../model/problems/copies-diagnosis.ts";
+import { deploymentName } from "../../../../model/deployment/spec.ts";
+import { formatSymptom } from "../../../../format/deployment-status.ts";
+import { wordedFor } from "../../../../format/volume-names.ts";
 
 /** The reasons that Kubernetes has for the same occurrences. */
 const reasons = new Map([
@@ -41,7 +45,13 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
   const { object, view, blocked, current } = workload;
   const byPromise = new Map(pods.map((pod) => [pod.instance?.promise, pod.object]));
   const subjectOf = ({ promise, replica }: HistoryEvent): object => {
-    if (promise === undefined || replica === undefined || object.kind === "Pod" || view.job)
+    if (
+      promise === undefined ||
+      replica === undefined ||
+      object.kind === "Pod" ||
+      view.job ||
+      view.spec.holder
+    )
       return referenceTo(object);
     const pod = byPromise.get(promise);
     return pod
@@ -65,7 +75,7 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
       involvedObject,
       type: isWarning ? "Warning" : "Normal",
       reason,
-      message: sanitize(message),
+      message: sanitize(wordedFor(view.name, message)),
       source: { component: "muster" },
       reportingComponent: "muster",
       firstTimestamp: time,
@@ -79,6 +89,12 @@ export const eventsOf = memoized((state: DeploymentState): readonly KubernetesOb
     .map(({ reason: _reason, message: _message, ...event }) =>
       eventOf(event, event.atMs, subjectOf(event), warnings.has(event.kind), causeOf(event)),
     );
+  // A claim has no Pod whose status could show the volume's problems.
+  const atMs = state.history?.at(-1)?.atMs ?? current.declaredMs;
+  for (const problem of view.spec.holder ? copiesProblems(deploymentName(view), view, atMs) : []) {
+    const cause = { reason: "VolumeConditionAbnormal", message: formatSymptom(problem) };
+    events.push(eventOf(cause, atMs, referenceTo(object), true, cause));
+  }
   return blocked
     ? [...events, eventOf(blocked, current.declaredMs, referenceTo(object), true, blocked)]
     : events;

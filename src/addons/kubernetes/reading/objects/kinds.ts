@@ -109,7 +109,13 @@ export function recipeOf({ kind, apiVersion, storage }: Resource): Recipe {
     case "PersistentVolumeClaim":
       return withStatus(
         { deployments: true },
-        (inputs) => (inputs.stored ? [...stored(inputs), ...computed(inputs)] : []),
+        (inputs) => {
+          if (!inputs.stored) return [];
+          const claims = stored(inputs);
+          const isStored = ({ metadata: { namespace, name } }: KubernetesObject): boolean =>
+            claims.some(({ metadata }) => metadata.namespace === namespace && metadata.name === name);
+          return [...claims, ...computed(inputs).filter((claim) => !isStored(claim))];
+        },
         claimStatus,
       );
     case "PodDisruptionBudget":

@@ -5,12 +5,13 @@ import { formatCpuPercent } from "../../../../format/cpu.ts";
 import { formatOffset, formatElapsed } from "../../../../format/duration.ts";
 import type { Incident } from "../../../../format/timeline/incident.ts";
 import type { SuggestedFix } from "../../../../format/deployment-status.ts";
-import type { DeploymentRow, ProblemRow } from "../../state/deployment-row.ts";
+import { type DeploymentRow, type ProblemRow, mountedVolumes } from "../../state/deployment-row.ts";
 import type { JobRow } from "../../state/job-row.ts";
 import { formatTimeOrDate } from "../format-time.ts";
 import { bad, sideBySide, bold, dim, gap, paragraph, span, table, type Line } from "../line.ts";
 import type { Size } from "../screen.ts";
 import { formatApplication, selectedReplica, enterable, type State } from "../state.ts";
+import { formatRunState } from "../../state/run-state.ts";
 
 /** Minimum width at which the timeline is shown next to the replicas. */
 const twoColumnsMin = 150;
@@ -43,7 +44,12 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
     ({ message }) => message !== "" && !row.problems.some(({ what }) => what.includes(message)),
   );
   return [
-    [bold(row.label), span(`  ${row.job?.state ?? row.sleep ?? `${row.runs} running`}`)],
+    [
+      bold(row.label),
+      span(
+        `  ${row.job?.state ?? row.sleep ?? (row.volume === undefined ? `${row.runs} running` : formatRunState(row))}`,
+      ),
+    ],
     ...problemLines(state, row, columns),
     ...replicaLines(state, row, Infinity),
     ...messages.flatMap(({ replica, message }) =>
@@ -51,7 +57,11 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
     ),
     ...factLines(state, row, columns),
     ...fact("images", row.images, columns),
-    ...fact("version", row.is?.rollout === undefined ? [] : [`${row.is.rollout.version}`], columns),
+    ...fact(
+      "version",
+      row.is?.rollout === undefined || row.volume !== undefined ? [] : [`${row.is.rollout.version}`],
+      columns,
+    ),
     ...fact("labels", row.labels, columns),
     ...paragraph([], [dim(row.cohortText)], columns),
     [],
@@ -59,8 +69,8 @@ export function deploymentInFull(state: State, row: DeploymentRow, columns: numb
   ];
 }
 
-function titleOf({ label, images, is }: DeploymentRow): Line {
-  const version = is?.rollout === undefined ? "" : `  version ${is.rollout.version}`;
+function titleOf({ label, images, is, volume }: DeploymentRow): Line {
+  const version = is?.rollout === undefined || volume !== undefined ? "" : `  version ${is.rollout.version}`;
   return [bold(label), span(`  ${images.join(" ")}`), dim(version)];
 }
 
@@ -69,7 +79,7 @@ function fact(name: string, values: readonly string[], columns: number): readonl
 }
 
 function factLines({ fleet }: State, row: DeploymentRow, columns: number): readonly Line[] {
-  const { job, ports, names, is, dataText } = row;
+  const { job, ports, names, volume, dataText } = row;
   const application = formatApplication(fleet, row);
   return [
     ...(job === undefined ? [] : jobLines(job, columns)),
@@ -79,7 +89,8 @@ function factLines({ fleet }: State, row: DeploymentRow, columns: number): reado
       names.map(({ name }) => name),
       columns,
     ),
-    ...fact("volumes", is?.outline.dataVolumes ?? [], columns),
+    ...fact("volumes", mountedVolumes(row), columns),
+    ...fact("used by", volume?.users ?? [], columns),
     ...(dataText === undefined ? [] : paragraph([], [span(dataText)], columns)),
     ...fact("part of", application === undefined ? [] : [application], columns),
   ];

@@ -4,12 +4,18 @@
  */
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
-import type { Cell, DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
+import {
+  type Cell,
+  type DeploymentRow,
+  type ReplicaRow,
+  mountedVolumes,
+} from "../../state/deployment-row.ts";
 import type { NodeRow } from "../../state/view-model.ts";
 import { justify, bad, bold, dim, fit, gap, span, styled, widthOf, type Line, type Span } from "../line.ts";
 import type { Frame, Size } from "../screen.ts";
 import type { SortColumn } from "../sorting.ts";
 import { selectedRow, listedRows, type State } from "../state.ts";
+import { formatUsers } from "../../../../format/copies-status.ts";
 
 const dotsMax = 3;
 const machineNameMax = 16;
@@ -56,11 +62,13 @@ interface Layout {
 }
 
 /** Returns a deployment's hosts, ports, volumes and next run, such as `shop.example.org :8080`. */
-function summaryOf({ names, ports, is, job }: DeploymentRow): string {
+function summaryOf(row: DeploymentRow): string {
+  const { names, ports, job, volume } = row;
+  if (volume !== undefined) return formatUsers(volume.users);
   return [
     ...names.map(({ name }) => name),
     ...ports.map((port) => (port.includes(":") ? port : `:${port}`)),
-    ...(is?.outline.dataVolumes ?? []).map((name) => `volume ${name}`),
+    ...mountedVolumes(row).map((name) => `volume ${name}`),
     ...(job?.next === undefined ? [] : [`next run ${job.next}`]),
   ].join(" ");
 }

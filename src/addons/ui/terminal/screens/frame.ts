@@ -187,7 +187,8 @@ function confirmationOf(change: Exclude<Change, Undo>): Line {
 }
 
 /** Returns the key hints, most useful first, because the last ones are dropped on a narrow screen. */
-function hintsOf({ page, logs, find, fleet, manifest }: State, hasMore: boolean): readonly string[] {
+function hintsOf(state: State, hasMore: boolean): readonly string[] {
+  const { page, logs, find, fleet, manifest } = state;
   const actions = fleet.self.role === "viewer" ? [] : ["r restart", "u undo", "s shell", "+- scale"];
   const scrolling = hasMore ? ["↓ more"] : [];
   if (page === "keys" || page === "machines" || page === "entrance") return ["esc back", ...scrolling];
@@ -212,6 +213,8 @@ function hintsOf({ page, logs, find, fleet, manifest }: State, hasMore: boolean)
   }
   const finding = find === "" ? [] : [`/${find}`];
   if (page === "promises") return [...finding, "esc back", ...scrolling, "/ find"];
+  if (page === "deployment" && selectedRow(state)?.volume !== undefined)
+    return ["esc back", ...scrolling, "y manifest"];
   if (page === "deployment") return ["esc back", ...scrolling, "l logs", "y manifest", ...actions];
   if (page === "matrix") return [...finding, "esc back", "↑↓ select", "enter details", "l logs", "/ find"];
   if (fleet.viewModel.rows.length === 0) return ["n nodes", ": namespace"];

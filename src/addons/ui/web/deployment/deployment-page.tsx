@@ -12,11 +12,12 @@ import { Name, ReadFailure } from "../widgets.tsx";
 import { Charts } from "./charts.tsx";
 import { Cohort } from "./cohort.tsx";
 import { Logs } from "./logs.tsx";
-import { Addresses, Secrets, Volumes } from "./resources.tsx";
+import { Addresses, Secrets, Volumes, Copies } from "./resources.tsx";
 import { Runs } from "./runs.tsx";
 import { Shell } from "./shell.tsx";
 import { Timeline } from "./timeline.tsx";
 import { Versions } from "./versions.tsx";
+import { withVolumeNames } from "../../../../format/volume-names.ts";
 
 interface Props {
   readonly live: Live;
@@ -26,6 +27,7 @@ interface Props {
 
 export function DeploymentPage({ live, row, route }: Props) {
   const propose = usePropose();
+  if (row.volume !== undefined) return <VolumePage live={live} row={row} />;
   const tab = route.tab === "shell" && propose === undefined ? "story" : route.tab;
   const { name: deployment, is, images } = row;
   const application = live.state.applications[deployment];
@@ -45,18 +47,7 @@ export function DeploymentPage({ live, row, route }: Props) {
         <Name text={images.join(", ")} />
         {application !== undefined && `, part of the ${formatApplication(application)}`}
       </p>
-      {row.problems.length > 0 && (
-        <ul class="troubles" aria-label="Problems">
-          {row.problems.map((problem) => (
-            <li key={`${problem.kind} ${problem.id}`}>
-              <i class={`dot ${problem.needs === "time" ? "starts" : "fails"}`} />
-              <div>
-                <ProblemItem row={row} problem={problem} />
-              </div>
-            </li>
-          ))}
-        </ul>
-      )}
+      <Problems row={row} />
       <div class="tabs">
         <nav aria-label="Views">
           {link("story", "Overview", "t")}
@@ -89,6 +80,61 @@ export function DeploymentPage({ live, row, route }: Props) {
       {tab === "shell" && <Shell key={choice} row={row} choice={route} />}
       {tab === "story" && <Overview live={live} row={row} />}
     </>
+  );
+}
+
+function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
+  const { is, key, volume } = row;
+  const { nowMs, machines } = viewModel;
+  const application = state.applications[row.name];
+  return (
+    <>
+      <h1 tabIndex={-1}>
+        <Name text={row.label} />{" "}
+        <span class={row.needsAttention ? "bad" : "muted"}>{formatRunState(row)}</span>
+      </h1>
+      <p class="muted">
+        Replicated volume{application !== undefined && `, part of the ${formatApplication(application)}`}
+      </p>
+      <Problems row={row} />
+      <div class="two">
+        <section>
+          <h2>Copies</h2>
+          {is !== undefined && <Copies is={is} nowMs={nowMs} />}
+        </section>
+        <section>
+          <h2>Used by</h2>
+          {volume?.users.length === 0 && <p class="muted">No deployment is known to mount it.</p>}
+          <ul class="facts">
+            {volume?.users.map((name) => (
+              <li key={name}>
+                <a href={hrefOf(`${key.namespace}/${name}`)}>
+                  <Name text={name} />
+                </a>
+              </li>
+            ))}
+          </ul>
+        </section>
+      </div>
+      <Timeline row={row} state={state} nowMs={nowMs} />
+      <Cohort row={row} machines={machines} />
+    </>
+  );
+}
+
+function Problems({ row }: Pick<Props, "row">) {
+  if (row.problems.length === 0) return null;
+  return (
+    <ul class="troubles" aria-label="Problems">
+      {row.problems.map((problem) => (
+        <li key={`${problem.kind} ${problem.id}`}>
+          <i class={`dot ${problem.needs === "time" ? "starts" : "fails"}`} />
+          <div>
+            <ProblemItem row={row} problem={problem} />
+          </div>
+        </li>
+      ))}
+    </ul>
   );
 }
 
@@ -129,7 +175,7 @@ function Overview({ live: { state, viewModel }, row }: Omit<Props, "route">) {
 export function NoDeployment({ name }: { readonly name: string }) {
   return (
     <>
-      <h1 tabIndex={-1}>There is no {name}.</h1>
+      <h1 tabIndex={-1}>There is no {withVolumeNames(name)}.</h1>
       <p class="muted">
         It was deleted, has not been created yet, or you are not allowed to see it.{" "}
         <a href={fleetHref}>Back to the fleet</a>

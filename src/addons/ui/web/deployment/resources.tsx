@@ -16,6 +16,9 @@ import { HostLink } from "../fleet/hosts.tsx";
 import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { Name, NodeLink } from "../widgets.tsx";
+import { holderNameOf } from "../../../../model/storage/guest-volume.ts";
+import { hrefOf } from "../route.ts";
+import { wordedFor } from "../../../../format/volume-names.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -81,7 +84,13 @@ export function Volumes({ row: { is, dataText }, details, nowMs }: Props & { rea
       <ul class="facts">
         {volumes.map(({ name, targets, kind }) => (
           <li key={name}>
-            <Name text={name} />{" "}
+            {is?.outline.heldVolumes?.includes(name) === true ? (
+              <a href={hrefOf(`${is.namespace}/${holderNameOf(name)}`)}>
+                <Name text={name} />
+              </a>
+            ) : (
+              <Name text={name} />
+            )}{" "}
             <small>
               <Name text={[...targets, kind].join(", ")} />
             </small>
@@ -97,7 +106,7 @@ export function Volumes({ row: { is, dataText }, details, nowMs }: Props & { rea
   );
 }
 
-function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly nowMs: number }) {
+export function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly nowMs: number }) {
   const { copies: slots = [] } = is;
   const copies = slots.flatMap((slot) =>
     displayedCopies(slot).map((copy) => ({ ...copy, replica: slot.replica })),
@@ -107,7 +116,7 @@ function Copies({ is, nowMs }: { readonly is: WatchedDeployment; readonly nowMs:
     : activeCopies(is).flatMap((slot) =>
         [formatDependence(slot), slot.problem ?? [], formatVerification(slot, nowMs)]
           .flat()
-          .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : text)),
+          .map((text) => (slots.length > 1 ? `replica ${slot.replica}: ${text}` : wordedFor(is.name, text))),
       );
   return (
     <>

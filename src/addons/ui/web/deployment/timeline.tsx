@@ -9,6 +9,7 @@ import type { DashboardState } from "../../state/dashboard-state.ts";
 import { callServer, problemOf } from "../connection.ts";
 import { formatProblemSentences } from "../sentences.ts";
 import { Moment, Name } from "../widgets.tsx";
+import { isHolderName } from "../../../../format/volume-names.ts";
 
 interface Props {
   readonly row: DeploymentRow;
@@ -113,7 +114,7 @@ const tickSeconds = [0.1, 0.2, 0.5, 1, 2, 5, 10, 20, 30, 60, 120, 300, 600];
  * A chart with one lane per replica and time running left to right. Screen readers get the same information
  * from the steps.
  */
-function LaneChart({ incident: { lanes, spanMs } }: { readonly incident: Incident }) {
+function LaneChart({ incident: { deployment, lanes, spanMs } }: { readonly incident: Incident }) {
   // Extend the axis past the last step, so that the state that begins at that step is visible.
   const widthMs = spanMs * 1.18;
   const tick = tickSeconds.find((seconds) => widthMs / 1000 / seconds <= 6);
@@ -122,7 +123,7 @@ function LaneChart({ incident: { lanes, spanMs } }: { readonly incident: Inciden
   return (
     <div class="timeline" aria-hidden="true">
       {lanes.map((lane) => (
-        <Stretches key={lane.replica} lane={lane} widthMs={widthMs} />
+        <Stretches key={lane.replica} deployment={deployment} lane={lane} widthMs={widthMs} />
       ))}
       <div class="ticks">
         <b />
@@ -141,9 +142,11 @@ function LaneChart({ incident: { lanes, spanMs } }: { readonly incident: Inciden
 const share = (ms: number, widthMs: number): string => `${(ms / widthMs) * 100}%`;
 
 function Stretches({
+  deployment,
   lane: { replica, stretches },
   widthMs,
 }: {
+  readonly deployment: string;
   readonly lane: Lane;
   readonly widthMs: number;
 }) {
@@ -151,7 +154,7 @@ function Stretches({
   const last = stretches.at(-1);
   return (
     <div>
-      <b>replica {replica}</b>
+      <b>{isHolderName(deployment) ? "volume" : `replica ${replica}`}</b>
       <div class="lane">
         <p>
           {first?.state === "lost" && first !== last && <span class="bad">{first.words}</span>}

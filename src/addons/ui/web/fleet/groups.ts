@@ -1,7 +1,7 @@
 /** Groups the overview's deployments by namespace and application. */
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { Application, Applications } from "../../state/dashboard-state.ts";
-import { byName, type DeploymentRow } from "../../state/deployment-row.ts";
+import { byName, type DeploymentRow, countRows } from "../../state/deployment-row.ts";
 
 export interface Group {
   readonly key: string;
@@ -23,7 +23,9 @@ export function formatApplication({ kind, name }: Application): string {
 /** Sorts by name only, so that a row does not move from under the pointer or the focus when its health changes. */
 export function groupsOf(rows: readonly DeploymentRow[], applications: Applications): readonly Group[] {
   const groups = new Map<string, Group & { readonly rows: DeploymentRow[] }>();
-  for (const row of rows.toSorted((a, b) => byName(a.name, b.name))) {
+  for (const row of rows.toSorted(
+    (a, b) => Number(a.volume !== undefined) - Number(b.volume !== undefined) || byName(a.name, b.name),
+  )) {
     const [{ namespace }, application] = [row.key, applications[row.name]];
     const key = [namespace, application?.name, application?.kind].join(" ");
     const group = groups.get(key) ?? { key, namespace, application, rows: [] };
@@ -33,7 +35,12 @@ export function groupsOf(rows: readonly DeploymentRow[], applications: Applicati
   return [...groups.values()].toSorted((a, b) => byName(a.key, b.key));
 }
 
-export function formatGroupHealth({ rows }: Group): string {
+export function formatGroupHealth(group: Group): string {
+  const troubled = group.rows.filter(({ needsAttention }) => needsAttention);
+  if (troubled.some(({ volume }) => volume !== undefined))
+    return `${countRows(troubled)} ${troubled.length === 1 ? "needs" : "need"} attention`;
+  const rows = group.rows.filter(({ volume }) => volume === undefined);
+  if (rows.length === 0) return countRows(group.rows);
   const needing = rows.filter(({ needsAttention }) => needsAttention).length;
   if (needing > 0) return `${needing} of ${rows.length} ${needing === 1 ? "needs" : "need"} attention`;
   const changing = rows.filter(({ needs }) => needs === "time").length;

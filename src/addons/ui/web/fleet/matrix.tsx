@@ -4,7 +4,7 @@ import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { formatCpuPercent } from "../../../../format/cpu.ts";
 import type { Applications } from "../../state/dashboard-state.ts";
-import type { DeploymentRow, ReplicaRow } from "../../state/deployment-row.ts";
+import { type DeploymentRow, type ReplicaRow, countRows } from "../../state/deployment-row.ts";
 import { hrefOf, nodeHref } from "../route.ts";
 import { More, Name } from "../widgets.tsx";
 import { applicationKinds, formatGroupHealth, groupsOf, type Group } from "./groups.ts";
@@ -72,7 +72,7 @@ export function Matrix({ rows, applications, layout, find, onFind }: Props) {
         </table>
       </div>
       <p role="status" class={found.length === 0 ? "muted" : "unseen"}>
-        {wanted === "" ? "" : `Found ${counted(found.length, "deployment")}.`}
+        {wanted === "" ? "" : `Found ${countRows(found)}.`}
       </p>
       <p class="legend" aria-hidden="true">
         <span>
@@ -205,10 +205,10 @@ function Row({ row, layout }: { readonly row: DeploymentRow; readonly layout: La
       <th scope="row">
         <div>
           <a data-row href={hrefOf(row.name)} title={row.label}>
-            <Name text={row.key.name} />
+            <Name text={row.volume?.name ?? row.key.name} />
           </a>
           <small class={row.needsAttention ? "bad" : undefined}>
-            {row.sleep ?? row.runs}
+            {row.volume === undefined ? (row.sleep ?? row.runs) : "volume"}
             {row.replicas.some(({ vm }) => vm !== "") && " VM"}
             {row.needsAttention && <span class="unseen">, needs attention</span>}
           </small>

@@ -9,6 +9,7 @@ import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { useAnswer } from "../use-answer.ts";
 import { Name, ReadFailure } from "../widgets.tsx";
+import { holderNameOf } from "../../../../model/storage/guest-volume.ts";
 
 interface VolumeRow {
   readonly namespace: string;
@@ -47,6 +48,8 @@ export function Data({
       <Table heads={["Volume", "Deployment", "State", "Size"]} items={volumes}>
         {({ namespace, name, volume, state, bytes }, at) => {
           const owner = viewModel.rows.find((row) => row.name === `${namespace}/${name}`);
+          const shared =
+            name === undefined || name === holderNameOf(volume) ? `shared in ${namespace}` : undefined;
           return (
             <tr key={at}>
               <th scope="row">
@@ -54,10 +57,10 @@ export function Data({
               </th>
               <td>
                 {owner === undefined ? (
-                  <Name text={name === undefined ? `shared in ${namespace}` : `${namespace}/${name}`} />
+                  <Name text={shared ?? `${namespace}/${name}`} />
                 ) : (
                   <a href={hrefOf(owner.name)}>
-                    <Name text={owner.label} />
+                    <Name text={shared ?? owner.label} />
                   </a>
                 )}
               </td>

@@ -1,6 +1,5 @@
 /** Draining a node: the buttons, the preview in the dialog, and the progress. */
 import { useState } from "preact/hooks";
-import { counted } from "../../../../format/counting.ts";
 import type { Held } from "../../../../client/waiting/drained.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
 import type { DrainStatus } from "../../page-messages.ts";
@@ -11,6 +10,7 @@ import { sentence } from "../sentences.ts";
 import { Table } from "../table.tsx";
 import { useAnswer } from "../use-answer.ts";
 import { Command, Name, ReadFailure, useWithTarget } from "../widgets.tsx";
+import { countedWithVolumes } from "../../../../format/volume-names.ts";
 
 export function DrainButtons({ machine: { is, name } }: { readonly machine: NodeRow }) {
   const [asked, ask] = useState<"drain" | "uncordon">();
@@ -57,7 +57,7 @@ function DrainDialog({ node, onClose }: { readonly node: string; readonly onClos
         The node will accept no new replicas until you uncordon it.
         {answer !== undefined &&
           answer.going.length > 0 &&
-          ` Muster will try to move ${counted(answer.going.length, "replica")} off it.`}
+          ` Muster will try to move ${countedWithVolumes(answer.going, "replica")} off it.`}
       </p>
       {answer !== undefined && <Staying node={node} status={answer} />}
       {answer !== undefined && <Notes status={answer} />}
@@ -82,7 +82,9 @@ export function DrainProgress({ node, revision, isPartial }: ProgressProps) {
       {answer !== undefined && problem === undefined && (
         <>
           <p role="status">
-            {answer.going.length === 0 ? done : `${counted(answer.going.length, "replica")} must still move:`}
+            {answer.going.length === 0
+              ? done
+              : `${countedWithVolumes(answer.going, "replica")} must still move:`}
           </p>
           <HeldReplicas replicas={answer.going} />
           <Staying node={node} status={answer} />
@@ -111,7 +113,7 @@ function Staying({ node, status: { staying } }: { readonly node: string; readonl
   if (staying.length === 0) return null;
   return (
     <>
-      <p>These replicas stay on the node:</p>
+      <p>These {staying.some(({ isVolume }) => isVolume) ? "" : "replicas "}stay on the node:</p>
       <HeldReplicas replicas={staying} />
       {staying.some((one) => one.hasData) && (
         <p class="remark">

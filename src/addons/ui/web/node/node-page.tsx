@@ -2,7 +2,7 @@
 import { formatByteSize } from "../../../../format/bytes.ts";
 import { counted } from "../../../../format/counting.ts";
 import { sanitize } from "../../../../model/sanitize.ts";
-import type { DeploymentRow } from "../../state/deployment-row.ts";
+import { type DeploymentRow, countRows } from "../../state/deployment-row.ts";
 import { nodeRow, type NodeRow } from "../../state/view-model.ts";
 import { Bar, formatShare } from "../fleet/nodes.tsx";
 import type { Live } from "../live.ts";
@@ -174,7 +174,7 @@ function Details({
         Details <small>leader and voter roles, labels</small>
       </summary>
       <Labels labels={[...labels, ...(is.taints ?? []).map((taint) => `taint ${taint}`)]} />
-      <p>The node is a voter of {counted(voting.length, "deployment")}.</p>
+      <p>The node is a voter of {countRows(voting)}.</p>
       <Table heads={["Deployment", "Role"]} items={voting}>
         {(row) => (
           <tr key={row.name}>
