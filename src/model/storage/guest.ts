@@ -48,7 +48,9 @@ export function heldVolumesOf(template: ReplicaTemplate): readonly string[] {
   return [...new Set(names)].toSorted();
 }
 
-type GuestFields = Pick<DeploymentSpec, "template" | "job"> & { readonly place?: { readonly everywhere?: boolean | undefined } };
+type GuestFields = Pick<DeploymentSpec, "template" | "job"> & {
+  readonly place?: { readonly everywhere?: boolean | undefined };
+};
 
 /** Returns the reason why the spec cannot mount volumes with `from`. */
 export function guestConflict(spec: GuestFields): string | undefined {

@@ -17,6 +17,7 @@ const holderFields = [
   "storageBytes",
   "syncEveryMs",
   "verifyEveryMs",
+  "failover",
   "holder",
 ] as const satisfies readonly (keyof DeploymentSpec)[];
 
