@@ -12,7 +12,6 @@ import { registryMain } from "./adapters/images/registry/registry-child.ts";
 import { requestJoin } from "./adapters/transports/tls/tls-join.ts";
 import { restoreMain } from "./backup/restore-child.ts";
 import { unpackMain } from "./adapters/images/oci/layers/unpack.ts";
-import { pauseSubcommand } from "./model/images/own-image.ts";
 
 type ChildMain = (args: readonly string[]) => number | Promise<number>;
 
@@ -30,7 +29,7 @@ export const childProcesses = new Map<string | undefined, ChildMain>([
   // Applies a container's settings and then executes its command, under the process runtime.
   ["internal-launch", launchMain],
   // Waits for the stop signal, as the container of a shared replicated volume.
-  [pauseSubcommand, pauseMain],
+  ["internal-pause", pauseMain],
   // Frees the memory of a frozen container.
   ["internal-reclaim", reclaimMain],
   // Stops a command started by `muster lock` when its lock is lost.

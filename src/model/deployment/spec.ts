@@ -387,7 +387,7 @@ export interface Scale {
   readonly cpuPercent: number;
 }
 
-/** What the users of a shared replicated volume need from its machines, besides `place`. */
+/** The requirements of a shared replicated volume's users on its machines, besides `place`. */
 export interface HolderSettings {
   /** Another shared replicated volume, whose two machines this one follows because they have a common user. */
   readonly beside?: string;
