@@ -2,6 +2,7 @@
  * Measures the cost of `copies: 2` to PostgreSQL, and the time of a failover, each against a baseline in the
  * same run. Run as root: `bun bench/replicated-volumes.ts [--rounds 3] [--seconds 8]`.
  * With `--against BINARY`, only compares the transaction rate with that of another build.
+ * With `--write-through`, only measures the gain from that field.
  */
 import { mkdirSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -25,12 +26,22 @@ import {
   storageMiB,
   verdict,
 } from "./replicated-volumes/postgres.ts";
+import { compareWriteThrough } from "./replicated-volumes/write-through.ts";
 
 const { values } = parseArgs({
-  options: { rounds: { type: "string" }, seconds: { type: "string" }, against: { type: "string" } },
+  options: {
+    rounds: { type: "string" },
+    seconds: { type: "string" },
+    against: { type: "string" },
+    "write-through": { type: "boolean" },
+  },
 });
 if (values.against !== undefined) {
   await compareBuilds(resolve(values.against), Number(values.rounds ?? 7), Number(values.seconds ?? 4));
+  process.exit();
+}
+if (values["write-through"] === true) {
+  await compareWriteThrough(Number(values.rounds ?? 7), Number(values.seconds ?? 4));
   process.exit();
 }
 const rounds = Number(values.rounds ?? 3);

@@ -46,4 +46,10 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     replacement: "checkpoints[0];",
     faults: ["power cut"],
   },
+  "W1: a mount omits flushes although its secondary is not synchronous": {
+    file: "adapters/replicated-disks/memory-disks.ts",
+    original: "writeThrough !== true",
+    replacement: "false",
+    faults: ["power cut of both copies", "power cut"],
+  },
 };

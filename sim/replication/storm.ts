@@ -112,7 +112,13 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
   } = options;
   await using fleet = new Fleet({ ...options, nodes });
   const { world, rng, checker } = fleet;
-  const user = new User(fleet, profile.actions.includes("scale") && rng.int(2) === 0);
+  const writeThrough = randomStream(seed, "write-through");
+  for (const { disks } of world.nodes) disks.canWriteThrough = writeThrough.int(5) > 0;
+  const user = new User(
+    fleet,
+    profile.actions.includes("scale") && rng.int(2) === 0,
+    writeThrough.int(4) === 0,
+  );
   const injector = new FaultInjector(fleet, profile.faults);
   await world.boot();
   user.hasCopies = !profile.actions.includes("add or remove copies") || rng.int(2) === 0;

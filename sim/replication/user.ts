@@ -17,6 +17,7 @@ export class User {
   hasCopies = true;
   readonly #fleet: Fleet;
   readonly #isPerReplica: boolean;
+  readonly #writesThrough: boolean;
   #replicas = 1;
   #version = 0;
   #storageBytes = gibibyte;
@@ -68,9 +69,10 @@ export class User {
     },
   } satisfies Record<string, () => Promise<boolean>>;
 
-  constructor(fleet: Fleet, isPerReplica: boolean) {
+  constructor(fleet: Fleet, isPerReplica: boolean, writesThrough = false) {
     this.#fleet = fleet;
     this.#isPerReplica = isPerReplica;
+    this.#writesThrough = writesThrough;
   }
 
   declare(): Promise<boolean> {
@@ -88,6 +90,8 @@ export class User {
       guarantee: "exclusive",
       template: singleContainer(container, {
         stopTimeoutMs: 1_000,
+        // Each update adds or removes the field.
+        ...(this.hasCopies && this.#writesThrough && this.#version % 2 === 0 ? { writeThrough: true } : {}),
         ...(this.hasCopies ? { copies: 2 } : {}),
       }),
       ...(this.hasCopies ? { storageBytes: this.#storageBytes } : {}),

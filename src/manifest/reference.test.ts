@@ -69,7 +69,10 @@ function manifestWith(field: FieldManual): string {
       members.set("restart", "never").set("containers", "[{name: web, image: nginx}]");
     if (depth === 0 && ["vm", "warm"].includes(keys[0] ?? ""))
       members.set("runtime", "vm").set("containers", "[{name: web, image: nginx, ports: [80]}]");
-    if (depth === 0 && ["copies", "storage", "syncEvery", "verifyEvery"].includes(keys[0] ?? ""))
+    if (
+      depth === 0 &&
+      ["copies", "storage", "syncEvery", "verifyEvery", "writeThrough"].includes(keys[0] ?? "")
+    )
       members.set("copies", "2").set("containers", '[{image: postgres, mounts: ["data:/data"]}]');
     members.set(keys[depth] ?? "", text);
     const map = `{${[...members].map(([name, value]) => `${name}: ${value}`).join(", ")}}`;

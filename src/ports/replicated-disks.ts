@@ -40,6 +40,14 @@ export interface LinkTarget {
   readonly address: string;
   readonly port: number;
   readonly key: string;
+  /** The server completes a write only when it is durable. */
+  readonly writeThrough?: true;
+}
+
+export interface MountMode {
+  readonly repairs?: boolean;
+  /** Asks for `MountStatus.isWriteThrough`. A machine that cannot provide it mounts as usual. */
+  readonly writeThrough?: boolean;
 }
 
 export interface MountStatus {
@@ -51,6 +59,8 @@ export interface MountStatus {
   readonly nextLink?: "connected" | "broken";
   /** `directory` has not been called, so no replica has written to this mount. */
   readonly isUnused?: true;
+  /** Each completed write is durable on all linked nodes, and the file system sends no flushes. */
+  readonly isWriteThrough?: true;
   /** Requests that wait in the block device, and a counter of those that have completed. */
   readonly inFlight: number;
   readonly completed: number;
@@ -118,7 +128,7 @@ export interface PrimaryDisks {
    * has a `failure`, and needs `unmount` and then a new checkpoint. Rejects with DamagedFileSystemError if the file
    * system has errors, unless `repairs` is set and their repair is safe.
    */
-  mount(id: CopyId, checkpoint: string, options?: { readonly repairs: boolean }): Promise<void>;
+  mount(id: CopyId, checkpoint: string, mode?: MountMode): Promise<void>;
   /** Returns the directory of a volume in the mounted image, which is created on first use. */
   directory(id: CopyId, volume: string): Promise<string>;
   /** Returns undefined if nothing of a mount exists. Cheap, and responds while writes wait. */
@@ -143,6 +153,7 @@ export interface PrimaryDisks {
   /**
    * Connects once. From then on, a write or flush completes only when both nodes have completed it. A mount has
    * at most two links. An I/O error on the secondary ends its server, and so breaks the link.
+   * Before a link to a target without `writeThrough`, the mount stops being write-through (W1).
    */
   link(id: CopyId, target: LinkTarget): Promise<void>;
   /**
@@ -172,7 +183,7 @@ export interface SecondaryDisks {
     unitBytes?: typeof blockBytes | typeof pageBytes,
   ): Promise<{ readonly digests: Uint8Array; readonly next?: number }>;
   patch(id: CopyId, patch: Uint8Array): Promise<void>;
-  /** Starts a new server for one link, after `stopServing`. */
+  /** Starts a new server for one link, after `stopServing`. The result keeps `writeThrough` only if it holds. */
   serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget>;
   isServing(id: CopyId): Promise<boolean>;
   /** Resolves once the server, if any, has ended and can write nothing more. */

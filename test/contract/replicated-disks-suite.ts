@@ -71,6 +71,8 @@ export class DiskPair<Machine extends DiskMachine = DiskMachine> {
   readonly b: Machine;
   /** The directory of the volume on `a`. */
   data = "";
+  /** Applies to the next `mount` and `link`. */
+  writeThrough = false;
 
   constructor(a: Machine, b: Machine) {
     this.a = a;
@@ -80,7 +82,7 @@ export class DiskPair<Machine extends DiskMachine = DiskMachine> {
   async mount(): Promise<void> {
     await this.a.disks.create(id, metadata, sizeBytes, new Map());
     await this.b.disks.create(id, metadata, sizeBytes);
-    await this.a.disks.mount(id, "first");
+    await this.a.disks.mount(id, "first", { writeThrough: this.writeThrough });
     this.data = await this.a.disks.directory(id, "data");
   }
 
@@ -97,7 +99,10 @@ export class DiskPair<Machine extends DiskMachine = DiskMachine> {
   }
 
   async link(): Promise<LinkTarget> {
-    const target = await this.b.disks.serve(id, listener);
+    const target = await this.b.disks.serve(
+      id,
+      this.writeThrough ? { ...listener, writeThrough: true } : listener,
+    );
     await this.a.disks.link(id, target);
     return target;
   }
@@ -202,6 +207,40 @@ export function runReplicatedDisksSuite(name: string, setup: () => Promise<DiskP
           expect(await disks.unmount(one)).toBe(false);
           expect(await disks.status(one)).toBeUndefined();
         }
+      },
+    );
+
+    scenario(
+      "a write-through mount outlives its agent, and its writes wait for the link",
+      async (pair, a, b) => {
+        pair.writeThrough = true;
+        expect(await pair.start()).toMatchObject({ writeThrough: true });
+        a.restartAgent();
+        expect(await a.disks.status(id)).toMatchObject({ isWriteThrough: true });
+        b.pauseServer(true);
+        const { result } = await pair.holdWrite();
+        b.pauseServer(false);
+        expect(await result).toBe(true);
+        await pair.expectEqualAfterUnmount();
+      },
+    );
+
+    scenario(
+      "a write-through mount flushes again once it links to an ordinary server",
+      async (pair, a, b) => {
+        pair.writeThrough = true;
+        await pair.mount();
+        await pair.compare();
+        a.restartAgent();
+        pair.writeThrough = false;
+        await pair.whileWriting(() => pair.link());
+        await a.disks.resync(id, "first");
+        expect(await a.disks.status(id)).not.toHaveProperty("isWriteThrough");
+        await b.disks.writeMetadata(id, metadata);
+        await pair.write("synced");
+        await b.cyclePower();
+        await b.disks.mount(id, "second");
+        expect(await b.read(await b.disks.directory(id, "data"), "synced")).toBe("synced");
       },
     );
 

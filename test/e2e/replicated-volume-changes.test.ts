@@ -213,6 +213,38 @@ describe.skipIf(!isPossible || !isLong)("a lab machine whose writes wait for the
       });
 });
 
+describe.if(isPossible && isLong)("with writeThrough", () => {
+  beforeAll(() => startLab(3));
+  afterAll(async () => fleet?.down());
+
+  test("power losses of either copy and of both lose no acknowledged row", async () => {
+    await writers.apply("n1", replicated);
+    await writers.apply("n1", { ...replicated, writeThrough: true });
+    await fleet.text("n1", "run", "--from", "db", "--", "ls", "/data");
+    const lab = labOf(fleet);
+    for (const lost of [
+      ["primary", "secondary"],
+      ["secondary"],
+      ["primary"],
+      ["secondary", "primary"],
+    ] as const) {
+      const roles = await untilCurrent(fleet);
+      await writers.untilWritten();
+      expect(await fleet.text("n1", "exec", "db", "--", "grep", " /data ", "/proc/mounts")).toContain(
+        "nobarrier",
+      );
+      const machines = lost.map((role) => roles[role]);
+      await lab.kill(...machines);
+      if (machines.length === 1) await writers.untilWritten();
+      await Promise.all(machines.map((machine) => lab.start(machine)));
+      await fleet.untilAllAlive();
+      await expectAllRows();
+    }
+    await untilCurrent(fleet);
+    expect(await fleet.text("n1", "volume", "verify", "db")).toContain("the copies are equal");
+  });
+});
+
 // These tests show that the other tests of replicated volumes would notice a lost write.
 describe.skipIf(!isPossible)("with flushes dropped on purpose", () => {
   async function startDatabase(): Promise<void> {

@@ -33,6 +33,7 @@ export class MemoryDiskHost implements LinkEnd {
   /** The program or device that the machine lacks to keep copies. */
   missing: string | undefined;
   canGrowMounted = true;
+  canWriteThrough = true;
 
   constructor(network: MemoryLinkNetwork, name: string) {
     this.network = network;

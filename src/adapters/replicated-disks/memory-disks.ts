@@ -11,6 +11,7 @@ import {
   DamagedFileSystemError,
   type CopyId,
   type LinkTarget,
+  type MountMode,
   type MountStatus,
   type ReplicatedDisks,
   type StoredCopy,
@@ -149,7 +150,11 @@ export class MemoryDisks implements ReplicatedDisks {
     await this.#slowly(() => copies.has(id) && copies.delete(this.#unusedCopy(id).id));
   }
 
-  async mount(id: CopyId, checkpoint: string, { repairs } = { repairs: false }): Promise<void> {
+  async mount(
+    id: CopyId,
+    checkpoint: string,
+    { repairs = false, writeThrough = false }: MountMode = {},
+  ): Promise<void> {
     const host = this.#host;
     const mount = await this.#slowly(() => {
       if (host.mounts.has(id)) return undefined;
@@ -161,6 +166,8 @@ export class MemoryDisks implements ReplicatedDisks {
       }
       const started = new MemoryMount(host.network, host, id, image);
       started.sizeBytes = sizeBytes;
+      started.isSynchronous = writeThrough && host.canWriteThrough;
+      started.isWriteThrough = started.isSynchronous;
       started.checkpoints.set(checkpoint, new Set());
       host.mounts.set(id, started);
       return started;
@@ -261,13 +268,14 @@ export class MemoryDisks implements ReplicatedDisks {
     await this.#slowly(() => Promise.all(this.#mounted(id).links.map((link) => link.send(() => {}))));
   }
 
-  async link(id: CopyId, { address, port, key }: LinkTarget): Promise<void> {
+  async link(id: CopyId, { address, port, key, writeThrough }: LinkTarget): Promise<void> {
     const host = this.#host;
     const { network } = host;
     return this.#slowly(async () => {
       const mount = this.#mounted(id);
       if (mount.links.length === 2 || mount.link?.isBroken === true)
         throw diskError(id, "the mount has two links, or a broken one");
+      if (writeThrough !== true) mount.isWriteThrough = false;
       const server = network.servers.find(({ target }) => target.address === address && target.port === port);
       if (server !== undefined && !(network.passes(host, server.host) && network.passes(server.host, host))) {
         await pause(this.#ports.clock, connectTimeoutMs);
@@ -299,7 +307,8 @@ export class MemoryDisks implements ReplicatedDisks {
     await this.#delay();
     const mount = mounts.get(id);
     if (mount === undefined) return false;
-    const isClean = (await mount.writeSuperblock()) && (await mount.flush()) && mount.link !== undefined;
+    const isClean =
+      (await mount.writeSuperblock()) && (await mount.flushDevice()) && mount.link !== undefined;
     mount.fail("other", "the file system is not mounted");
     await this.#slowly(() => mounts.get(id) === mount && mounts.delete(id));
     return isClean;
@@ -319,12 +328,13 @@ export class MemoryDisks implements ReplicatedDisks {
     return this.#slowly(() => this.#resyncTarget(id).write(...(decode(patch) as Block)));
   }
 
-  async serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget> {
+  async serve(id: CopyId, { writeThrough, ...listener }: Omit<LinkTarget, "port">): Promise<LinkTarget> {
     const host = this.#host;
     await this.#delay();
     host.endServer(id);
     return this.#slowly(() => {
-      const target = { ...listener, port: 10_809 + host.network.servers.length };
+      const confirmed = host.canWriteThrough ? omitUndefined({ writeThrough }) : {};
+      const target = { ...listener, ...confirmed, port: 10_809 + host.network.servers.length };
       const server: MemoryServer = { host, target, image: this.#resyncTarget(id), state: "serving" };
       host.servers.set(id, server);
       host.network.servers.push(server);

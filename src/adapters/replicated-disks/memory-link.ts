@@ -113,7 +113,7 @@ export class MemoryLink {
   #transmit(): void {
     const [request] = this.#requests;
     if (request === undefined || this.#isReset || !this.#host.isPowered) return;
-    const { host, image, state } = this.#server;
+    const { host, image, state, target } = this.#server;
     const [from, to] = request.response === undefined ? [this.#host, host] : [host, this.#host];
     if (!this.#network.passes(from, to)) return this.#transmitAfter(retransmitMsMax);
     if (state === "vanished") return this.reset();
@@ -124,8 +124,9 @@ export class MemoryLink {
       this.#server.state = "exited";
     else {
       request.apply(image);
+      if (target.writeThrough === true) image.flush();
       request.response = "done";
-      if (request.isFlush && host.flushMs > 0) {
+      if ((request.isFlush || target.writeThrough === true) && host.flushMs > 0) {
         const { clock } = this.#network;
         return void clock.at(clock.now() + host.flushMs, () => this.#transmit());
       }

@@ -14,6 +14,10 @@ export class MemoryMount {
   /** Oldest first. */
   links: readonly MemoryLink[] = [];
   isUnused = true;
+  /** Each write to the image is durable at once. */
+  isSynchronous = false;
+  /** The file system sends no flushes. */
+  isWriteThrough = false;
   /** The daemon completes no request, but can be killed. */
   isHung = false;
   freeInodes = 1_000;
@@ -52,7 +56,11 @@ export class MemoryMount {
     return {
       path: this.path,
       link: link ?? "none",
-      ...omitUndefined({ nextLink, isUnused: this.isUnused || undefined }),
+      ...omitUndefined({
+        nextLink,
+        isUnused: this.isUnused || undefined,
+        isWriteThrough: this.isWriteThrough || undefined,
+      }),
       inFlight: this.#inFlight,
       completed: this.#completed,
       checkpoints: [...this.checkpoints.keys()],
@@ -67,6 +75,11 @@ export class MemoryMount {
 
   /** Makes all completed writes durable. Returns false for an I/O error. */
   flush(): Promise<boolean> {
+    return this.isWriteThrough ? Promise.resolve(this.failure === undefined) : this.flushDevice();
+  }
+
+  /** Sends a flush to all copies, even if the file system sends none. */
+  flushDevice(): Promise<boolean> {
     return this.#request((image) => image.flush());
   }
 
@@ -113,11 +126,12 @@ export class MemoryMount {
   async #request(apply: (image: MemoryImage) => void, block?: string): Promise<boolean> {
     this.#inFlight += 1;
     const { clock, rng } = this.#network;
-    await pause(clock, rng.next() + (block === undefined ? this.#host.flushMs : 0));
+    await pause(clock, rng.next() + (block === undefined || this.isSynchronous ? this.#host.flushMs : 0));
     if (this.isBlocked) this.#resumed ??= this.untilResumed().finally(() => (this.#resumed = undefined));
     if (this.#resumed !== undefined) await this.#resumed;
     if (this.failure === undefined) {
       apply(this.image);
+      if (this.isSynchronous) this.image.flush();
       await Promise.all(this.links.map((link) => link.send(apply, block === undefined)));
       // QEMU, too, marks a block as dirty only when the write completes.
       if (block !== undefined) for (const written of this.checkpoints.values()) written.add(block);

@@ -24,6 +24,7 @@ export function oneOffFrom(
     subdomain: _subdomain,
     floatingIp: _floatingIp,
     copies: _copies,
+    writeThrough: _writeThrough,
     csi: _csi,
     ...shared
   } = view.spec.template;

@@ -30,6 +30,7 @@ import {
   storageWithoutCopies,
   syncEveryWithoutCopies,
   verifyEveryWithoutCopies,
+  writeThroughWithoutCopies,
   type CopiesWording,
 } from "../../model/storage/copies-conflicts.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
@@ -236,6 +237,7 @@ function copiesCheck(written: unknown, wording: CopiesWording | undefined) {
       if (spec.storageBytes !== undefined) refuse("storage", storageWithoutCopies(wording));
       if (spec.syncEveryMs !== undefined) refuse("syncEvery", syncEveryWithoutCopies(wording));
       if (spec.verifyEveryMs !== undefined) refuse("verifyEvery", verifyEveryWithoutCopies(wording));
+      if (spec.template.writeThrough === true) refuse("writeThrough", writeThroughWithoutCopies(wording));
     }
     const conflict = copiesConflict(
       hasFields(written, "guarantee") ? { guarantee: "available", ...spec } : spec,

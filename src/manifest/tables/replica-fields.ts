@@ -160,6 +160,15 @@ export const replicaFields: Table<Omit<ReplicaTemplate, "containers" | "initCont
     ],
     compose: { key: "x-muster-copies", as: "text" },
   },
+  writeThrough: {
+    form: optionalTrueForm,
+    type: "true or false",
+    meaning:
+      "With `copies: 2`, makes each write durable on both disks at once, so that a commit needs one round trip instead of two. Use it for a database on disks with fast flushes. Other writes become slower.",
+    example: "true",
+    flags: [{ usage: "--write-through", help: "with --copies 2: faster commits on disks with fast flushes" }],
+    compose: { key: "x-muster-write-through", as: "flag" },
+  },
   csi: {
     form: csiDriverForm,
     type: "map",

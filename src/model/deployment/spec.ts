@@ -347,6 +347,8 @@ export interface ReplicaTemplate extends SharedSettings {
   readonly warm?: true;
   /** Keeps the replica's volumes, except caches, on two nodes. Requires `guarantee: exclusive`. */
   readonly copies?: 2;
+  /** With `copies`: each write is durable on both disks when it completes, so that a sync needs no flush. */
+  readonly writeThrough?: true;
   readonly csi?: CsiDriverSpec;
   /** Defaults to the deployment's name and the replica's number. */
   readonly hostname?: string;
@@ -487,6 +489,7 @@ export const replicaSince: Since<ReplicaTemplate> = {
   vm: 4,
   warm: 4,
   copies: 4,
+  writeThrough: 5,
   csi: 4,
   hostname: 2,
   subdomain: 4,

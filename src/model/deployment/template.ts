@@ -157,6 +157,7 @@ export function sharedOf({
   vm: _vm,
   warm: _warm,
   copies: _copies,
+  writeThrough: _writeThrough,
   csi: _csi,
   hostname: _hostname,
   subdomain: _subdomain,

@@ -33,6 +33,8 @@ type Universal =
       | "configs"
       | "ownConfigs"
     )
+  // This field requires `copies`, which a runtime may lack.
+  | "writeThrough"
   // These select a runtime, or have their own check that they come with `runtime: vm`.
   | ("runtime" | "vm" | "warm");
 

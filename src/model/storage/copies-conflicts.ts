@@ -34,6 +34,10 @@ export function syncEveryWithoutCopies({ key }: CopiesWording = manifestWording)
   return `requires ${key}: 2, because Muster syncs only replicated volumes; add ${key}: 2, or remove this field`;
 }
 
+export function writeThroughWithoutCopies({ key }: CopiesWording = manifestWording): string {
+  return `requires ${key}: 2, because it changes how writes reach the second copy; add ${key}: 2, or remove this field`;
+}
+
 export function storageWithoutCopies({ key }: CopiesWording = manifestWording): string {
   return `requires ${key}: 2, because a plain volume has no fixed size; add ${key}: 2, or remove this field`;
 }

@@ -167,7 +167,7 @@ export class Link {
     const { group } = cohortOf(id) ?? this.#terms;
     await this.#checkSource();
     const { metadata, sizeBytes } = await this.#copies.get(this.#id);
-    const { checkpoints = [] } = (await this.#step(disks.status(this.#id))) ?? {};
+    const { checkpoints = [], isWriteThrough } = (await this.#step(disks.status(this.#id))) ?? {};
     const image = { volumes: metadata.volumes, mounted: volumeNamesOf(this.#terms), sizeBytes, checkpoints };
     const doubts = { isRepaired: isInDoubt(metadata), hasDifference };
     if (doubts.isRepaired && this.#hasCopyOfOldRelease)
@@ -180,7 +180,12 @@ export class Link {
     this.#reservedBytes = sizeBytes;
     const checkpoint = opened.checkpoint ?? (await this.#compare());
     const hasOverlay = (await this.#step(addresses())).overlay !== undefined;
-    const serve = { ...this.#inSession(), checkpoint, prefersOverlay: prefersOverlay && hasOverlay };
+    const serve = {
+      ...this.#inSession(),
+      checkpoint,
+      prefersOverlay: prefersOverlay && hasOverlay,
+      ...omitUndefined({ writeThrough: isWriteThrough }),
+    };
     const target = await this.#result(peers.call(this.node, methods.serveCopy, serve, diskTimeoutMs));
     this.#prepared = { target, checkpoint };
   }

@@ -62,6 +62,7 @@ export class Primary {
   /** Undefined until the mount has confirmed its size. */
   #grownBytes: number | undefined;
   #failure: Cause | undefined;
+  #lacksWriteThrough = false;
   #isReady = false;
   #isClosing = false;
   #isStopped = false;
@@ -203,6 +204,7 @@ export class Primary {
     const isConnecting = this.#attempt?.isPending === true;
     const status = await disks.status(this.#id).catch((error: unknown) => this.#fail(errorMessage(error)));
     if (status === undefined) return this.#feed({ kind: "observed", status: undefined });
+    this.#lacksWriteThrough = this.terms.template.writeThrough === true && status.isWriteThrough !== true;
     // A link looks broken while it connects.
     const { nextLink: _nextLink, ...older } = status;
     const settled = this.#current === undefined ? { ...older, link: "none" as const } : older;
@@ -224,7 +226,13 @@ export class Primary {
     const { ownFault, slowNode } = this.#machine;
     const warnings = isBehind
       ? []
-      : warningsOf(this.#ports, { ownFault, slowNode, usage: this.#usage, wasRepaired: this.#wasRepaired });
+      : warningsOf(this.#ports, {
+          ownFault,
+          slowNode,
+          usage: this.#usage,
+          wasRepaired: this.#wasRepaired,
+          lacksWriteThrough: this.#lacksWriteThrough,
+        });
     const sent = request.kind === "status" && warnings.length > 0 ? { ...request, warnings } : request;
     const response = await this.#ports.request(this.terms.id, sent);
     const awaitsVerification = response !== undefined && this.#verifier.awaitsVerification(response);

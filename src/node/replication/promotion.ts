@@ -220,7 +220,7 @@ export class Promotion {
 
   /** V9: mounts the copy while the other one is still current. */
   async #proveByMounting(before: CopyMetadata): Promise<{ readonly wasRepaired: boolean }> {
-    const { disks, logger } = this.#ports;
+    const { logger } = this.#ports;
     const other = this.#other;
     const mayBeIntact = other !== undefined && other.health !== "damaged";
     if (before.isModified === true && mayBeIntact && other.copy?.isModified !== true)
@@ -245,7 +245,7 @@ export class Promotion {
         `this node's copy is damaged: ${damage}; the copy on ${nodeName} does not respond; repair that machine's disk, or power the machine off and run ${forget}`,
       );
     }
-    await this.#onOwnDisk(() => disks.mount(this.#id, newCheckpoint(this.#ports), { repairs: true }));
+    await this.#onOwnDisk(() => this.#mountImage(newCheckpoint(this.#ports), { repairs: true }));
     logger.warn("repaired the file system of a replicated volume", {
       deployment: deploymentName(this.#terms),
       damage,
@@ -256,11 +256,16 @@ export class Promotion {
   /** Returns the damage if the file system has any, and stores it. */
   async #mountIfIntact(checkpoint: string): Promise<string | undefined> {
     try {
-      return void (await this.#ports.disks.mount(this.#id, checkpoint));
+      return void (await this.#mountImage(checkpoint, { repairs: false }));
     } catch (error) {
       if (!(error instanceof DamagedFileSystemError)) throw error;
       return (await this.#copies.update(this.#id, { damage: errorMessage(error.cause ?? error) })).damage;
     }
+  }
+
+  #mountImage(checkpoint: string, { repairs }: { readonly repairs: boolean }): Promise<void> {
+    const writeThrough = this.#terms.template.writeThrough === true;
+    return this.#ports.disks.mount(this.#id, checkpoint, { repairs, writeThrough });
   }
 
   async #onOwnDisk<T>(operation: () => Promise<T>): Promise<T> {

@@ -202,13 +202,16 @@ export class Secondary {
   }
 
   /** Stores the checkpoint first, so that a failed link does not repeat the comparison. */
-  async #serve(id: CopyId, { checkpoint, prefersOverlay }: Request<"serveCopy">): Promise<LinkTarget> {
+  async #serve(
+    id: CopyId,
+    { checkpoint, prefersOverlay, writeThrough }: Request<"serveCopy">,
+  ): Promise<LinkTarget> {
     const { disks, entropy, addresses } = this.#ports;
     if ((await this.#copies.get(id)).metadata.checkpoint !== checkpoint)
       await this.#copies.update(id, { checkpoint });
     const { overlay, peer } = await addresses();
     const address = (prefersOverlay ? overlay : undefined) ?? peer;
-    return disks.serve(id, { address, key: entropy.bytes(32).toHex() });
+    return disks.serve(id, { address, key: entropy.bytes(32).toHex(), ...omitUndefined({ writeThrough }) });
   }
 
   async #finish(id: CopyId, { revision, unconfirmedStarts }: Request<"finishResync">): Promise<object> {

@@ -11,6 +11,8 @@ interface Condition {
   readonly slowNode: NodeId | undefined;
   readonly usage: VolumeUsage | undefined;
   readonly wasRepaired: boolean;
+  /** The template has `writeThrough`, but the mount sends flushes. */
+  readonly lacksWriteThrough: boolean;
 }
 
 /** A program that gets ENOSPC often deletes its partial file, so a full volume keeps some free blocks. */
@@ -18,7 +20,7 @@ const fullShare = 0.98;
 
 export function warningsOf(
   { peers, nameOf }: ReplicationPorts,
-  { ownFault, slowNode, usage, wasRepaired }: Condition,
+  { ownFault, slowNode, usage, wasRepaired, lacksWriteThrough }: Condition,
 ): readonly VolumeWarning[] {
   const self = nameOf(peers.self);
   const warnings: VolumeWarning[] = [];
@@ -35,6 +37,11 @@ export function warningsOf(
     warn(
       "slow",
       `the volume is slow because writes wait for ${nameOf(slowNode)}; check that machine's disk and network, or drain it`,
+    );
+  else if (lacksWriteThrough)
+    warn(
+      "slow",
+      "writeThrough is not in effect, because the machine of one copy lacks ext4 in its data directory or direct I/O on loop devices; remove the field, or move that copy and restart the deployment",
     );
   if (wasRepaired)
     warn(

@@ -4,6 +4,7 @@ import {
   storageWithoutCopies,
   syncEveryWithoutCopies,
   verifyEveryWithoutCopies,
+  writeThroughWithoutCopies,
   type CopiesFields,
 } from "../../model/storage/copies-conflicts.ts";
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
@@ -13,6 +14,8 @@ export function copiesValidationErrors(
 ): readonly string[] {
   if (spec.template.copies === undefined && spec.storageBytes !== undefined)
     return [`storageBytes ${storageWithoutCopies()}`];
+  if (spec.template.copies === undefined && spec.template.writeThrough === true)
+    return [`template.writeThrough ${writeThroughWithoutCopies()}`];
   if (spec.template.copies === undefined && spec.syncEveryMs !== undefined)
     return [`syncEveryMs ${syncEveryWithoutCopies()}`];
   if (spec.template.copies === undefined && spec.verifyEveryMs !== undefined)

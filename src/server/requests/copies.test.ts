@@ -75,6 +75,21 @@ test.each([
   expect([spec, parse({ copies: "2" })].map(protocolOfSpec)).toEqual([5, 4]);
 });
 
+test("writeThrough survives the API and an export, and needs protocol 5", () => {
+  const spec = parse({ copies: "2", writeThrough: "true" });
+  expect(spec.template.writeThrough).toBe(true);
+  expect(v.parse(specSchema, spec)).toEqual(spec);
+  expect(parse(shortManifest(spec))).toEqual(spec);
+  expect(protocolOfSpec(spec)).toBe(5);
+  expect(parse({ copies: "2", writeThrough: "false" })).toStrictEqual(parse({ copies: "2" }));
+});
+
+test("writeThrough is refused without copies", () => {
+  expect(() => parse({ writeThrough: "true" })).toThrow("requires copies: 2");
+  const template = { ...parse({}).template, writeThrough: true };
+  expect(() => v.parse(specSchema, { ...parse({}), template })).toThrow("requires copies: 2");
+});
+
 test("syncEvery is refused outside its limits, and without copies", () => {
   for (const syncEvery of ["0", "99ms", "31s", "on"])
     expect(() => parse({ copies: "2", syncEvery })).toThrow("from 100ms to 30s, or off");

@@ -101,12 +101,18 @@ export const replicationMethods = {
   patchCopy: method("copy.patch", { ...ofSession, patch: bytesSchema }, {}),
   serveCopy: method(
     "copy.serve",
-    { ...ofSession, checkpoint: checkpointSchema, prefersOverlay: v.boolean() },
+    {
+      ...ofSession,
+      checkpoint: checkpointSchema,
+      prefersOverlay: v.boolean(),
+      writeThrough: v.exactOptional(v.literal(true)),
+    },
     {
       address: v.pipe(v.string(), v.regex(/^[A-Za-z0-9:][A-Za-z0-9.:-]{0,252}$/)),
       port: v.pipe(countSchema, v.maxValue(65_535)),
       // The fixed message keeps a malformed key out of the logs.
       key: v.pipe(v.string(), v.regex(/^[0-9a-f]{64}$/, "expected 64 hex digits")),
+      writeThrough: v.exactOptional(v.literal(true)),
     },
   ),
   finishResync: method(

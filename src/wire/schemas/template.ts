@@ -324,6 +324,7 @@ export function templateOf(is: TemplateRules): Checked<ReplicaTemplate> {
     ),
     warm: optional(is.mark),
     copies: optional(v.literal(2, "expected 2")),
+    writeThrough: optional(is.mark),
     csi: optional(
       is.object({
         name: is.name,

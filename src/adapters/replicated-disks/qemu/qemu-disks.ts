@@ -12,6 +12,7 @@ import {
   DamagedFileSystemError,
   type CopyId,
   type LinkTarget,
+  type MountMode,
   type MountStatus,
   type ReplicatedDisks,
   type StoredCopy,
@@ -22,6 +23,7 @@ import { applyPatch, readDigests, readMismatches, readPatches } from "./image/co
 import { CopyDirectory, partialPrefix } from "./image/copy-directory.ts";
 import { CheckError, hasSuperblock } from "./image/ext4.ts";
 import { type CacheMode, diskOptions } from "./image/image-file.ts";
+import { setSynchronous } from "./image/sync-attribute.ts";
 import { contentMountName } from "./image/volume-content.ts";
 import { checkListener } from "./daemon-start.ts";
 import { PrimaryMount } from "./primary/primary-mount.ts";
@@ -164,7 +166,11 @@ export class QemuDisks implements ReplicatedDisks {
     });
   }
 
-  mount(id: CopyId, checkpoint: string, { repairs } = { repairs: false }): Promise<void> {
+  mount(
+    id: CopyId,
+    checkpoint: string,
+    { repairs = false, writeThrough = false }: MountMode = {},
+  ): Promise<void> {
     return this.#change("mount", id, async (copy) => {
       const { files, primary } = copy;
       // A half-done mount is not started again: the new checkpoint would lack the first attempt's writes.
@@ -176,6 +182,7 @@ export class QemuDisks implements ReplicatedDisks {
         sizeBytes,
         checkpoint,
         repairs,
+        isSynchronous: await setSynchronous(files.image, writeThrough),
       });
     });
   }
@@ -235,7 +242,7 @@ export class QemuDisks implements ReplicatedDisks {
   }
 
   link(id: CopyId, target: LinkTarget): Promise<void> {
-    return this.#useMount("link", id, ({ links }) => links.connect(target));
+    return this.#useMount("link", id, (mount) => mount.link(target));
   }
 
   resync(id: CopyId, checkpoint: string): Promise<number> {
@@ -269,13 +276,15 @@ export class QemuDisks implements ReplicatedDisks {
   patch(id: CopyId, patch: Uint8Array): Promise<void> {
     return this.#change("patch", id, async (copy) => {
       if (isInUse(copy)) throw new Error("the copy is in use");
+      // A sync after each block would slow the resync down.
+      await setSynchronous(copy.files.image, false);
       await using image = await copy.files.open("write");
       await (await resumeUndoLog(copy))?.saveBefore(image, patch);
       await applyPatch(image, patch);
     });
   }
 
-  serve(id: CopyId, listener: Omit<LinkTarget, "port">): Promise<LinkTarget> {
+  serve(id: CopyId, { writeThrough, ...listener }: Omit<LinkTarget, "port">): Promise<LinkTarget> {
     return this.#change("serve", id, async (copy) => {
       checkListener(listener);
       await stopServer(copy.secondary);
@@ -285,7 +294,9 @@ export class QemuDisks implements ReplicatedDisks {
         await copy.secondary.create();
         await undo?.startForLink();
         const disk = await diskOptions(copy.files.image, this.#mode);
-        return { ...listener, port: await startServer(copy.secondary, disk, listener) };
+        const isSynchronous = await setSynchronous(copy.files.image, writeThrough === true);
+        const port = await startServer(copy.secondary, disk, listener);
+        return { ...listener, port, ...(isSynchronous ? { writeThrough: true } : {}) };
       } catch (error) {
         await stopServer(copy.secondary);
         throw error;

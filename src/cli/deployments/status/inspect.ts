@@ -175,6 +175,7 @@ function copiesFacts(view: DeploymentView): readonly [string, string][] {
       ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
       ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
     );
+  if (view.spec.template.writeThrough === true) facts.push(["writes", "write-through"]);
   for (const text of formatCopies(view, Date.now())) facts.push(["copies", wordedFor(view.name, text)]);
   return facts;
 }

@@ -30,6 +30,7 @@ const names = [
   "verify-every",
   "vm",
   "warm",
+  "write-through",
 ];
 const shortKeys = shortNames.map((name) => `x-${name}`);
 const longKeys = names.map((name) => `${prefix}${name}`);

@@ -13,7 +13,7 @@ const groupBytes = 128 * 2 ** 20;
 const shortGroupBytesMax = 16 * 2 ** 20;
 /** Exists in the copy's directory while an unmounted file system grows. */
 const growthMarker = "growing";
-const EXT4_SUPER_MAGIC = 0xef_53;
+export const EXT4_SUPER_MAGIC = 0xef_53;
 const magicOffset = 1_080;
 const CAP_SYS_RESOURCE = 24n;
 /** Bounds the delay of a start, and of a lookup of files, on a volume with very many files. */

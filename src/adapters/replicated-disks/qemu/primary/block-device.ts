@@ -63,6 +63,11 @@ export class BlockDevice {
     return `fuse/${this.#run.read("backing-file")}`;
   }
 
+  /** Returns whether writes bypass the backing file's page cache. The kernel may ignore the request for that. */
+  isDirect(): boolean {
+    return readSysfs(`block/${this.name}/loop/dio`) === "1";
+  }
+
   /** Returns the device's path. */
   async attach(): Promise<string> {
     const run = this.#run;

@@ -4,11 +4,14 @@
  * The marker `running` exists while the daemon and nbdfuse should run. `mounted` exists while the file system
  * is ready for use, and has the error count of ext4 at the start. Until the first use, that marker has the name
  * `unused`, so that 0.3.0 does not adopt the mount either. `size` has the file system's size.
+ *
+ * `no-barriers` exists while the file system may omit flushes. Such a mount has `mounted-write-through` in place of
+ * `mounted`, because 0.3.0 would adopt it and link it to any server.
  */
 import { renameSync } from "node:fs";
 import { dirname } from "node:path";
 import { KeyedMutex } from "../../../../model/keyed-mutex.ts";
-import type { MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
+import type { LinkTarget, MountStatus, PrimaryDisks } from "../../../../ports/replicated-disks.ts";
 import {
   canGrowMounted,
   checkBeforeMount,
@@ -27,6 +30,7 @@ import { Links } from "./links.ts";
 import { StorageDaemon } from "./storage-daemon.ts";
 
 const usageTimeoutMs = 5_000;
+const readyMarkers = ["mounted", "mounted-write-through", "unused"];
 
 export interface MountRequest {
   /** The options of the image's block node. */
@@ -34,6 +38,8 @@ export interface MountRequest {
   readonly sizeBytes: number;
   readonly checkpoint: string;
   readonly repairs: boolean;
+  /** Each completed write to the image is durable. */
+  readonly isSynchronous: boolean;
 }
 
 export class PrimaryMount {
@@ -64,6 +70,7 @@ export class PrimaryMount {
       ...links,
       link: failure !== undefined && links.link === "connected" ? "broken" : links.link,
       ...(this.run.has("unused") ? { isUnused: true } : {}),
+      ...(this.run.has("no-barriers") ? { isWriteThrough: true } : {}),
       ...this.#device.requests,
       checkpoints: this.daemon.checkpoints,
       ...(failure === undefined ? {} : { failure }),
@@ -95,10 +102,21 @@ export class PrimaryMount {
     });
   }
 
+  /** W1. The image stays synchronous, because a journal commit without a flush may still be under way. */
+  async link(target: LinkTarget): Promise<void> {
+    if (this.run.has("no-barriers") && target.writeThrough !== true) {
+      await runTool("mount", "-o", "remount,barrier=1", this.#root);
+      this.checkUsable();
+      this.run.delete("no-barriers");
+    }
+    await this.links.connect(target);
+  }
+
   async directory(volume: string): Promise<string> {
     const path = childPath(this.#root, volume);
     this.checkUsable();
-    if (this.run.has("unused")) renameSync(this.run.at("unused"), this.run.at("mounted"));
+    const marker = this.run.has("no-barriers") ? "mounted-write-through" : "mounted";
+    if (this.run.has("unused")) renameSync(this.run.at("unused"), this.run.at(marker));
     if (!(await isMountPoint(this.#root))) throw new Error("the file system was unmounted");
     await runTool("mkdir", "--parents", "--mode=777", path);
     if ((await runTool("stat", "--format=%F", path)).trim() !== "directory")
@@ -158,10 +176,10 @@ export class PrimaryMount {
   }
 
   get #errorsAtMount(): string | undefined {
-    return this.run.read("mounted") ?? this.run.read("unused");
+    return readyMarkers.map((name) => this.run.read(name)).find((count) => count !== undefined);
   }
 
-  async #start({ disk, sizeBytes, checkpoint, repairs }: MountRequest): Promise<void> {
+  async #start({ disk, sizeBytes, checkpoint, repairs, isSynchronous }: MountRequest): Promise<void> {
     const { run } = this;
     await run.create();
     await this.daemon.start(disk, spanOf(sizeBytes));
@@ -175,7 +193,10 @@ export class PrimaryMount {
     if (!growsMounted && (await isSmallerThan(device, sizeBytes)))
       await growUnmounted(device, sizeBytes, copy);
     run.makeDirectory("volumes");
-    await runTool("mount", "-t", "ext4", "-o", "noatime,errors=remount-ro", device, this.#root);
+    const isWriteThrough = isSynchronous && this.#device.isDirect();
+    if (isWriteThrough) run.write("no-barriers");
+    const options = `noatime,errors=remount-ro,barrier=${isWriteThrough ? 0 : 1}`;
+    await runTool("mount", "-t", "ext4", "-o", options, device, this.#root);
     await this.#device.detachWhenUnused();
     run.write("size", String(growsMounted ? 0 : sizeBytes));
     run.write("unused", this.#device.errorCount);
@@ -188,7 +209,7 @@ export class PrimaryMount {
     // If a container's bind mount keeps the file system alive, unmounting writes nothing.
     await runTool("sync", "--file-system", this.#root);
     this.checkUsable();
-    this.run.delete("mounted", "unused");
+    this.run.delete(...readyMarkers);
     await this.sync.settled();
     await removeMountPoint(this.#root);
     if (!(await waitForRelease(() => this.#device.name === undefined))) return false;
@@ -198,7 +219,7 @@ export class PrimaryMount {
 
   /** Processes die first, so that nothing waits for the link and a remaining user cannot write to the image. */
   async #tearDown(): Promise<void> {
-    this.run.delete("mounted", "unused", "running");
+    this.run.delete(...readyMarkers, "running");
     await this.#killProcesses();
     await this.#device.detachWhenUnused();
     // This only frees the loop device sooner, so a failure must not keep the copy in use.
