@@ -42,21 +42,25 @@ test.each([
   expect(fleet.files()).toEqual(["first"]);
 });
 
-test("without fast, the users on a cut-off machine end before their successors start", async () => {
-  const programOf = (args: readonly string[]) => ({
-    ...waitingProgram,
-    ignoresSignals: !args.includes("internal-pause"),
-  });
-  const slow = users(held()).map((spec) => ({
-    ...spec,
-    template: { ...spec.template, stopTimeoutMs: 60_000 },
-  }));
-  await using fleet = await startShared([volume(), ...slow], { programOf });
-  const [primary, secondary] = rolesOf(fleet);
-  cutOff(fleet, primary);
-  await fleet.until("a successor", () => runningUsers(fleet).some(({ node }) => node === secondary));
-  expect(runningUsers(fleet).filter(({ node }) => node === primary)).toHaveLength(0);
-});
+test.each(["is cut off", "has no agent"])(
+  "without fast, the users on a machine that %s end before their successors start",
+  async (fault) => {
+    const programOf = (args: readonly string[]) => ({
+      ...waitingProgram,
+      ignoresSignals: !args.includes("internal-pause"),
+    });
+    const slow = users(held()).map((spec) => ({
+      ...spec,
+      template: { ...spec.template, stopTimeoutMs: 60_000 },
+    }));
+    await using fleet = await startShared([volume(), ...slow], { programOf });
+    const [primary, secondary] = rolesOf(fleet);
+    if (fault === "is cut off") cutOff(fleet, primary);
+    else fleet.world.killAgent(primary);
+    await fleet.until("a successor", () => runningUsers(fleet).some(({ node }) => node === secondary));
+    expect(runningUsers(fleet).filter(({ node }) => node === primary)).toHaveLength(0);
+  },
+);
 
 test("a short cut and an agent restart stop no user", async () => {
   await using fleet = await startShared();

@@ -6,7 +6,7 @@
 import type { PromiseTerms } from "../cohort/promise.ts";
 import type { DeploymentSpec, ReplicaTemplate } from "../deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf, isLocalVolume, type VolumeMount } from "../deployment/template.ts";
-import { type GuestVolume, isHeld } from "./guest-volume.ts";
+import { type GuestVolume, isHeld, volumeOfHolderName } from "./guest-volume.ts";
 
 export function isGuest(template: ReplicaTemplate): boolean {
   return allVolumeMountsOf(template).some(({ from }) => from !== undefined);
@@ -46,6 +46,12 @@ export function heldVolumesOf(template: ReplicaTemplate): readonly string[] {
     .filter(isHeld)
     .map(({ volume }) => volume);
   return [...new Set(names)].toSorted();
+}
+
+/** Returns whether `user` mounts the shared replicated volume that `holder` holds. */
+export function isUserOf(user: PromiseTerms, holder: PromiseTerms): boolean {
+  const volume = user.namespace === holder.namespace ? volumeOfHolderName(holder.name) : undefined;
+  return volume !== undefined && heldVolumesOf(user.template).includes(volume);
 }
 
 type GuestFields = Pick<DeploymentSpec, "template" | "job"> & {

@@ -49,6 +49,7 @@ import { loadRecords, writesOf } from "./stored-promises.ts";
 import { replaceIfScratchFull, ScratchDirectories } from "./instances/scratch-directories.ts";
 import { OwnOutages } from "./own-outages.ts";
 import { nodeAttributesOf } from "./admission/node-attributes.ts";
+import { isGuest } from "../../model/storage/guest.ts";
 
 export class PromiseTableDriver {
   readonly awards: Awards;
@@ -117,7 +118,9 @@ export class PromiseTableDriver {
       options,
     );
     this.#sleepSteps = new SleepSteps({ ...ports, probes: this.#probes, feed });
-    this.leases = new InstanceLeases(ports, feed);
+    this.leases = new InstanceLeases(ports, feed, () =>
+      this.entries().flatMap(({ terms, report }) => (report.phase === "stopped" ? [] : terms)),
+    );
     this.#guardedStops = new GuardedStops(ports.guard, (replica, run) =>
       this.#steps.stopSignal(replica, run),
     );
@@ -507,6 +510,7 @@ export class PromiseTableDriver {
     if (step === "remove" && container !== undefined && effect.terms.run !== undefined)
       await this.outputs.keep(effect.terms, container.template.name, container.id);
     try {
+      if (step === "create" && isGuest(effect.terms.template)) await this.leases.guardUser(effect.terms);
       const perform = () => {
         if ((step === "create" || step === "start") && !this.leases.mayRun(effect.terms))
           throw new Error(causeText("lease-over"));

@@ -4,20 +4,16 @@
  */
 import { causeText, type Cause } from "../../../model/causes/cause.ts";
 import { isHolderTemplate } from "../../../model/deployment/template.ts";
-import { holderNameOf, volumeOfHolderName } from "../../../model/storage/guest-volume.ts";
-import { heldVolumesOf, ownsVolume } from "../../../model/storage/guest.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
+import { heldVolumesOf, ownsVolume, isUserOf } from "../../../model/storage/guest.ts";
 import type { Instant } from "../../machine.ts";
 import { isCompleted, isUnmounted, type Instance } from "../promises/instance.ts";
 import type { PromiseTable } from "../promises/promise-table.ts";
 
 /** Returns the replicas that use a holder's volume, and none for any other replica. */
 export function usersOf({ entry: { terms } }: Instance, table: PromiseTable): readonly Instance[] {
-  const volume = isHolderTemplate(terms.template) ? volumeOfHolderName(terms.name) : undefined;
-  if (volume === undefined) return [];
-  return [...table.instances.values()].filter(
-    ({ entry }) =>
-      entry.terms.namespace === terms.namespace && heldVolumesOf(entry.terms.template).includes(volume),
-  );
+  if (!isHolderTemplate(terms.template)) return [];
+  return [...table.instances.values()].filter(({ entry }) => isUserOf(entry.terms, terms));
 }
 
 /** Returns whether a holder must postpone its stop. */

@@ -9,6 +9,7 @@ import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import type { ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { runtimeOf, runtimes } from "../../../model/runtimes/runtime-table.ts";
 import type { Guard } from "../../../ports/guard.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 
 type Run = Pick<ContainerRun, "id" | "template" | "imageDigest">;
 type StopSignalOf = (replica: ReplicaTemplate, run: Run) => Promise<number>;
@@ -32,23 +33,28 @@ export class GuardedStops {
   }
 
   beforeStep({ step, terms, container }: StepEffect): void {
-    if (terms.guarantee === undefined || container === undefined) return;
+    if (!isGuarded(terms) || container === undefined) return;
     if (step === "start") this.#set(terms, container);
     // Many programs abandon their graceful stop at a second signal.
     if (step === "pre-stop" || step === "stop") this.#guard.setStopSignal(container.id, undefined);
     if (container.replaces !== undefined) this.#guard.setStopSignal(container.replaces, undefined);
   }
 
-  #set({ guarantee, template }: PromiseTerms, run: Run): void {
+  #set(terms: PromiseTerms, run: Run): void {
+    const { template } = terms;
     const runtime = runtimeOf(template);
     // The guard's signal would reach the emulator or the sandbox, and not the program.
-    if (guarantee === undefined || runtime.adapter === "vm" || runtime === runtimes.runsc) return;
+    if (!isGuarded(terms) || runtime.adapter === "vm" || runtime === runtimes.runsc) return;
     this.#stopSignalOf(template, run).then(
       (signal) => this.#guard.setStopSignal(run.id, signal),
       // Without a signal, the guard still kills the container.
       () => {},
     );
   }
+}
+
+function isGuarded({ guarantee, template }: PromiseTerms): boolean {
+  return guarantee !== undefined || heldVolumesOf(template).length > 0;
 }
 
 /** Marks a container that the guard has stopped, because its exit code may look like success. */

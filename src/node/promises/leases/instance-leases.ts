@@ -20,6 +20,8 @@ import type { Clock } from "../../../ports/clock.ts";
 import type { Entropy } from "../../../ports/entropy.ts";
 import type { Guard } from "../../../ports/guard.ts";
 import type { Logger } from "../../../ports/logger.ts";
+import { isUserOf } from "../../../model/storage/guest.ts";
+import { isHolderTemplate } from "../../../model/deployment/template.ts";
 
 export interface InstanceLeasePorts {
   readonly clock: Clock;
@@ -54,11 +56,18 @@ const guardDelayMs = 500;
 export class InstanceLeases {
   readonly #ports: InstanceLeasePorts;
   readonly #feed: (input: SupervisorInput) => void;
+  /** Returns the promises that have not stopped. */
+  readonly #promises: () => readonly PromiseTerms[];
   /** The lease requests of this turn, batched by cohort. */
   readonly #requests = new Map<GroupId, LeaseRequest[]>();
   readonly #entries = new Map<PromiseId, Entry>();
 
-  constructor(ports: InstanceLeasePorts, feed: (input: SupervisorInput) => void) {
+  constructor(
+    ports: InstanceLeasePorts,
+    feed: (input: SupervisorInput) => void,
+    promises: () => readonly PromiseTerms[],
+  ) {
+    this.#promises = promises;
     this.#ports = ports;
     this.#feed = feed;
   }
@@ -80,6 +89,16 @@ export class InstanceLeases {
    */
   mayRun({ id, guarantee }: PromiseTerms): boolean {
     return guarantee === undefined || this.#ports.guard.now() < (this.#entries.get(id)?.until ?? 0);
+  }
+
+  /** Gives a user of shared replicated volumes the earliest deadline of their holders, unless it has its own lease. */
+  async guardUser(user: PromiseTerms): Promise<void> {
+    const { guard } = this.#ports;
+    const holders = user.guarantee === undefined ? this.#promises().filter((one) => isUserOf(user, one)) : [];
+    const until = Math.min(...holders.map((one) => guard.deadline(endpointIdOf(one)) ?? Infinity));
+    const stopsAt = Math.min(...holders.map(({ id }) => this.#entries.get(id)?.stopsAt ?? until));
+    if (until < Infinity)
+      await guard.hold(endpointIdOf(user), until, Math.min(until, stopsAt + guardDelayMs));
   }
 
   renewNow(promise: PromiseId): void {
@@ -149,6 +168,8 @@ export class InstanceLeases {
     const stopsAt = until - stopMarginMs(durationMs);
     await this.#ports.guard.hold(endpointIdOf(terms), until, stopsAt + guardDelayMs);
     entry.stopsAt = stopsAt;
+    if (!isHolderTemplate(terms.template)) return;
+    for (const other of this.#promises()) if (isUserOf(other, terms)) await this.guardUser(other);
   }
 
   #changeTo(wantedMs: number, terms: PromiseTerms): DurationChange | undefined {
