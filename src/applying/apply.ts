@@ -13,6 +13,7 @@ import { deploymentName } from "../model/deployment/spec.ts";
 import { ProblemError } from "../model/problems/problem.ts";
 import { reconcileNamespaces, resolveObjects } from "./resolved.ts";
 import type { Write } from "./changes.ts";
+import { resolveVolumes } from "./volumes/resolve.ts";
 
 const pruneWaitMs = 60_000;
 /** How often Kubernetes objects are resolved again after another writer has changed one of them. */
@@ -69,9 +70,10 @@ async function writeAll(works: readonly Work[]): Promise<SeveralWrites> {
 
 async function applyResolved(
   client: MusterClient,
-  declared: Declared,
+  withObjects: Declared,
   options: ApplyOptions,
 ): Promise<Applied> {
+  const declared = await resolveVolumes(client, withObjects, options);
   const works = await Promise.all(kinds.map((kind) => kind.work(client, declared, options)));
   if (options.prune === true)
     refuseUnreadPrune(

@@ -6,8 +6,17 @@ import type { Dependencies } from "../model/deployment/start-order.ts";
 import type { WriteResponse } from "../api/writes.ts";
 import type { Key } from "./declared.ts";
 
+/** The shared volume that a holder stands for. */
+export interface VolumeSummary {
+  readonly name: string;
+  readonly copies: number;
+  /** Undefined for a plain volume. */
+  readonly storageBytes?: number;
+}
+
 export interface DeploymentChange {
   readonly kind: "deployment";
+  readonly volume?: VolumeSummary;
   readonly namespace: string;
   readonly name: string;
   readonly action: "create" | "change" | "delete" | "none";
@@ -51,6 +60,7 @@ export type Change = DeploymentChange | DocumentChange;
 export interface DeploymentWrite {
   readonly kind: "deployment";
   readonly key: Key;
+  readonly volume?: VolumeSummary;
   readonly response: WriteResponse;
   /** Set if the deployment is a job. */
   readonly job?: JobSpec | undefined;

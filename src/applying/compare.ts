@@ -11,6 +11,8 @@ import { documentChangeOf } from "./documents/document-kind.ts";
 import { findOrphanDocuments } from "./documents/orphans.ts";
 import type { Projects } from "./projects.ts";
 import { formatMessage, resolveObjects } from "./resolved.ts";
+import { resolveVolumes } from "./volumes/resolve.ts";
+import { holdersOf } from "../model/storage/held-mounts.ts";
 
 /** How a deployment or document differs from its declaration. */
 export interface Drift extends Pick<SyncStatus, "has" | "fields"> {
@@ -20,7 +22,7 @@ export interface Drift extends Pick<SyncStatus, "has" | "fields"> {
 }
 
 export interface DesiredDeployment extends Drift, SyncStatus {
-  /** The names in the deployment's `after` field. */
+  /** The names in the deployment's `after` field, and the holders of its shared volumes. */
   readonly after: readonly string[];
   /** The deployments to which the files move some of this deployment's ingress host names. */
   readonly newHostOwners: readonly string[];
@@ -31,11 +33,14 @@ export interface DesiredDeployment extends Drift, SyncStatus {
 /** `specs` and `notes` include those of the Kubernetes workloads. */
 export interface Comparison extends Omit<Projects, "kubernetes"> {
   readonly resolved: Resolved | undefined;
+  readonly areVolumesResolved: true;
+  /** The disabled services, and the volumes that the files no longer declare but that are still needed. */
+  readonly kept: readonly Key[];
   readonly deployments: readonly DesiredDeployment[];
   readonly documents: readonly (Key & Drift)[];
   /** The application's documents that the files no longer declare. */
   readonly orphans: readonly Key[];
-  /** The documents that differ, and the workloads outside the files that must follow them. */
+  /** The documents that differ, and the workloads and volumes outside the files that must change with the files. */
   readonly pending: readonly Declaration[];
   /** One message for each workload that waits for a missing object. */
   readonly waiting: readonly string[];
@@ -64,18 +69,32 @@ export async function compare(
     ),
   );
   const declarations = withPorts.map(({ spec }) => ({ kind: "deployment", spec }) as const);
-  const declared = await resolveObjects(client, asApplication({ declarations, kubernetes }, application), {
+  const withObjects = await resolveObjects(client, asApplication({ declarations, kubernetes }, application), {
     prune,
   });
-  const { resolved } = declared;
-  const isOutside = (key: Key): boolean => resolved?.workloads.get(deploymentName(key))?.isWritten === false;
+  const { resolved } = withObjects;
+  const messages = [...(resolved?.messages ?? [])];
+  const declared = await resolveVolumes(
+    client,
+    { ...withObjects, composeVolumes: projects.composeVolumes, kept: projects.off },
+    { prune, onMessages: async (more) => void messages.push(...more) },
+  );
+  const foreignVolumes = new Set<Key>(
+    deploymentsIn(declared.declarations).filter(
+      (spec) => spec.holder !== undefined && spec.application !== application,
+    ),
+  );
+  const isOutside = (key: Key): boolean =>
+    foreignVolumes.has(key) || resolved?.workloads.get(deploymentName(key))?.isWritten === false;
   const specs = deploymentsIn(declared.declarations).filter((spec) => !isOutside(spec));
   const documents = compareDocuments(declared);
   const differing = new Set(documents.flatMap(({ name, has }) => (has === "same" ? [] : name)));
-  const { warning = [], note = [] } = Object.groupBy(resolved?.messages ?? [], ({ severity }) => severity);
+  const { warning = [], note = [] } = Object.groupBy(messages, ({ severity }) => severity);
   return {
     ...projects,
     specs,
+    kept: declared.kept ?? [],
+    areVolumesResolved: true,
     // Warnings come first, because a caller may keep only the first lines.
     notes: [
       ...warning.map((one) => `warning: ${formatMessage(one)}`),
@@ -124,7 +143,10 @@ async function compareDeployments(
     deployments.push({
       name: spec.name,
       application: view?.spec.application,
-      after: Object.keys(spec.after ?? {}).map((name) => name.replace(`${spec.namespace}/`, "")),
+      after: [
+        ...Object.keys(spec.after ?? {}).map((name) => name.replace(`${spec.namespace}/`, "")),
+        ...holdersOf(spec).map(({ name }) => name),
+      ],
       newHostOwners: moves.find(({ from }) => from.name === spec.name)?.to.map(({ name }) => name) ?? [],
       isDown: spec.replicas > 0 && view?.running === 0,
       ...(await syncStatusOf(client, spec, view)),

@@ -75,6 +75,10 @@ export interface Declared {
    * from several Compose projects.
    */
   readonly routed?: Composed["routed"];
+  /** Overrides `composed.volumes` when the services come from several Compose projects. */
+  readonly composeVolumes?: readonly Key[];
+  /** Set by `resolveVolumes`, which needs all declarations. A caller may then apply a part of them. */
+  readonly areVolumesResolved?: true;
   /** The names of all Compose services, when they come from several projects. */
   readonly services?: readonly DeploymentName[];
   /**

@@ -10,6 +10,7 @@ import { deletion } from "./deployments/writes.ts";
 import { deleteDocument } from "./documents/document-kind.ts";
 import type { ApplyOptions } from "./kind.ts";
 import { reconcileNamespaces } from "./resolved.ts";
+import { volumesToDelete } from "./volumes/deletion.ts";
 
 /** A declaration that does not exist in the fleet is only noted, so that an interrupted deletion can be repeated. */
 export async function deleteDeclared(
@@ -19,17 +20,21 @@ export async function deleteDeclared(
 ): Promise<SeveralWrites> {
   const keys: Key[] = [];
   const absent: FileMessage[] = [];
-  for (const spec of deploymentsIn(declarations).toReversed()) {
+  const specs = deploymentsIn(declarations);
+  for (const spec of specs.filter(({ holder }) => holder === undefined).toReversed()) {
     const { view, doubts } = await existing(client, spec);
-    if (view !== undefined || doubts !== undefined) keys.push(spec);
+    if ((view !== undefined && view.spec.holder === undefined) || doubts !== undefined) keys.push(spec);
     else absent.push({ severity: "note", message: `${deploymentName(spec)} does not exist` });
   }
   const stored =
     kubernetes &&
     (await (await import("./kubernetes/stored.ts")).findStored(client, kubernetes.objects, keys));
   const { deployments = [], documents = [], messages = [] } = stored ?? {};
-  await onMessages?.([...absent, ...messages]);
-  const first = await writeEach([...keys, ...deployments], (key) => deletion(client, key));
+  const volumes = await volumesToDelete(client, specs);
+  await onMessages?.([...absent, ...messages, ...volumes.messages]);
+  const first = await writeEach([...keys, ...deployments, ...volumes.holders], (key) =>
+    deletion(client, key),
+  );
   // A workload that is still running keeps its Services and network policies.
   if (first.refusals.length > 0) return { ...first, untried: [...first.untried, ...documents] };
   const done = joined(first, await writeConcurrently(documents, (view) => deleteDocument(client, view)));

@@ -12,6 +12,7 @@ import { formatPlace, manifestProblem, specOf } from "../manifest/manifest.ts";
 import { readSource, type Fault, type SourceDocument } from "../manifest/yaml/source.ts";
 import { orderFaults } from "../manifest/schemas/after-schema.ts";
 import { fieldsOf } from "./formats/format.ts";
+import { isVolumeDocument, volumeSpecOf } from "../manifest/volume-document.ts";
 
 export interface ManifestFile {
   /** The name as the user gave it. Undefined for text without a file. */
@@ -47,12 +48,13 @@ export function parseManifests(
         faults.push({ ...document.place(["services"], "key"), message: composeMessage });
         continue;
       }
-      const read = specOf(document, namespace);
+      const isVolume = isVolumeDocument(document.value);
+      const read = (isVolume ? volumeSpecOf : specOf)(document, namespace);
       if (read.ok) declarations.push({ kind: "deployment", spec: read.value });
       else faults.push(...read.error);
       const name = read.ok ? deploymentName(read.value) : nameOfInvalid(document.value, namespace);
       if (name === undefined) continue;
-      const place = document.place(["name"], "value");
+      const place = document.place([isVolume ? "volume" : "name"], "value");
       const first = seen.get(name);
       if (first !== undefined)
         faults.push({

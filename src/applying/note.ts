@@ -37,6 +37,8 @@ export type Note =
   | { readonly kind: "not-scraped"; readonly reason: string }
   /** The update stops the only replica before its successor starts. */
   | { readonly kind: "stops-first" }
+  /** A shared volume with data gains or loses its second copy. */
+  | { readonly kind: "volume-replicated" | "volume-made-plain" }
   /** A network volume replaces a local volume, or the reverse. */
   | { readonly kind: "volume-replaced"; readonly volume: string; readonly wasRemote: boolean }
   | { readonly kind: "copies-added"; readonly storageBytes: number }

@@ -7,6 +7,7 @@ import { kinds } from "./kinds.ts";
 import { refuseUnreadPrune } from "./prune-guard.ts";
 import { resolveObjects } from "./resolved.ts";
 import type { Change } from "./changes.ts";
+import { resolveVolumes } from "./volumes/resolve.ts";
 
 export interface PlanOptions extends ApplyOptions {
   /** Shows the values of private fields, which may include passwords. */
@@ -19,7 +20,8 @@ export async function plan(
   options: PlanOptions = {},
 ): Promise<Plan> {
   if (options.prune === true) refuseBlindPrune(declared);
-  const resolved = await resolveObjects(client, declared, { ...options, isPlan: true });
+  const withObjects = await resolveObjects(client, declared, { ...options, isPlan: true });
+  const resolved = await resolveVolumes(client, withObjects, options);
   const plans = await Promise.all(kinds.map((kind) => kind.plan(client, resolved, options)));
   const changes = plans.flatMap((one) => one.changes);
   refuseUnreadPrune(

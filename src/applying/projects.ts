@@ -26,6 +26,7 @@ export interface Projects {
   readonly routed: readonly DeploymentName[];
   /** The deployments that come from Compose files. */
   readonly services: readonly DeploymentName[];
+  readonly composeVolumes: readonly Key[];
   readonly notes: readonly string[];
   readonly coverage: Coverage;
 }
@@ -49,6 +50,7 @@ export async function readProjects(paths: readonly string[], options: CheckoutOp
     off: all.flatMap(({ composed }) => composed?.off ?? []),
     routed: all.flatMap(({ composed }) => composed?.routed ?? []),
     services: all.flatMap(({ composed }) => composed?.specs.map(deploymentName) ?? []),
+    composeVolumes: all.flatMap(({ composed }) => composed?.volumes ?? []),
     notes: all
       .flatMap(({ composed }) => composed?.notes ?? [])
       .map(({ message, ...place }) => `${formatPlace(place)}: ${message}`),
@@ -114,7 +116,9 @@ function refuseOverlap(all: readonly Declared[], groups: readonly (readonly stri
   for (const [at, { declarations, composed }] of all.entries()) {
     const source = groups[at]?.join(",") ?? "";
     const names = new Set([
-      ...declarations.map(({ spec }) => `the deployment ${deploymentName(spec)}`),
+      ...deploymentsIn(declarations).flatMap((spec) =>
+        spec.holder ? [] : `the deployment ${deploymentName(spec)}`,
+      ),
       ...(composed?.specs ?? []).flatMap(sharedVolumesOf).map((volume) => `the volume ${volume}`),
     ]);
     for (const name of names) {

@@ -27,11 +27,11 @@ const holder = holderNameOf(`(${label})`);
 const inRemoval = new RegExp(`volume rm ${holder}/\\1`, "g");
 const inCommand = new RegExp(`(muster (?:(?:volume|cohort|rollout) )?[a-z]+ (?:${label}/)?)${holder}`, "g");
 const inProse = new RegExp(
-  `(?:replica 0 of |deployment )?(?<![\\w/.-])(${label}/)?${holder}(?:/0|/\\2)?(: .*)?`,
+  `(?:replica 0 of |deployment )?(?<![\\w/."-])(${label}/)?${holder}(?:/0|/\\2)?(: .*)?`,
   "g",
 );
 
-/** Replaces the names of holders in a message. A suggested command keeps its meaning. */
+/** Replaces the names of holders in a message. A suggested command keeps its meaning, and a quoted name stays. */
 export function withVolumeNames(text: string): string {
   if (!text.includes(holderNameOf(""))) return text;
   return text

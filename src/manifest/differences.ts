@@ -9,6 +9,10 @@ import { writtenContainer, writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
 import { writtenCsiSource } from "./schemas/csi-schema.ts";
 import { documentDigestOf } from "../model/deployment/template-document.ts";
+import { heldVolumeOf } from "../model/storage/volume-holder.ts";
+import { isHeld } from "../model/storage/guest-volume.ts";
+import { writtenVolume } from "./volume-document.ts";
+import { formatPlace } from "../model/scheduling/constraints.ts";
 
 export interface Difference {
   readonly path: string;
@@ -62,6 +66,8 @@ export function hasOnlyMain({ template }: DeploymentSpec): boolean {
 }
 
 function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, FieldText> {
+  const volume = heldVolumeOf(spec);
+  if (volume !== undefined) return fieldsOfVolume(volume, spec);
   const fields = new Map<string, FieldText>();
   const {
     initContainers: _inits,
@@ -101,6 +107,23 @@ function fieldsOf(spec: DeploymentSpec, isShort: boolean): ReadonlyMap<string, F
   return fields;
 }
 
+/** Includes the settings that `apply` derives from the volume's users. */
+function fieldsOfVolume(volume: string, spec: DeploymentSpec): ReadonlyMap<string, FieldText> {
+  const fields = new Map<string, FieldText>();
+  add(fields, [], writtenVolume(volume, spec));
+  const { beside, followers, userResources: reserved } = spec.holder ?? {};
+  const derived = {
+    "placement with its users' rules": formatPlace(spec.place),
+    "follows the volume": beside,
+    "followed by the volumes": followers?.join(", "),
+    "its users reserve":
+      reserved && `${reserved.cpuMillis / 1_000} CPU and ${exactBytes(reserved.memoryBytes)} of memory`,
+  };
+  for (const [path, text] of Object.entries(derived))
+    if (text !== undefined) fields.set(path, { text, isPrivate: false });
+  return fields;
+}
+
 /** Adds the list of host names, and the other fields of each host keyed by its name. */
 function addHosts(fields: Map<string, FieldText>, hosts: readonly Written[]): void {
   const parts = hosts.map((item) => {
@@ -126,7 +149,7 @@ function addContainer(
     const { bare, memory, size } = writtenMount(mount);
     add(fields, [...path, "mounts", mount.target], { bare, memory, size });
     if (mount.kind !== "volume") continue;
-    add(fields, [...path, "mounts", mount.target, "from"], mount.from);
+    add(fields, [...path, "mounts", mount.target, "from"], isHeld(mount) ? undefined : mount.from);
     if (mount.csi !== undefined)
       add(fields, [...path, "mounts", mount.target, "csi"], writtenCsiSource(mount.csi));
     if (mount.remote === undefined) continue;
@@ -162,7 +185,8 @@ function formatMount(mount: Mount): string {
       : `${mount.subpath === undefined ? "" : `${mount.subpath} of `}${mount.kind} ${mount.kind === "volume" ? mount.volume : mount.name}`;
   const propagation =
     mount.kind === "bind" && mount.propagation !== undefined ? `, ${mount.propagation}` : "";
-  return `${source}${mount.readOnly ? ", read-only" : ""}${propagation}`;
+  const replicated = mount.kind === "volume" && isHeld(mount) ? ", replicated" : "";
+  return `${source}${replicated}${mount.readOnly ? ", read-only" : ""}${propagation}`;
 }
 
 /**

@@ -12,6 +12,9 @@ import { writtenMount } from "./schemas/mount-schema.ts";
 import { writtenSpec } from "./tables/spec-fields.ts";
 import type { Written } from "./schemas/text-schemas.ts";
 import { yamlText } from "./yaml/writer.ts";
+import { heldVolumeOf } from "../model/storage/volume-holder.ts";
+import { withHeldVolumes } from "../model/storage/held-mounts.ts";
+import { writtenVolume } from "./volume-document.ts";
 
 export type Fields = { readonly [key: string]: Written | undefined };
 
@@ -20,7 +23,9 @@ export type Fields = { readonly [key: string]: Written | undefined };
  * the same spec again.
  */
 export function shortManifest(spec: DeploymentSpec): Fields {
-  const long = withoutAbsent(withShortMounts(writtenSpec(spec), spec));
+  const volume = heldVolumeOf(spec);
+  if (volume !== undefined) return withoutAbsent(writtenVolume(volume, spec));
+  const long = withoutAbsent(withShortMounts(writtenSpec(spec), withHeldVolumes(spec, new Set())));
   const short = withoutDefaults(long, "", defaultsOf(minimalManifests));
   const {
     name,

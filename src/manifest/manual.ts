@@ -8,6 +8,7 @@ import { omitUndefined } from "../model/omit-undefined.ts";
 import { containerEntries, longEntries, topEntries } from "./schemas/deployment-schema.ts";
 import { nearest } from "./validation/nearest.ts";
 import { ourNameOf } from "./validation/foreign-names.ts";
+import { volumeEntries } from "./volume-document.ts";
 
 export interface FieldManual {
   /** The path from the root, without list indexes: `containers.resources.cpu`. */
@@ -35,6 +36,29 @@ export function manualOfSpec(): readonly FieldManual[] {
   return manualsOf({ ...topEntries, ...longEntries }, "");
 }
 
+const volumeRootName = "volume";
+
+/** Returns the documentation of a volume document, as a field that contains the document's fields. */
+export function manualOfVolume(): FieldManual {
+  return {
+    path: volumeRootName,
+    name: volumeRootName,
+    type: "a document of its own",
+    isRequired: false,
+    isList: false,
+    meaning:
+      "A volume that several replicas and deployments share, with a second copy on another machine. Separate the document from the deployments with a line `---`.",
+    example: "uploads",
+    fields: manualsOf(volumeEntries, volumeRootName),
+  };
+}
+
+/** Returns a path as `muster explain` shows it. */
+export function fullPath(path: string | undefined): string {
+  if (path === undefined) return rootName;
+  return path.split(".")[0] === volumeRootName ? path : `${rootName}.${path}`;
+}
+
 /** The container fields that are allowed at the top level of a single-container manifest. */
 export const shortFormNames: readonly string[] = Object.keys(containerEntries);
 
@@ -58,7 +82,7 @@ export function explain(
     .split(".")
     .filter((key) => key !== "");
   if (keys[0] === rootName) keys.shift();
-  const root = manualOfSpec();
+  const root = keys[0] === volumeRootName ? [manualOfVolume()] : manualOfSpec();
   const start = shortFormNames.includes(keys[0] ?? "") ? ["containers", ...keys] : keys;
   let fields = root;
   let field: FieldManual | undefined;
@@ -77,7 +101,7 @@ function unknownPath(
   siblings: readonly FieldManual[],
   root: readonly FieldManual[],
 ): { readonly message: string; readonly next: string } {
-  const where = parent === undefined ? rootName : `${rootName}.${parent.path}`;
+  const where = fullPath(parent?.path);
   const names = siblings.map(({ name }) => name);
   const here = parent === undefined ? [...names, ...shortFormNames] : names;
   const sibling = ourNameOf(key, here) ?? nearest(key, here);
@@ -87,7 +111,7 @@ function unknownPath(
   const elsewhere = alike.find(({ path }) => !path.startsWith("scale.")) ?? alike[0];
   const suggestion = sibling === undefined ? elsewhere?.path : pathIn(parent, sibling);
   return {
-    message: `${where} has no field ${JSON.stringify(key.slice(0, 64))}${suggestion === undefined ? "" : `; did you mean ${rootName}.${suggestion}?`}`,
+    message: `${where} has no field ${JSON.stringify(key.slice(0, 64))}${suggestion === undefined ? "" : `; did you mean ${fullPath(suggestion)}?`}`,
     next: `muster explain ${siblings.length === 0 ? rootName : where} lists the fields`,
   };
 }

@@ -2,7 +2,7 @@
  * Generates the field tables of the manifest reference page from the schema. `bun scripts/spec-page.ts`
  * writes them, and a test fails when they are stale.
  */
-import { manualOfSpec, type FieldManual } from "./manual.ts";
+import { manualOfSpec, manualOfVolume, type FieldManual } from "./manual.ts";
 
 const begin = "<!-- Fields: written by scripts/spec-page.ts from the schema. Change the words there. -->";
 const end = "<!-- End of the fields. -->";
@@ -24,6 +24,9 @@ function referenceOf(fields: readonly FieldManual[]): string {
   const sections: Section[] = [{ heading: "Top-level fields", text: tableOf(fields) }];
   const written = new Map<string, FieldManual>();
   addSections(fields, sections, written);
+  const volume = manualOfVolume().fields;
+  sections.push({ heading: "Fields of a volume document", text: tableOf(volume) });
+  addSections(volume, sections, written);
   return sections.map(({ heading, text }) => `### ${heading}\n\n${text}`).join("\n");
 }
 

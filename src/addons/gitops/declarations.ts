@@ -70,13 +70,13 @@ export function refuseOtherManager(
  * `sourceBefore` is `sourceOf()` for the last accepted commit.
  */
 export function removedFrom(
-  { specs, off, coverage, orphans }: Comparison,
+  { specs, kept, coverage, orphans }: Comparison,
   owned: readonly DeploymentView[],
   values: Values,
   sourceBefore: string | undefined,
 ): readonly Key[] {
   if (values["prune"] === "false") return [];
-  const deployments = owned.filter(({ name }) => ![...specs, ...off].some((key) => key.name === name));
+  const deployments = owned.filter(({ name }) => ![...specs, ...kept].some((key) => key.name === name));
   const undeclared = [...deployments, ...orphans];
   const paths = pathsOf(values).map((path) => normalize(`${path}/`));
   const pathsBefore = sourceBefore?.split(" ").slice(2).join(" ").split(",") ?? [];

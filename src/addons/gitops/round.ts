@@ -25,6 +25,7 @@ import { readCommit, refuseOtherManager, removedFrom, sourceOf } from "./declara
 import { readPause } from "./pause.ts";
 import { readStatus, statusKey, statusLines, type Status } from "./status.ts";
 import type { Write } from "../../applying/changes.ts";
+import { isHolderName, withVolumeNames } from "../../format/volume-names.ts";
 
 /** Limits that keep the status within one store value. */
 const [linesMax, lineLengthMax, putBackMax] = [50, 400, 10];
@@ -79,7 +80,8 @@ async function applyCommit(
   before: Status,
   save: Save,
 ): Promise<void> {
-  const { client, self, values, log } = running;
+  const { client, self, values } = running;
+  const log = (line: string): void => running.log(withVolumeNames(line));
   const source = sourceOf(values);
   const known = before.commit?.id === checkout.commit ? before.commit : undefined;
   const commit = known ?? { id: checkout.commit, subject: checkout.subject, seenMs: Date.now() };
@@ -95,7 +97,7 @@ async function applyCommit(
       .filter(({ status }) => status === "active");
     const options = { application: self.name, views, prune: values["prune"] !== "false", keepsPort: !isNew };
     const projects = await compare(client, files, options);
-    const { specs, off, deployments: wanted, documents, pending } = projects;
+    const { specs, deployments: wanted, documents, pending } = projects;
     for (const one of [...wanted, ...documents]) refuseOtherManager(self, one, views);
     const owned = views.filter(({ name, spec }) => spec.application === self.name && name !== self.name);
     const removed = removedFrom(projects, owned, values, before.source);
@@ -125,7 +127,7 @@ async function applyCommit(
       const declarations = specs
         .filter(({ name, programs }) => declared.includes(name) || (movesHosts && programs !== undefined))
         .map((spec) => ({ kind: "deployment", spec }) as const);
-      const kept = [self, ...specs, ...off, ...documents];
+      const kept = [self, ...specs, ...projects.kept, ...documents];
       const fullyDeclared = new Set([deploymentName(self)]);
       const { writes, refusals } = await apply(
         client,
@@ -145,7 +147,7 @@ async function applyCommit(
         const one = changes.find(({ name }) => name === key.name);
         const wasPending = before.faults.some((fault) => fault.split(/[\s/:,]/).includes(key.name));
         if (end !== undefined) notYetPruned.delete(key.name);
-        if (end !== undefined) log(`${key.name}: deleted`);
+        if (end !== undefined) log(`${key.name}: ${removalOf(key.name)}`);
         else if (one === undefined || !response.changed) continue;
         else if (isNew || wasPending) log(`${key.name}: ${one.has === "nothing" ? "created" : "changed"}`);
         else putBack = [...putBack, { atMs: Date.now(), what: formatDrift(one) }].slice(-putBackMax);
@@ -156,7 +158,7 @@ async function applyCommit(
       ? `these are running: ${starting.join(", ")}`
       : "the rest is applied";
     for (const name of notYetPruned)
-      faults.push(`${name} will be deleted once ${pruneCondition}`.slice(0, lineLengthMax));
+      faults.push(`${name} will be ${removalOf(name)} once ${pruneCondition}`.slice(0, lineLengthMax));
     const outcome = faults.length + failed.length === 0 ? "applied" : "partly";
     await save({
       commit,
@@ -196,6 +198,11 @@ function notesOf({ notes, off }: Comparison, owned: readonly DeploymentView[]): 
     .filter(({ name }) => off.some((key) => key.name === name))
     .map(({ name }) => `${name} is disabled by its Compose profiles, so it is neither changed nor deleted`);
   return [...notes, ...disabled].slice(0, linesMax).map((note) => note.slice(0, lineLengthMax));
+}
+
+/** A pruned volume keeps its data. */
+function removalOf(name: string): string {
+  return isHolderName(name) ? "unmounted" : "deleted";
 }
 
 function formatDrift({ name, has, fields }: Drift): string {

@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { formatAge } from "../../format/duration.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
 import type { Instance } from "../addon.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 export const statusKey = "status";
 
@@ -73,5 +74,5 @@ export function statusLines(
     ...notes.map((note) => (note.startsWith("warning: ") ? note : `note: ${note}`)),
     ...putBack.map(({ atMs, what }) => `reverted${ago("", atMs)}: ${what}`),
     ...(problem ? [`stalled${ago("since ", problem.sinceMs)}: ${problem.why}`] : []),
-  ];
+  ].map(withVolumeNames);
 }

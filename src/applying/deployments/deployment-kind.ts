@@ -8,6 +8,7 @@ import { waitFor } from "./writes.ts";
 import { formatConditions, type Dependencies } from "../../model/deployment/start-order.ts";
 import type { Key } from "../declared.ts";
 import type { DeploymentChange } from "../changes.ts";
+import { formatVolumeChange, formatVolumeWrite } from "../volumes/summary.ts";
 
 export const deploymentKind: Kind<"deployment"> = {
   plan: planDeployments,
@@ -17,9 +18,10 @@ export const deploymentKind: Kind<"deployment"> = {
     change.missing === undefined
       ? `${formatChange(change)}${formatAwaited(change, change.awaits)}`
       : `${change.action === "none" ? "unchanged" : change.action}, waiting for ${change.missing.join(", ")}`,
-  formatWrite: ({ key, response, awaits, job, missing }, reached) => {
+  formatWrite: ({ key, response, awaits, job, missing, volume }, reached) => {
     if (missing !== undefined) return `waiting for ${missing.join(", ")}`;
     const state = response.changed ? reached : "unchanged";
+    if (volume !== undefined) return formatVolumeWrite(volume, state);
     const isStopped = "replicas" in key && key.replicas === 0;
     const text =
       job === undefined ? `${state}, ${replicas(response.desired)}` : formatJob(state, job, isStopped);
@@ -31,7 +33,17 @@ function formatAwaited({ namespace }: Key, awaits: Dependencies | undefined): st
   return awaits === undefined ? "" : ` once ${formatConditions(awaits, namespace)}`;
 }
 
-function formatChange({ action, desired, replaced, images, runs, awaits, job }: DeploymentChange): string {
+function formatChange({
+  action,
+  desired,
+  replaced,
+  images,
+  runs,
+  awaits,
+  job,
+  volume,
+}: DeploymentChange): string {
+  if (volume !== undefined) return formatVolumeChange(volume, action);
   if (runs === "again") return "failed, will run again";
   if (runs === "once") return awaits === undefined ? "runs once" : "runs";
   if (job !== undefined && action !== "delete")

@@ -6,7 +6,7 @@
 import { tagsToResolve } from "../../model/images/pin.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { localVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
+import { allVolumeMountsOf, imagesOf } from "../../model/deployment/template.ts";
 import type { DeploymentView } from "../../model/views.ts";
 import { allKnown } from "../../model/deployment/listed-deployment.ts";
 import { workloadOf } from "../../model/deployment/workload.ts";
@@ -19,6 +19,9 @@ import { conflictingPorts } from "./port-conflicts.ts";
 import { overQuotaError } from "./quota-check.ts";
 import { deletion } from "./writes.ts";
 import type { DeploymentWrite } from "../changes.ts";
+import { sharedVolumeNamesOf, isSharedMount } from "../../model/storage/held-mounts.ts";
+import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
 
 type Declare = (spec: DeploymentSpec) => Promise<DeploymentWrite>;
 
@@ -71,6 +74,7 @@ export async function handoverOf(
   const blocked = candidates.filter((spec) => blockersOf(spec, viewOf(spec)).length > 0);
   const successors = blocked.filter((spec) => viewOf(spec) === undefined);
   const blockers = new Set(blocked.flatMap((spec) => blockersOf(spec, viewOf(spec))));
+  for (const view of isPruning ? left : []) if (blocksConversion(view.spec, specs)) blockers.add(view);
   return {
     blockers: left.filter(
       (view) => blockers.has(view) || afterDeletions.some(({ namespace }) => namespace === view.namespace),
@@ -82,14 +86,23 @@ export async function handoverOf(
   };
 }
 
+/** Returns whether the deployment mounts a shared volume as plain while `specs` replicate it, or the reverse. */
+function blocksConversion(user: DeploymentSpec, specs: readonly DeploymentSpec[]): boolean {
+  return specs.some((spec) => {
+    const volume = spec.namespace === user.namespace ? heldVolumeOf(spec) : undefined;
+    if (volume === undefined || !sharedVolumeNamesOf(user).includes(volume)) return false;
+    return heldVolumesOf(user.template).includes(volume) === (spec.template.copies === undefined);
+  });
+}
+
 /**
  * Returns the shared volumes that a service mounts read-write. An old and a new deployment, such as two
  * database servers, must not write to the same volume at once.
  */
 function writableVolumesOf(spec: DeploymentSpec): readonly string[] {
   if (workloadOf(spec).kind === "job") return [];
-  return localVolumeMountsOf(spec.template).flatMap(({ shared, readOnly, volume }) =>
-    shared === true && !readOnly ? `${spec.namespace}/${volume}` : [],
+  return allVolumeMountsOf(spec.template).flatMap((mount) =>
+    isSharedMount(mount) && !mount.readOnly ? `${spec.namespace}/${mount.volume}` : [],
   );
 }
 

@@ -6,10 +6,11 @@ import type { WriteResponse } from "../../api/writes.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
-import { keepsData, sharedVolumesOf } from "../../model/deployment/template.ts";
+import { usesData, sharedVolumesOf } from "../../model/deployment/template.ts";
 import { undeclaredVersion, type DeclaredOrder } from "../../model/deployment/update-order.ts";
 import type { Sequence } from "./sequence.ts";
 import type { DeploymentWrite } from "../changes.ts";
+import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
 
 type Declare = (spec: DeploymentSpec, order: DeclaredOrder) => Promise<DeploymentWrite>;
 
@@ -39,7 +40,8 @@ export class OrderedWrites {
     for (const other of all) {
       const before = this.#sequence.viewOf(other)?.spec;
       if (other === spec || before === undefined || this.#responses.has(deploymentName(other))) continue;
-      const isNew = (volume: string): boolean => !sharedVolumesOf(before).includes(volume);
+      const isNew = (volume: string): boolean =>
+        !sharedVolumeNamesOf(before).some((name) => volume === `${before.namespace}/${name}`);
       const isFirst = sharedVolumesOf(other).some((volume) => wanted.includes(volume) && isNew(volume));
       if (isFirst && this.#lacksResponses(other)) await this.write(other);
     }
@@ -69,11 +71,15 @@ export class OrderedWrites {
     const sequence = this.#sequence;
     const before = sequence.viewOf(spec);
     const awaited = sequence.awaitedBy(spec, (other) => this.#hasNewVersion(other));
-    const refused = Object.keys(awaited).find((name) => this.#responses.get(name) === "refused");
+    const needed = [
+      ...sequence.volumesOf(spec),
+      ...sequence.dependenciesOf(spec).filter((one) => deploymentName(one) in awaited),
+    ];
+    const refused = needed.find((one) => this.#responses.get(deploymentName(one)) === "refused");
     if (refused !== undefined && (await this.#differs(spec)))
       throw new ProblemError({
         code: "conflict",
-        message: `${deploymentName(spec)} was not applied: it depends on ${refused}, which was rejected`,
+        message: `${deploymentName(spec)} was not applied: it depends on ${deploymentName(refused)}, which was rejected`,
         next: "fix the errors, then apply again",
       });
     const afterVersions = Object.fromEntries(
@@ -92,11 +98,13 @@ export class OrderedWrites {
     if (before === undefined || before.templateHash === write.response.templateHash) return write;
     // Offer no rollback for jobs or stateful deployments: a schema migration cannot be undone, and an older
     // version may not read data that a newer one wrote.
-    const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || keepsData(spec.template);
+    const isLasting = sequence.isJob(spec) || spec.template.restart !== "always" || usesData(spec.template);
     const undoTo = before.rollout?.version;
     return {
       ...write,
-      ...(sequence.hasOrder ? { update: isLasting || undoTo === undefined ? {} : { undoTo } } : {}),
+      ...(sequence.hasOrder && spec.holder === undefined
+        ? { update: isLasting || undoTo === undefined ? {} : { undoTo } }
+        : {}),
       ...(Object.keys(awaited).length > 0 ? { awaits: awaited } : {}),
     };
   }

@@ -9,7 +9,7 @@ import { declaredNamespaces, type Declared } from "../declared.ts";
 
 /**
  * Returns the orphans of completely declared applications. Deployments created by other means have a
- * different `application`, or none, and are never included.
+ * different `application`, or none, and are never included. Volumes come last, after their users.
  */
 export async function findOrphans(
   client: MusterClient,
@@ -27,5 +27,7 @@ export async function findOrphans(
   const others = isToPrune
     ? allKnown(await readAll(read), "Muster cannot determine whether it should be pruned")
     : (await read()).filter(isKnown);
-  return others.filter((view) => fullyDeclared.has(`${view.namespace}/${view.spec.application}`));
+  return others
+    .filter((view) => fullyDeclared.has(`${view.namespace}/${view.spec.application}`))
+    .toSorted((a, b) => Number(a.spec.holder !== undefined) - Number(b.spec.holder !== undefined));
 }

@@ -28,6 +28,7 @@ import { exactBytes } from "../../format/bytes.ts";
 import { removedByScaling } from "../../client/queries/unnamed-data.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentChange } from "../changes.ts";
+import { volumeSummary } from "../volumes/summary.ts";
 
 export async function planDeployments(
   client: MusterClient,
@@ -215,6 +216,7 @@ export function changeOf(
     kind: "deployment",
     namespace: spec.namespace,
     name: spec.name,
+    ...volumeSummary(spec),
     desired: spec.replicas,
     images: formatImages(spec.template),
     ...omitUndefined({ job: spec.job }),
@@ -245,6 +247,7 @@ function deletionOf({ namespace, name, replicas, spec }: DeploymentView): Deploy
     kind: "deployment",
     namespace,
     name,
+    ...volumeSummary(spec),
     action: "delete",
     replaced: replicas.length,
     desired: 0,

@@ -9,6 +9,8 @@ import { isKnown } from "../../model/deployment/listed-deployment.ts";
 import { isScheduledJob, workloadOf } from "../../model/deployment/workload.ts";
 import { isStopped } from "../../model/deployment/replica-count.ts";
 import type { MusterClient } from "../../client/muster-client.ts";
+import { holdersOf } from "../../model/storage/held-mounts.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
 
 export class Sequence {
   /** True if any declaration lists another declaration of this apply in `after`. */
@@ -38,13 +40,20 @@ export class Sequence {
     });
   }
 
+  /** Returns the holders in this apply of the volumes that the spec mounts or follows. */
+  volumesOf(spec: DeploymentSpec): readonly DeploymentSpec[] {
+    const { beside } = spec.holder ?? {};
+    const keys = beside === undefined ? holdersOf(spec) : [{ ...spec, name: holderNameOf(beside) }];
+    return keys.flatMap((key) => this.#specs.get(deploymentName(key)) ?? []);
+  }
+
   /** Sorts specs topologically, and otherwise keeps their order. */
   inOrder(specs: readonly DeploymentSpec[]): readonly DeploymentSpec[] {
     const left = new Set(specs);
     const ordered: DeploymentSpec[] = [];
     const take = (spec: DeploymentSpec): void => {
       if (!left.delete(spec)) return;
-      for (const other of this.dependenciesOf(spec)) take(other);
+      for (const other of [...this.volumesOf(spec), ...this.dependenciesOf(spec)]) take(other);
       ordered.push(spec);
     };
     for (const spec of specs) take(spec);

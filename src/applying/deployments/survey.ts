@@ -21,7 +21,7 @@ import { portsFreedFirst } from "./port-conflicts.ts";
 import { dataFirst, readExistingSpecs, type ExistingSpecs } from "./existing-specs.ts";
 import { withinQuota, type WithinQuota } from "./quota-check.ts";
 import { sequenceOf, type Sequence } from "./sequence.ts";
-import { copiesNotes, nodesForCopies } from "./notes/copies.ts";
+import { conversionNotes, copiesNotes, nodesForCopies } from "./notes/copies.ts";
 import { networkVolumeNotes } from "./notes/network-volumes.ts";
 import { csiDriversFor, csiNotes } from "./notes/csi.ts";
 import { guestNotes } from "./notes/guests.ts";
@@ -68,7 +68,7 @@ export async function survey(
   const services = declared.services ?? declared.composed?.specs.map(deploymentName) ?? [];
   await refuseChangedOwners(
     client,
-    specs.filter((spec) => services.includes(deploymentName(spec))),
+    specs.filter((spec) => spec.holder === undefined && services.includes(deploymentName(spec))),
     there,
   );
   const sequence = await sequenceOf(client, specs);
@@ -92,6 +92,7 @@ export async function survey(
     ...csiNotes(spec, before(spec), csiDrivers),
     ...scrapeNotes(spec),
     ...networkVolumeNotes(spec, before(spec)),
+    ...conversionNotes(spec, there),
     ...copiesNotes(spec, before(spec), nodes),
     ...(guests.get(deploymentName(spec)) ?? []),
     ...(withPorts.find((one) => deploymentName(one.spec) === deploymentName(spec))?.notes ?? []),

@@ -8,6 +8,8 @@ import { localVolumeMountsOf } from "../../model/deployment/template.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { ExistingSpecs } from "./existing-specs.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { sharedDataError } from "../volumes/refusals.ts";
 
 /** Throws ProblemError if a replicated service gets a volume whose data is in another deployment's copies. */
 export async function refuseChangedOwners(
@@ -32,6 +34,8 @@ export async function refuseChangedOwners(
       one.namespace === namespace && one.volume === volume;
     const hasData = stored.some((one) => isNamed(one) && (one.name ?? name) === name);
     const owner = replicated.find(isNamed);
+    if (owner?.name === holderNameOf(volume) && !hasData)
+      throw sharedDataError("x-muster-copies", { namespace, name }, volume);
     if (owner !== undefined && !hasData)
       throw new ProblemError({
         code: "conflict",

@@ -17,6 +17,7 @@ import { asDeclared, isOtherVersion, removedBy } from "./plan.ts";
 import { ignoreRefusal } from "../../model/problems/problem.ts";
 import { unnamedDataWarnings } from "./notes/unnamed-data.ts";
 import type { DeploymentWrite } from "../changes.ts";
+import { withoutConversionNotes, volumeSummary } from "../volumes/summary.ts";
 
 export async function workOfDeployments(
   client: MusterClient,
@@ -51,14 +52,15 @@ export async function workOfDeployments(
     return {
       kind: "deployment",
       key: spec,
-      response,
+      response: withoutConversionNotes(response, spec, sequence.volumesOf(spec)),
       job: spec.job,
+      ...volumeSummary(spec),
       ...missingObjects(declared, spec),
       notes: [...notesOf(spec), ...tagNotes(tags)],
     };
   };
   const ordered = new OrderedWrites(sequence, declare, async (spec) => {
-    const view = sequence.viewOf(spec);
+    const view = sequence.viewOf(spec) ?? found.views.get(deploymentName(spec));
     return (
       view === undefined ||
       sequence.runsAgain(spec) ||

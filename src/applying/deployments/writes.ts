@@ -8,6 +8,7 @@ import { deploymentName } from "../../model/deployment/spec.ts";
 import { ProblemError } from "../../model/problems/problem.ts";
 import type { Key } from "../declared.ts";
 import type { DeploymentWrite } from "../changes.ts";
+import { waitUntilExported } from "../volumes/export-wait.ts";
 
 export async function deletion(client: MusterClient, key: Key): Promise<DeploymentWrite> {
   return { kind: "deployment", key, response: await client.delete(key), end: "deleted" };
@@ -15,9 +16,11 @@ export async function deletion(client: MusterClient, key: Key): Promise<Deployme
 
 export function waitFor(
   client: MusterClient,
-  { key, response, end, missing }: DeploymentWrite,
+  { key, response, end, missing, volume }: DeploymentWrite,
 ): (options: WaitOptions) => Promise<Reached> {
   if (end === "deleted") return (options) => waitUntilGone(client, key, response, options).then(() => "gone");
+  if (volume?.copies === 1)
+    return (options) => waitUntilExported(client, key, response, options).then(() => "completed");
   if (missing !== undefined) {
     const message = `${deploymentName(key)} is waiting for ${missing.join(", ")}`;
     const next = "apply the missing objects; the workload then starts by itself";

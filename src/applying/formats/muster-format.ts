@@ -3,6 +3,7 @@ import { namespaceDefault } from "../../model/deployment/declaration.ts";
 import { ok } from "../../model/outcome.ts";
 import { parseManifests } from "../manifests.ts";
 import type { Format } from "./format.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
 
 export const musterFormat: Format = {
   detect: (files) => files,
@@ -10,12 +11,12 @@ export const musterFormat: Format = {
     const parsed = parseManifests(files, namespace);
     return parsed.ok ? ok({ declarations: parsed.value }) : parsed;
   },
-  declaringKey: /\b(image|containers)["']?\s*:/,
+  declaringKey: /\b(image|containers|volume)["']?\s*:/,
   namesIn(fields, namespace) {
-    const name = fields.get("name");
+    if ((fields.get("namespace") ?? namespace) !== namespace) return [];
+    const [name, volume] = [fields.get("name"), fields.get("volume")];
     const isManifest = fields.has("image") || fields.has("containers");
-    return isManifest && typeof name === "string" && (fields.get("namespace") ?? namespace) === namespace
-      ? [name]
-      : [];
+    if (isManifest) return typeof name === "string" ? [name] : [];
+    return typeof volume === "string" ? [holderNameOf(volume)] : [];
   },
 };

@@ -30,6 +30,7 @@ import { memberOf, textOf, type MapTree } from "./files/tree.ts";
 import { checkVolumes } from "./volumes/volume-rules.ts";
 import { awaitedJobOf } from "./services/deploy/awaited-job.ts";
 import { checkReplicatedVolumes, withGuests, composeCopiesWording } from "./volumes/replicated-volumes.ts";
+import { declaredVolumesOf } from "./volumes/declared-volumes.ts";
 
 export interface ComposeOptions extends ProjectOptions {
   /** Overrides the project's name as the namespace. */
@@ -41,8 +42,10 @@ export interface ComposeOptions extends ProjectOptions {
 }
 
 export interface Composed {
-  /** The specs, with dependencies first. */
+  /** The specs, with dependencies first. The holders of the volumes with `x-muster-copies` precede the services. */
   readonly specs: readonly DeploymentSpec[];
+  /** The top-level volumes, with or without copies. */
+  readonly volumes: readonly DeploymentKey[];
   /**
    * Specs of the services that are jobs because another service waits for their completion, in their plain
    * form without `job`. Muster 0.1.0 deployed these services in that form.
@@ -83,10 +86,13 @@ export function readCompose(
     value.kind === "map" && !declaresHosts(value) ? `${namespace}/${labelOf(service)}` : [],
   );
   const withJobs = withGuests(specs.map((spec) => awaitedJobOf(spec, specs) ?? spec));
-  if (project !== undefined) checkReplicatedVolumes(withJobs, project, report);
+  const { holders = [], names = [] } =
+    project === undefined ? {} : declaredVolumesOf(project, namespace, report);
+  if (project !== undefined) checkReplicatedVolumes(withJobs, holders, project, report);
   return report.faults.length === 0
     ? ok({
-        specs: withJobs,
+        specs: [...holders, ...withJobs],
+        volumes: names.map((name) => ({ namespace, name })),
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
         builds: builds ?? new Map(),

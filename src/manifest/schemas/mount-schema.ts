@@ -165,7 +165,7 @@ const longMount = v.pipe(
       field(parsedText("true or false", parseFlag), {
         type: "true or false",
         meaning:
-          "Shares the volume within the namespace. All deployments that mount it as `shared` see the same files and run on the volume's node.",
+          "Shares the volume within the namespace. All deployments that mount it as `shared` see the same files and run on the volume's node. A volume document with `copies: 2` replicates the volume.",
         example: "true",
       }),
       "false",

@@ -90,7 +90,7 @@ function parsePerNode(text: string): Outcome<number, string> {
 const constraints = (what: string) =>
   listOf(what, parsedText("a constraint such as disk=ssd", parseConstraint), constraintsMax);
 
-export const placeSchema = closedObject({
+const nodeRules = {
   on: v.optional(
     field(constraints("a list such as [disk=ssd]"), {
       type: "list of KEY=VALUE, KEY!=VALUE, KEY or !KEY",
@@ -117,6 +117,12 @@ export const placeSchema = closedObject({
     }),
     [],
   ),
+};
+
+export const volumePlaceSchema = closedObject(nodeRules);
+
+export const placeSchema = closedObject({
+  ...nodeRules,
   perNode: v.optional(
     field(parsedText("a whole number", parsePerNode), {
       type: "whole number",

@@ -53,6 +53,7 @@ function holderKey({ holder }: DeploymentSpec): string | undefined {
   return (
     holder &&
     [
+      placeText(holder.declaredPlace),
       holder.beside,
       holder.followers,
       holder.userResources?.cpuMillis,

@@ -391,6 +391,8 @@ export interface Scale {
 
 /** The requirements of a shared replicated volume's users on its machines, besides `place`. */
 export interface HolderSettings {
+  /** The volume's own placement rules. Only clients read them, to derive `place` again when the users change. */
+  readonly declaredPlace?: Place;
   /** Another shared replicated volume, whose two machines this one follows because they have a common user. */
   readonly beside?: string;
   /** The sorted volumes that name this one in `beside`. */

@@ -60,6 +60,7 @@ import {
 import { protocols } from "../../model/network/protocol.ts";
 import { priorities } from "../../model/scheduling/place.ts";
 import { holderConflict } from "../../model/storage/volume-holder.ts";
+import { omitUndefined } from "../../model/omit-undefined.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -126,6 +127,12 @@ export const storedSpecSchema = v.pipe(
     holder: v.exactOptional(
       closedObject({
         beside: v.exactOptional(nameSchema),
+        declaredPlace: v.exactOptional(
+          v.pipe(
+            placeSchema,
+            v.transform(({ on, prefer, tolerate }) => omitUndefined({ on, prefer, tolerate })),
+          ),
+        ),
         followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
         userResources: v.exactOptional(
           closedObject({

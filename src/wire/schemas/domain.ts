@@ -77,6 +77,7 @@ export const specSchema = v.object({
   holder: v.exactOptional(
     v.object({
       beside: v.exactOptional(nameSchema),
+      declaredPlace: v.exactOptional(placeSchema),
       followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
       userResources: v.exactOptional(userResourcesSchema),
     }),

@@ -21,13 +21,13 @@ export function colocationNotes(
   const applied = new Set([...specs, ...toPrune].map(deploymentName));
   const others = [...existing.values()].filter((spec) => !applied.has(deploymentName(spec)));
   const running = [...specs, ...others].filter(
-    ({ replicas, template }) => replicas > 0 && template.oneOff === undefined,
+    ({ replicas, template, holder }) => replicas > 0 && holder === undefined && template.oneOff === undefined,
   );
   const mounts = running.flatMap((spec) => sharedVolumesOf(spec).map((volume) => ({ spec, volume })));
   const byVolume = Map.groupBy(mounts, ({ volume }) => volume);
   const reported = new Set<DeploymentSpec>();
   const notes = new Map<string, readonly Note[]>();
-  for (const first of specs) {
+  for (const first of specs.filter(({ holder }) => holder === undefined)) {
     if (reported.has(first) || first.replicas === 0 || sharedVolumesOf(first).length === 0) continue;
     const members = new Set([first]);
     const binding = new Set<string>();

@@ -5,6 +5,9 @@ import { misfit } from "../../../model/scheduling/constraints.ts";
 import { storageBytesDefault } from "../../../model/storage/replication.ts";
 import type { NodeView } from "../../../model/views.ts";
 import type { Note } from "../../note.ts";
+import type { ExistingSpecs } from "../existing-specs.ts";
+import { heldVolumeOf } from "../../../model/storage/volume-holder.ts";
+import { sharedVolumesOf } from "../../../model/deployment/template.ts";
 
 /** Returns the fleet's nodes, or none if no spec has copies. Dead nodes count, because they may return. */
 export async function nodesForCopies(
@@ -23,9 +26,20 @@ export function copiesNotes(
   return [...(before === undefined ? [] : changeNotes(spec, before)), ...fleetNotes(spec, nodes)];
 }
 
+/** Returns the note for a holder that converts a shared volume. */
+export function conversionNotes(spec: DeploymentSpec, existing: ExistingSpecs): readonly Note[] {
+  const volume = heldVolumeOf(spec);
+  if (volume === undefined) return [];
+  if (spec.template.copies === undefined) return [{ kind: "volume-made-plain" }];
+  const isPlain = existing
+    .values()
+    .some((one) => sharedVolumesOf(one).includes(`${spec.namespace}/${volume}`));
+  return isPlain ? [{ kind: "volume-replicated" }] : [];
+}
+
 function changeNotes(spec: DeploymentSpec, before: DeploymentSpec): readonly Note[] {
   const { storageBytes = storageBytesDefault, template } = spec;
-  if (template.copies !== before.template.copies)
+  if (spec.holder === undefined && template.copies !== before.template.copies)
     return [
       template.copies === undefined ? { kind: "copies-removed" } : { kind: "copies-added", storageBytes },
     ];

@@ -3,7 +3,7 @@ import type { MusterClient } from "../../../client/muster-client.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import { allVolumeMountsOf, dataVolumesOf } from "../../../model/deployment/template.ts";
 import { ProblemError } from "../../../model/problems/problem.ts";
-import { guestVolumesOf, type GuestVolume } from "../../../model/storage/guest-volume.ts";
+import { isHeld, guestVolumesOf, type GuestVolume } from "../../../model/storage/guest-volume.ts";
 import type { Note } from "../../note.ts";
 import type { Key } from "../../declared.ts";
 
@@ -22,7 +22,10 @@ export async function guestNotes(
     return cause === undefined ? [] : [{ kind: "guest-volume", source, cause }];
   };
   const entries = specs.map(async (spec) => {
-    const sources = guestVolumesOf(spec.namespace, allVolumeMountsOf(spec.template));
+    const sources = guestVolumesOf(
+      spec.namespace,
+      allVolumeMountsOf(spec.template).filter((mount) => !isHeld(mount)),
+    );
     const distinct = new Map(sources.map((source) => [source.volume, source]));
     return [deploymentName(spec), (await Promise.all(distinct.values().map(notesOf))).flat()] as const;
   });

@@ -1,5 +1,6 @@
 import {
   explain,
+  fullPath,
   rootName,
   shortFormNames,
   type Explained,
@@ -15,7 +16,11 @@ const columnsMax = 100;
 export function registerExplain(program: Program, context: CliContext): void {
   program
     .command("explain")
-    .argument("[path]", "a field of the manifest, such as spec.containers.resources", rootName)
+    .argument(
+      "[path]",
+      "a field of the manifest, such as spec.containers.resources or volume.copies",
+      rootName,
+    )
     .option("-r, --recursive", "show all nested fields as a tree")
     .action(async (path, options, command) => {
       const flags = command.optsWithGlobals();
@@ -31,8 +36,8 @@ export function registerExplain(program: Program, context: CliContext): void {
 function pageOf({ field, fields }: Explained, columns: number): string {
   const about =
     field === undefined
-      ? `${rootName}\n\n${wrap("A deployment: what `muster apply -f FILE` declares, in YAML or JSON.", 0, columns)}`
-      : `${rootName}.${field.path}\n\n${factsOf(field)}\n${wrap(field.meaning, 0, columns)}`;
+      ? `${rootName}\n\n${wrap("A deployment: what `muster apply -f FILE` declares, in YAML or JSON. `muster explain volume` describes the document for a shared replicated volume.", 0, columns)}`
+      : `${fullPath(field.path)}\n\n${factsOf(field)}\n${wrap(field.meaning, 0, columns)}`;
   if (fields.length === 0) return about;
   const list = fields
     .map(
@@ -43,7 +48,7 @@ function pageOf({ field, fields }: Explained, columns: number): string {
     field === undefined
       ? `\n${wrap(`If there is only one container, its fields can be written at the top level instead of under \`containers\`: ${shortFormNames.join(", ")}.`, 0, columns)}`
       : "";
-  return `${about}\nfields:\n${list}${short}\nmuster explain ${rootName}.${field === undefined ? "" : `${field.path}.`}FIELD shows details.\n`;
+  return `${about}\nfields:\n${list}${short}\nmuster explain ${fullPath(field?.path)}.FIELD shows details.\n`;
 }
 
 function factsOf(field: FieldManual): string {
@@ -68,7 +73,7 @@ function treeOf({ field, fields }: Explained): string {
           `${"  ".repeat(depth)}${one.name}  (${[one.type, ...stateOf(one)].join("; ")})\n${lines(one.fields, depth + 1)}`,
       )
       .join("");
-  return `${rootName}${field === undefined ? "" : `.${field.path}`}\n${lines(fields, 1)}`;
+  return `${fullPath(field?.path)}\n${lines(fields, 1)}`;
 }
 
 function wrap(text: string, indent: number, columns: number): string {

@@ -1,4 +1,4 @@
-/** Shows the warnings and notes about Kubernetes files. */
+/** Shows the warnings and notes about Kubernetes files and shared volumes. */
 import type { Note } from "../../../applying/note.ts";
 import { formatMessage } from "../../../applying/resolved.ts";
 import type { FileMessage } from "../../../kubernetes/files/file-object.ts";
@@ -22,7 +22,7 @@ export function messageOutput({ console }: CliContext, flags: { readonly json?: 
   let kept: readonly FileMessage[] = [];
   return {
     async onMessages(messages) {
-      if (flags.json === true) kept = messages;
+      if (flags.json === true) kept = [...kept, ...messages];
       else for (const message of messages) await console.writeError(`${sanitize(lineOf(message))}\n`);
     },
     withMessages(entries) {

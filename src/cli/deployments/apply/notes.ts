@@ -9,6 +9,7 @@ import { commandOf } from "../../../model/problems/advice-text.ts";
 import { formatBytes } from "../../../format/bytes.ts";
 import type { Key } from "../../../applying/declared.ts";
 import type { DeploymentWrite } from "../../../applying/changes.ts";
+import { isHolderName, withVolumeNames } from "../../../format/volume-names.ts";
 
 /** Creates the formatter on use. At module level, it would load ICU data into every process. */
 const formatList = (items: readonly string[]): string => new Intl.ListFormat("en-GB").format(items);
@@ -27,6 +28,10 @@ export function formatNote(key: Key, note: Note): string {
       return stopsFirstWarning;
     case "copies-added":
       return `adding copies stops each replica once, while its data is copied into a volume of ${formatBytes(note.storageBytes)}; that space is reserved on two machines`;
+    case "volume-replicated":
+      return "all users of the volume stop once, while its data is copied into the replicated volume; its size is reserved on two machines";
+    case "volume-made-plain":
+      return "all users of the volume stop once, while its data is copied into a plain volume; the data is then on one machine only";
     case "volume-replaced":
       return `the files of volume ${note.volume} stay on ${note.wasRemote ? "the file server" : "their machine"}, and the replicas will no longer see them: copy them to the new volume first`;
     case "copies-removed":
@@ -34,7 +39,7 @@ export function formatNote(key: Key, note: Note): string {
     case "storage-grows":
       return "growing the volumes stops no replica; if a machine cannot grow a mounted file system, the space is available after the next restart";
     case "copies-on-one-node":
-      return "only one machine suits this deployment, so its data has one copy: add a second machine for the other copy; automatic failover needs three";
+      return `only one machine suits this ${isHolderName(key.name) ? "volume and its users" : "deployment"}, so its data has one copy: add a second machine for the other copy; automatic failover needs three`;
     case "copies-on-two-nodes":
       return `two machines cannot fail over automatically: if the primary's machine is lost, the replica waits for it, or for muster recover ${deploymentName(key)} --may-run-twice; a third machine of any size can vote without keeping data (muster node taint)`;
     case "ends-failure":
@@ -91,7 +96,7 @@ export async function printOrphanNotes(
       flags.prune === true
         ? `it was kept because other deployments were rejected or are not running${deleteHint}`
         : "--prune deletes it";
-    await console.writeError(`note: ${name} is no longer in the file: ${next}\n`);
+    await console.writeError(withVolumeNames(`note: ${name} is no longer in the file: ${next}\n`));
   }
 }
 

@@ -1,4 +1,3 @@
-import { deploymentName } from "../../../model/deployment/spec.ts";
 import { kindOf } from "../../../applying/kinds.ts";
 import { plan } from "../../../applying/plan.ts";
 import type { Difference } from "../../../manifest/differences.ts";
@@ -20,6 +19,7 @@ import {
 import { formatNote, printOrphanNotes } from "./notes.ts";
 import { messageOutput } from "./file-messages.ts";
 import type { Change } from "../../../applying/changes.ts";
+import { formatSubject, wordedFor } from "../../../format/volume-names.ts";
 
 export function registerPlan(program: Program, context: CliContext): void {
   program
@@ -72,10 +72,10 @@ function jsonOf({ kind, notes, ...change }: Change): object {
 function formatChanges(changes: readonly Change[]): string {
   const count = (action: Change["action"]): number => changes.filter((one) => one.action === action).length;
   const lines = changes.flatMap((change) => [
-    `${change.kind === "document" || change.step === undefined ? "" : `${change.step}. `}${deploymentName(change)}: ${kindOf(change).formatChange(change)}\n`,
+    `${change.kind === "document" || change.step === undefined ? "" : `${change.step}. `}${formatSubject(change)}: ${kindOf(change).formatChange(change)}\n`,
     ...change.fields.map(lineOf),
     ...(change.kind === "deployment" ? (change.takenPorts ?? []).map(portLine) : []),
-    ...change.notes.map((note) => `  ${formatNote(change, note)}\n`),
+    ...change.notes.map((note) => `  ${wordedFor(change.name, formatNote(change, note))}\n`),
   ]);
   return `${lines.join("")}plan: ${count("create")} to create, ${count("change")} to change, ${count("none")} unchanged${count("delete") === 0 ? "" : `, ${count("delete")} to delete`}; nothing was done\n`;
 }

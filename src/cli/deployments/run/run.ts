@@ -13,6 +13,7 @@ import { RunFailure, usageFailure } from "../../terminal/failure.ts";
 import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
+import { ownVolumeNotes } from "../../../applying/volumes/messages.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
@@ -39,7 +40,11 @@ export function registerRun(program: Program, context: CliContext): void {
       try {
         const run = await oneOffOf(line, () => connect(flags, context), context.console.interrupted);
         if (options.manifest === true) await show(context, flags, shortManifest(run.spec), manifestText);
-        else context.exitCode = await runOneOff(connect(flags, context), context, { ...run, timeoutMs });
+        else {
+          const client = connect(flags, context);
+          for (const text of await ownVolumeNotes(client, run.spec)) await note(text);
+          context.exitCode = await runOneOff(client, context, { ...run, timeoutMs });
+        }
       } catch (error) {
         throw errorCode(error) === "EPIPE" ? error : new RunFailure(error);
       }
@@ -59,6 +64,7 @@ export function registerRun(program: Program, context: CliContext): void {
     }
     const client = connect(flags, context);
     const { spec } = await withImagePort(client, written);
+    for (const text of await ownVolumeNotes(client, spec)) await note(text);
     const response = await client.declare(spec, { createOnly: true });
     const notes = [
       ...portNotes(spec, await networkFor(client, [spec])),

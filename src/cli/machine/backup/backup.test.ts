@@ -54,6 +54,26 @@ test("the backup contains a deployment's sleep policy", async () => {
   expect(readBackup(readFileSync(file), file, undefined).deployments[0]?.spec.sleep?.mode).toBe("freeze");
 });
 
+test("a restored shared replicated volume is unchanged, and waits for its copies", async () => {
+  const manifests = `{volume: uploads, copies: 2, place: {on: [zone!=x]}}\n---\n{name: web, image: web, mounts: [{volume: uploads, target: /data, shared: true}]}`;
+  expect(await node.muster("apply -f - --wait", manifests)).toMatchObject({ code: 0 });
+  await backup(file);
+  const { deployments } = readBackup(readFileSync(file), file, undefined);
+  expect(deployments.find(({ spec }) => spec.holder)?.copies).toHaveLength(1);
+  await node.close();
+  node = await createMemoryNode();
+  // Unlike a restored machine, the new in-memory node has the ID of the old one.
+  const copies = [{ replica: 0, node: "f".repeat(32) }];
+  for (const one of deployments.toReversed())
+    expect(await node.agent.deployments.restore(one.copies ? { ...one, copies } : one)).toMatchObject({
+      ok: true,
+    });
+  expect(await node.muster("plan -f -", manifests)).toMatchObject({ code: 0 });
+  const { errors } = await node.muster("apply -f - --wait --timeout 1s", manifests);
+  expect(errors).toContain("volume default/uploads is still not ready");
+  expect(node.world.node(1).machine.all()).toEqual([]);
+});
+
 test("stores can be restored from the backup, and secret values are encrypted in it", async () => {
   await node.muster("store set shop/web colour blue");
   await node.muster("store set shop/web pass --secret --file -", "hunter2");

@@ -64,8 +64,9 @@ export function expectMap(
 export function withKnownKeys(map: MapTree, known: readonly string[], report: Report): MapTree {
   for (const [name, { key }] of map.entries) {
     if (known.includes(name) || isExtension(name)) continue;
-    // Suggest one of Muster's `x-` keys only inside a service, the only map whose known keys include `x-api`.
-    const own = known.includes("x-api") ? suggestExtensionKey(name) : undefined;
+    // Only a service, whose known keys include `x-api`, can have all of Muster's `x-` keys.
+    const extension = suggestExtensionKey(name);
+    const own = known.includes("x-api") || known.includes(extension ?? "") ? extension : undefined;
     const suggestion = suggestKey(name, known) ?? own ?? nearest(name, known);
     const next = suggestion === undefined ? "custom keys must begin with x-" : `did you mean ${suggestion}?`;
     report.refuse(key, `unknown Compose key ${describe(name)}; ${next}`);

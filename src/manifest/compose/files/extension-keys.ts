@@ -15,6 +15,7 @@ import {
   type Tree,
   type Entry,
 } from "./tree.ts";
+import { volumeRows } from "../../tables/volume-fields.ts";
 
 const prefix = "x-muster-";
 /** Names that work both as `x-muster-NAME` and as `x-NAME`. New keys get only the long form. */
@@ -35,6 +36,8 @@ const names = [
 const shortKeys = shortNames.map((name) => `x-${name}`);
 const longKeys = names.map((name) => `${prefix}${name}`);
 const ownKeys = [...shortKeys, ...longKeys];
+/** The keys of a top-level volume. */
+export const volumeKeys = volumeRows.flatMap(({ compose }) => compose?.key ?? []);
 
 /**
  * Returns the service with long keys renamed to short ones (`x-muster-hosts` to `x-hosts`), so that later
@@ -87,6 +90,8 @@ export function noteIgnoredExtensions(file: Tree, report: Report): void {
   for (const [section, { value }] of sections) {
     if (section === "services")
       for (const { value: service } of entriesOf(value).values()) noteInService(service, report);
+    else if (section === "volumes")
+      for (const { value: volume } of entriesOf(value).values()) checkInVolume(volume, report);
     else noteMisplaced(value, false, report);
   }
 }
@@ -121,6 +126,23 @@ function noteInService(service: Tree, report: Report): void {
   }
 }
 
+/** A misspelled `x-muster-copies` is an error, because the volume would lose its second copy. `x-copies` may
+ * belong to another tool. */
+function checkInVolume(volume: Tree, report: Report): void {
+  for (const [key, { key: at, value }] of entriesOf(volume)) {
+    noteMisplaced(value, freeFormKeys.includes(key), report);
+    if (!isExtension(key) || volumeKeys.includes(key)) continue;
+    const suggestion = suggestExtensionKey(key);
+    if (!hasPrefix(key) && suggestion === undefined) continue;
+    const hint = volumeKeys.includes(suggestion ?? "")
+      ? `did you mean ${suggestion}?`
+      : `Muster's keys for a volume are ${volumeKeys.join(", ")}`;
+    const mayMeanCopies = (suggestion ?? `${prefix}copies`) === `${prefix}copies` && key !== "x-copies";
+    if (mayMeanCopies) report.refuse(at, `unknown key ${describe(key)}; ${hint}`);
+    else report.noteEach(at, `${describe(key)} is ignored; ${hint}`);
+  }
+}
+
 function noteMisplaced(tree: Tree, isFreeForm: boolean, report: Report): void {
   if (tree.kind === "list")
     for (const item of tree.items) {
@@ -138,11 +160,10 @@ function noteMisplaced(tree: Tree, isFreeForm: boolean, report: Report): void {
 }
 
 function noteIgnored(at: Origin, key: string, report: Report): void {
-  const effect =
-    key === `${prefix}copies` ? "; to replicate a volume, set the key on the service that mounts it" : "";
+  const orVolume = volumeKeys.includes(key) ? " or a top-level volume" : "";
   report.noteEach(
     at,
-    `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service${effect}`,
+    `${describe(key)} is ignored here: Muster reads its x- keys only directly below a service${orVolume}`,
   );
 }
 

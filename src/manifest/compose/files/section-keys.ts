@@ -4,6 +4,7 @@ import type { Report } from "./report.ts";
 import { notedKeys, refusedKeys } from "../../validation/not-supported.ts";
 import { ignoredKeys, supportedKeys } from "../services/service-keys.ts";
 import { memberOf, type MapTree } from "./tree.ts";
+import { volumeKeys } from "./extension-keys.ts";
 
 const stored = ["name", "file", "environment", "external", "labels", "template_driver"];
 
@@ -12,7 +13,7 @@ export const sectionKeys = {
     ...["attachable", "driver", "driver_opts", "enable_ipv4", "enable_ipv6"],
     ...["external", "internal", "ipam", "labels", "name"],
   ],
-  volumes: ["driver", "driver_opts", "external", "labels", "name"],
+  volumes: ["driver", "driver_opts", "external", "labels", "name", ...volumeKeys],
   configs: [...stored, "content"],
   secrets: [...stored, "driver", "driver_opts"],
   services: [...supportedKeys, ...ignoredKeys, ...Object.keys(notedKeys), ...Object.keys(refusedKeys)],

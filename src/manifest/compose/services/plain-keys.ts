@@ -9,9 +9,9 @@ import { memberOf, type MapTree } from "../files/tree.ts";
 import type { Draft } from "./draft.ts";
 import { dependentFields } from "../../validation/without-invalid-fields.ts";
 
-export function setPlainKeys(service: MapTree, draft: Draft, report: Report): void {
+export function setPlainKeys(service: MapTree, draft: Draft, report: Report, rows = allRows): void {
   const invalid: string[] = [];
-  for (const { name, compose } of allRows) {
+  for (const { name, compose } of rows) {
     const tree = compose === undefined ? undefined : memberOf(service, compose.key);
     if (compose === undefined || tree === undefined) continue;
     switch (compose.as) {

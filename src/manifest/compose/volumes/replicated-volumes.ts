@@ -1,18 +1,25 @@
 /** The rule that the named volumes of a service with `x-muster-copies: 2` belong to that service alone. */
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
-import { allVolumeMountsOf, dataVolumesOf, type VolumeMount } from "../../../model/deployment/template.ts";
+import {
+  localVolumeMountsOf,
+  allVolumeMountsOf,
+  dataVolumesOf,
+  type VolumeMount,
+} from "../../../model/deployment/template.ts";
 import type { Project } from "../files/project.ts";
 import type { Report } from "../files/report.ts";
 import { memberOf, textOf, type Tree } from "../files/tree.ts";
-import { asGuest, guestConflict } from "../../../model/storage/guest.ts";
+import { heldVolumesOf, asGuest, guestConflict } from "../../../model/storage/guest.ts";
 import type { CopiesWording } from "../../../model/storage/copies-conflicts.ts";
+import { heldVolumeOf } from "../../../model/storage/volume-holder.ts";
+import { withHeldVolumes } from "../../../model/storage/held-mounts.ts";
 
 export const composeCopiesWording: CopiesWording = {
   key: "x-muster-copies",
   job: "x-muster-job or x-muster-schedule",
   everywhere: "deploy.mode: global",
-  severalReplicas: "remove x-muster-copies",
+  severalReplicas: "move x-muster-copies to the volume in the top-level volumes",
 };
 
 export function hasCopies(service: Tree): boolean {
@@ -40,24 +47,39 @@ function deadlockOf(job: DeploymentSpec, specs: readonly DeploymentSpec[]): stri
     : undefined;
 }
 
+/** Like `guestConflict`, with Compose's remedy for a local volume beside a shared replicated one. */
+function mountConflict(spec: DeploymentSpec): string | undefined {
+  const [held] = heldVolumesOf(spec.template);
+  const [local] = localVolumeMountsOf(spec.template);
+  if (held === undefined || local === undefined) return guestConflict(spec);
+  return `cannot mount the replicated volume ${held}: its volume at ${local.target} would stay behind when ${held} changes machines; mount a named volume with x-muster-copies: 2 there, or a tmpfs`;
+}
+
 /** Refuses a service that mounts another one's replicated volume, because it would get a separate, empty volume. */
 export function checkReplicatedVolumes(
   specs: readonly DeploymentSpec[],
+  holders: readonly DeploymentSpec[],
   project: Project,
   report: Report,
 ): void {
   const replicated = specs.filter(({ template }) => template.copies !== undefined);
+  const held = new Set(holders.flatMap((spec) => (spec.template.copies && heldVolumeOf(spec)) ?? []));
   for (const [service, { key, value }] of project.services) {
     const spec = specs.find(({ name }) => name === labelOf(service));
     const at = memberOf(value, "volumes")?.at ?? key;
-    const conflict = spec && (guestConflict(spec) ?? deadlockOf(spec, specs));
+    const conflict = spec && (mountConflict(withHeldVolumes(spec, held)) ?? deadlockOf(spec, specs));
     if (conflict !== undefined) report.refuse(at, `${service} ${conflict}`);
     for (const volume of spec === undefined ? [] : namedVolumesOf(spec)) {
       const owner = replicated.find((one) => namedVolumesOf(one).has(volume));
-      if (owner !== undefined && owner !== spec)
+      if (owner === spec && held.has(volume))
         report.refuse(
           at,
-          `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or remove x-muster-copies`,
+          `both ${service} and its volume ${volume} have x-muster-copies: remove the key from ${service}, and set it on each of its volumes`,
+        );
+      else if (owner !== undefined && owner !== spec && !held.has(volume))
+        report.refuse(
+          at,
+          `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or move x-muster-copies to the volume in the top-level volumes`,
         );
     }
   }
