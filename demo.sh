@@ -197,14 +197,14 @@ find_copies() {
       .sort((a, b) => b.isPrimary - a.isPrimary).map((copy) => copy.nodeName).join(" ")') && [ -n "$secondary" ]
 }
 if [ -n "$lacking" ]; then
-  database="skipped the database with a replicated volume: this machine lacks $lacking"
+  database="skipped the fast failover of a database with a replicated volume: this machine lacks $lacking"
   say "$database"
 else
-  say "running Debian's PostgreSQL with its volume on two machines"
+  say "running Debian's PostgreSQL with its volume on two machines, and with fast failover"
   mkdir "$work/postgres"
   image=$(bun scripts/postgres-image.ts "$work/postgres")
   muster lab exec switch -- skopeo copy --quiet --dest-tls-verify=false "$image" "docker://$registry/postgres:1"
-  on n1 run "$registry/postgres:1" --name db --volume data:/data --copies 2 --storage 256Mi --wait -- postgresql-serve
+  on n1 run "$registry/postgres:1" --name db --volume data:/data --copies 2 --failover fast --storage 256Mi --wait -- postgresql-serve
   wait_until "PostgreSQL accepts queries" sql n1 "SELECT 1"
   wait_until "both copies are current" find_copies
   on n1 volume ls
@@ -213,8 +213,9 @@ else
   on n1 exec db -- psql -c "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id"
   lost_at=$(microseconds)
   show muster lab kill "$primary"
-  wait_until "PostgreSQL runs on $secondary" sql "$secondary" "SELECT 1"
-  database="$primary without power: PostgreSQL runs on $secondary with all 1000 rows after $((($(microseconds) - lost_at) / 1000)) ms"
+  wait_until "PostgreSQL commits on $secondary" sql "$secondary" "UPDATE orders SET id = id WHERE id = 1"
+  database="$primary without power: PostgreSQL commits on $secondary, with all 1000 rows, after $((($(microseconds) - lost_at) / 1000)) ms (--failover fast)"
+  say "$database"
   on "$secondary" exec db -- psql -c "SELECT count(*) FROM orders"
   [ "$(sql "$secondary" "SELECT count(*) FROM orders")" = 1000 ] || fail "the database has lost rows"
   on "$secondary" ps

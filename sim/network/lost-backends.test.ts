@@ -3,7 +3,7 @@ import { expect, test } from "bun:test";
 import { singleContainer } from "../../src/model/deployment/template.ts";
 import { deadGraceMs } from "../../src/node/network/services/lost-backends.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
-import { key, OneVolume } from "../storage/one-volume.ts";
+import { key, OneVolume, replicatedSpec } from "../storage/one-volume.ts";
 
 async function follow(fleet: OneVolume): Promise<void> {
   for (const { agent } of fleet.world.nodes)
@@ -23,6 +23,14 @@ test("a short stall of the primary's agent closes no connection, and a failover 
   expect(closedCounts(fleet)).toEqual([0, 0, 0]);
   await fleet.failOver();
   await fleet.world.run(1_000);
+  expect(closedCounts(fleet)).toEqual([2, 2]);
+});
+
+test("a fast failover closes all connections before the new instance starts", async () => {
+  await using fleet = await OneVolume.start();
+  await follow(fleet);
+  await fleet.declare({ ...replicatedSpec(), failover: "fast" });
+  await fleet.failOver();
   expect(closedCounts(fleet)).toEqual([2, 2]);
 });
 

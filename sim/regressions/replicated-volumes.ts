@@ -8,6 +8,11 @@ const node = "node/replication";
 const qemu = "adapters/replicated-disks/qemu";
 
 const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
+  "./sim/storage/fast-failover.test.ts": [
+    ["F2", "core/cohort/log/apply-promises.ts", "!mayBreakEarly(draft.base, promise, generation)", "false"],
+    ["F4", "core/cohort/leader/replica-controller.ts", "!leased.has(slot)", "true"],
+    ["planned restart", "core/cohort/storage/early-break.ts", "=== restartLeaseMs", "=== 0"],
+  ],
   "./sim/storage/copy-damage.test.ts": [
     ["truncated as its link breaks", machine, 'this.#enter("prove")', 'this.#enter("begin")'],
     [

@@ -4,8 +4,10 @@
  *   still counts after a copy that did not work has outdated it.
  * - R11: without faults, a slot that had two intact, current copies never has fewer.
  * - R12: the log reports a difference only between copies of which a fault has damaged one.
+ * - R13: no fast failover gives up a replica whose other copy is outdated (F2, F3).
  */
 import type { CohortState } from "../../src/core/cohort/state.ts";
+import { causeText } from "../../src/model/causes/cause.ts";
 import type { SimulatedNode } from "../world/world.ts";
 import { checkToCommitMs, type ImageDamage } from "./damage.ts";
 import type { ObservedFleet } from "./observed-fleet.ts";
@@ -14,6 +16,7 @@ import type { ObservedFleet } from "./observed-fleet.ts";
 const outageMsMax = 90_000;
 /** A comparison may report damage that later writes have just overwritten. */
 const lateResultMs = 15_000;
+const fastFailover = causeText("fast-failover");
 
 export class AvailabilityChecker {
   /** Enables R11. */
@@ -45,6 +48,7 @@ export class AvailabilityChecker {
     for (const replica of this.#runnableSince.keys())
       if (state === undefined || !this.#isRunnable(state, replica)) this.#runnableSince.delete(replica);
     if (state === undefined) return;
+    this.#checkFastFailovers(state);
     // A deployment that is created again has a new record.
     for (const replica of this.#broken.keys()) if (!state.copies.has(replica)) this.#broken.delete(replica);
     for (const [replica, { difference }] of state.copies) {
@@ -61,6 +65,19 @@ export class AvailabilityChecker {
     }
     if (this.outageMs > outageMsMax)
       checker.report("R10: a replica commits nothing, although a healthy node has an intact, current copy");
+  }
+
+  #checkFastFailovers({ history }: CohortState): void {
+    for (const [at, { cause, replica = 0 }] of history.entries()) {
+      if (cause !== fastFailover) continue;
+      const last = (code: "copy-outdated" | "copy-current"): number => {
+        const text = causeText(code, { replica });
+        return history.findLastIndex((event, index) => index < at && event.cause === text);
+      };
+      this.#fleet.world.occurred.add("fast failover");
+      if (last("copy-outdated") > last("copy-current"))
+        this.#fleet.checker.report(`R13: db/${replica} fails over early without a second current copy`);
+    }
   }
 
   #trackBrokenCopy({ copies }: CohortState, replica: number): void {

@@ -11,11 +11,11 @@ if (!isLong) console.log("skipped: the replication mutants run in ./check.sh lon
 
 test.skipIf(!isLong).each(Object.entries(mutants))(
   "storms fail only with the mutant %s",
-  async (name, { faults, lateCalls = 0 }) => {
+  async (name, { faults, lateCalls = 0, isFast = false }) => {
     await using child = Bun.spawn([process.execPath, script, name], { stderr: "inherit" });
     const output = await child.stdout.text();
-    expect(output).toMatch(/^seed \d+ R\d:/);
-    const profile = { name, faults, lateCalls, actions: [] };
+    expect(output).toMatch(/^seed \d+ R\d+:/);
+    const profile = { name, faults, lateCalls, isFast, actions: [] };
     for (const seed of [Number(output.split(" ")[1]), ...seeds(0, 5)])
       expect(await replicationStorm({ seed, nodes: 3, profile })).toMatchObject({ problems: [] });
   },

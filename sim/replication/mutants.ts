@@ -6,6 +6,7 @@ export interface Mutant extends Patch {
   /** The faults that expose the mutant in most storms. */
   readonly faults: readonly FaultName[];
   readonly lateCalls?: number;
+  readonly isFast?: true;
 }
 
 export const mutants: Readonly<Record<string, Mutant>> = {
@@ -27,6 +28,20 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     original: "this.#ports.disks.stopServing(id)",
     replacement: "Promise.resolve()",
     faults: ["unenforced lease"],
+  },
+  "F1: a fast failover keeps the old primary's server": {
+    file: "node/replication/local-copies.ts",
+    original: "this.#ports.disks.stopServing(id)",
+    replacement: "Promise.resolve()",
+    faults: ["isolation"],
+    isFast: true,
+  },
+  "F3: a fast failover does not need a second current copy": {
+    file: "core/cohort/storage/early-break.ts",
+    original: "return current.find(",
+    replacement: "return record.secondary ?? current.find(",
+    faults: ["power cut", "silent link"],
+    isFast: true,
   },
   "V4: a link connects again after the secondary's restart": {
     file: "adapters/replicated-disks/memory-link.ts",

@@ -19,6 +19,8 @@ export interface Profile {
   readonly actions: readonly ActionName[];
   /** Overrides the random `Fleet.lateCalls`. */
   readonly lateCalls?: number;
+  /** Whether the user sets `failover: fast`, and sometimes removes it. By default, half of the storms do. */
+  readonly isFast?: boolean;
   /** Every request follows a fault, instead of one in three. */
   readonly isDense?: true;
   /** A permanent loss, which occurs once, in a fleet that has converged. */
@@ -120,6 +122,9 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
     writeThrough.int(4) === 0,
   );
   const injector = new FaultInjector(fleet, profile.faults);
+  const failover = randomStream(seed, "failover");
+  const usesFast = profile.isFast ?? failover.int(2) === 0;
+  user.isFast = usesFast;
   await world.boot();
   user.hasCopies = !profile.actions.includes("add or remove copies") || rng.int(2) === 0;
   if (rng.int(3) === 0) injector.injectInNextPhase();
@@ -145,6 +150,11 @@ export async function replicationStorm(options: ReplicationStormOptions): Promis
       await user.actions[action]();
     } else if (loss === undefined) injector.inject();
     await fleet.run(rng.int(4_000));
+    if (usesFast && failover.int(user.isFast ? 6 : 2) === 0) {
+      user.isFast = !user.isFast;
+      world.trace(`user: failover ${user.isFast ? "fast" : "lease"}`);
+      await user.declare();
+    }
     if (rng.int(3) > 0 && (await fleet.run(20_000, () => unconverged(fleet) === undefined)))
       checkEqualCopies(fleet);
     if (rng.int(2) === 0) await user.repair();

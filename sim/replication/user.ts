@@ -15,6 +15,7 @@ export type ActionName = keyof User["actions"];
 
 export class User {
   hasCopies = true;
+  isFast = false;
   readonly #fleet: Fleet;
   readonly #isPerReplica: boolean;
   readonly #writesThrough: boolean;
@@ -95,6 +96,7 @@ export class User {
         ...(this.hasCopies ? { copies: 2 } : {}),
       }),
       ...(this.hasCopies ? { storageBytes: this.#storageBytes } : {}),
+      ...(this.hasCopies && this.isFast ? { failover: "fast" } : {}),
     };
     return this.request((agent, requestId) =>
       agent.deployments.declare(spec, { requestId, createOnly: false }),

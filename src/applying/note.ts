@@ -43,6 +43,8 @@ export type Note =
   | { readonly kind: "volume-replaced"; readonly volume: string; readonly wasRemote: boolean }
   | { readonly kind: "copies-added"; readonly storageBytes: number }
   | { readonly kind: "copies-removed" | "storage-grows" }
+  /** The change adds `failover: fast`, which has a price. */
+  | { readonly kind: "fast-failover" }
   /** The fleet is too small for a second copy, or for an automatic failover. */
   | { readonly kind: "copies-on-one-node" | "copies-on-two-nodes" }
   /**

@@ -71,7 +71,7 @@ function manifestWith(field: FieldManual): string {
       members.set("runtime", "vm").set("containers", "[{name: web, image: nginx, ports: [80]}]");
     if (
       depth === 0 &&
-      ["copies", "storage", "syncEvery", "verifyEvery", "writeThrough"].includes(keys[0] ?? "")
+      ["copies", "storage", "failover", "syncEvery", "verifyEvery", "writeThrough"].includes(keys[0] ?? "")
     )
       members.set("copies", "2").set("containers", '[{image: postgres, mounts: ["data:/data"]}]');
     members.set(keys[depth] ?? "", text);

@@ -43,6 +43,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...forPrograms(state),
     ...forAliasMaps(state),
     ...waitOf(state),
+    ...omitUndefined({ failover: spec.failover }),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(state),
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),

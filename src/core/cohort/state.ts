@@ -64,6 +64,8 @@ export interface PromiseRecord {
   readonly isLeftBehind?: true;
   /** Undefined means `leaseMs`. */
   readonly leaseDuration?: LeaseDuration;
+  /** `failover: fast` broke the promise while its lease lasted. */
+  readonly isBrokenEarly?: true;
   /** Wall clock when this stage or phase began. */
   readonly sinceMs: number;
   /** Container status from the latest logged report. Empty before the first. */
@@ -210,11 +212,15 @@ export function protocolOfState(state: CohortState): number {
   );
 }
 
+export function mayHoldLease(promise: PromiseRecord): boolean {
+  return isOccupying(promise) || promise.isBrokenEarly === true;
+}
+
 /** Returns the longest lease under which a replica may be running, if that is longer than `leaseMs`. */
 export function longestLeaseMs(state: Pick<CohortState, "promises" | "priorLeaseMs">): number | undefined {
   let longest = state.priorLeaseMs ?? 0;
   for (const promise of state.promises.values())
-    if (isOccupying(promise)) longest = Math.max(longest, promise.leaseDuration?.ms ?? 0);
+    if (mayHoldLease(promise)) longest = Math.max(longest, promise.leaseDuration?.ms ?? 0);
   return longest > leaseMs ? longest : undefined;
 }
 

@@ -107,6 +107,7 @@ function withTemplateOf(running: DeploymentSpec, wanted: DeploymentSpec): Deploy
     storageBytes,
     syncEveryMs,
     verifyEveryMs,
+    failover: running.failover,
     scale,
     update,
     programs,

@@ -1,4 +1,4 @@
-/** The manifest syntax of `copies`, `storage`, `syncEvery` and `verifyEvery`. */
+/** The manifest syntax of `copies`, `storage`, `failover`, `syncEvery` and `verifyEvery`. */
 import * as v from "valibot";
 import { exactBytes } from "../../format/bytes.ts";
 import { ok, refused, type Outcome } from "../../model/outcome.ts";
@@ -60,6 +60,17 @@ export function parseVerifyEvery(text: string): Outcome<number, string> {
     `is not a duration from ${formatVerifyEvery(verifyEveryMsMin)} to ${formatVerifyEvery(verifyEveryMsMax)}, or off`,
   );
 }
+
+/** The spec expresses the default, `lease`, by omitting the field. */
+export function parseFailover(text: string): Outcome<"fast" | undefined, string> {
+  if (text === "lease") return ok(undefined);
+  return text === "fast" ? ok(text) : refused("is not fast or lease");
+}
+
+export const failoverForm: Form<"fast" | undefined> = {
+  schema: v.optional(parsedText("fast or lease", parseFailover), "lease"),
+  write: String,
+};
 
 export const copiesForm: Form<2 | undefined> = {
   schema: v.optional(parsedText("1 or 2", parseCopies), "1"),

@@ -33,6 +33,7 @@ import {
   writeThroughWithoutCopies,
   type CopiesWording,
 } from "../../model/storage/copies-conflicts.ts";
+import { failoverConflict, fastBesideExclusive } from "../../model/storage/fast-failover.ts";
 import { guestConflict } from "../../model/storage/guest.ts";
 import { csiConflict } from "../../model/storage/csi-conflicts.ts";
 import type { Conflict } from "../validation/conflict.ts";
@@ -244,6 +245,10 @@ function copiesCheck(written: unknown, wording: CopiesWording | undefined) {
       wording,
     );
     if (conflict !== undefined) refuse("copies", conflict);
+    const failover = failoverConflict(spec, wording?.key);
+    if (failover !== undefined) refuse("failover", failover);
+    else if (spec.failover !== undefined && spec.guarantee !== undefined && hasFields(written, "guarantee"))
+      refuse("failover", fastBesideExclusive);
   });
 }
 

@@ -21,6 +21,8 @@ import {
   parseStorage,
   parseSyncEvery,
   parseVerifyEvery,
+  failoverForm,
+  parseFailover,
   storageForm,
   syncEveryForm,
   verifyEveryForm,
@@ -275,6 +277,21 @@ export const deploymentFields: Table<DeploymentFields> = {
       },
     ],
     compose: { key: "x-muster-storage", as: "text" },
+  },
+  failover: {
+    form: failoverForm,
+    type: "lease or fast",
+    meaning:
+      "With `copies: 2`, when the secondary takes over from a dead node. `lease` waits until the old instance must have stopped. `fast` does not wait, so an instance that is only cut off can run for 10 s more, without syncing a write. Changing this field does not replace replicas.",
+    example: "fast",
+    flags: [
+      {
+        usage: "--failover <mode>",
+        help: "with --copies 2: fast takes over from a dead node without waiting for its lease (default: lease)",
+        check: parseFailover,
+      },
+    ],
+    compose: { key: "x-muster-failover", as: "text" },
   },
   syncEveryMs: {
     name: "syncEvery",

@@ -26,8 +26,8 @@ const looseMaps: ReadonlySet<string> = new Set(["env", "labels", "probes", "reso
  * otherwise report that the required field is missing.
  */
 export const dependentFields: ReadonlyMap<PathKey | undefined, readonly string[]> = new Map([
-  ["copies", ["storage", "syncEvery", "verifyEvery", "writeThrough"]],
-  ["mounts", ["copies", "storage", "syncEvery", "verifyEvery", "writeThrough"]],
+  ["copies", ["storage", "failover", "syncEvery", "verifyEvery", "writeThrough"]],
+  ["mounts", ["copies", "storage", "failover", "syncEvery", "verifyEvery", "writeThrough"]],
   ["runtime", ["vm", "warm"]],
   ["ports", ["warm"]],
   ["probes", ["warm"]],

@@ -39,6 +39,7 @@ export function otherFieldChanges(before: DeploymentSpec, spec: DeploymentSpec):
     verifyEveryMs:
       spec.verifyEveryMs !== before.verifyEveryMs &&
       `verifyEvery ${spec.verifyEveryMs === undefined ? "default" : formatVerifyEvery(spec.verifyEveryMs)}`,
+    failover: spec.failover !== before.failover && `failover ${spec.failover ?? "lease"}`,
     job: formatJob(spec.job) !== formatJob(before.job) && formatJob(spec.job),
     holder: holderKey(spec) !== holderKey(before) && "users changed",
     configs: changedOwnConfigs(before.template, spec.template.ownConfigs).length > 0 && "configs changed",

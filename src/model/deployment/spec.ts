@@ -437,6 +437,8 @@ export interface DeploymentSpec extends Reach {
   readonly syncEveryMs?: number;
   /** With `copies`: how often the primary compares the copies, or `verifyOff`. Defaults to `verifyEveryMsDefault`. */
   readonly verifyEveryMs?: number;
+  /** With `copies`: the secondary takes over from a dead node without waiting for the lease of `guarantee`. */
+  readonly failover?: "fast";
   /** If undefined, the deployment is a service, whose replicas run continuously. */
   readonly job?: JobSpec;
   /** Set if the deployment is the holder of a shared replicated volume (storage/volume-holder.ts). */
@@ -528,6 +530,7 @@ export const deploymentSince: Since<DeploymentSpec> = {
   storageBytes: 4,
   syncEveryMs: 5,
   verifyEveryMs: 5,
+  failover: 5,
   job: 3,
   holder: 5,
 };

@@ -89,6 +89,8 @@ export interface DeploymentEndpoints extends Reach {
   readonly clientsWait?: true;
   /** Set only for the holder of a shared replicated volume. */
   readonly volumeNodes?: VolumeNodes;
+  /** The spec's field. Connections to a replica that was removed from a dead node get no grace period. */
+  readonly failover?: "fast";
   /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

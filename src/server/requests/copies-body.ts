@@ -1,4 +1,5 @@
 /** Validation of a spec's `template.copies`, and of the fields that require it, in a request body. */
+import { failoverConflict } from "../../model/storage/fast-failover.ts";
 import {
   copiesConflict,
   storageWithoutCopies,
@@ -10,7 +11,7 @@ import {
 import type { DeploymentSpec } from "../../model/deployment/spec.ts";
 
 export function copiesValidationErrors(
-  spec: CopiesFields & Pick<DeploymentSpec, "storageBytes" | "syncEveryMs" | "verifyEveryMs">,
+  spec: CopiesFields & Pick<DeploymentSpec, "storageBytes" | "syncEveryMs" | "verifyEveryMs" | "failover">,
 ): readonly string[] {
   if (spec.template.copies === undefined && spec.storageBytes !== undefined)
     return [`storageBytes ${storageWithoutCopies()}`];
@@ -20,6 +21,8 @@ export function copiesValidationErrors(
     return [`syncEveryMs ${syncEveryWithoutCopies()}`];
   if (spec.template.copies === undefined && spec.verifyEveryMs !== undefined)
     return [`verifyEveryMs ${verifyEveryWithoutCopies()}`];
+  const failover = failoverConflict(spec);
+  if (failover !== undefined) return [`failover ${failover}`];
   const conflict = copiesConflict(spec);
   return conflict === undefined ? [] : [`template.copies ${conflict}`];
 }

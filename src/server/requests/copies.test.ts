@@ -118,3 +118,32 @@ test("verifyEvery is refused outside its limits, and without copies", () => {
   expect(() => parse({ verifyEvery: "1d" })).toThrow("requires copies: 2");
   expect(() => v.parse(specSchema, { ...parse({}), verifyEveryMs: 0 })).toThrow("requires copies: 2");
 });
+
+test("failover: fast survives the API and an export, and needs protocol 5", () => {
+  const spec = parse({ copies: "2", failover: "fast" });
+  expect(spec).toStrictEqual({ ...parse({ copies: "2", failover: "lease" }), failover: "fast" });
+  expect(v.parse(specSchema, spec)).toEqual(spec);
+  expect(parse(shortManifest(spec))).toEqual(spec);
+  expect(protocolOfSpec(spec)).toBe(5);
+});
+
+const withSecondMount = (fields: object) => ({
+  copies: "2",
+  mounts: ["data:/data", { volume: "media", target: "/media", ...fields }],
+});
+const nfs = { remote: { type: "nfs", device: "nas:/media" } };
+
+test.each<[string, object]>([
+  ["requires copies: 2", {}],
+  ["cannot be fast with the volume media", withSecondMount(nfs)],
+  ["cannot be fast with the volume media", withSecondMount({ csi: { driver: "disks", size: "1Gi" } })],
+])("failover: fast is refused: %s", (message, fields) => {
+  expect(() => parse({ ...fields, failover: "fast" })).toThrow(message);
+  expect(() => v.parse(specSchema, { ...parse(fields), failover: "fast" })).toThrow(message);
+});
+
+test("failover: fast allows a read-only network volume, but no explicit guarantee", () => {
+  expect(parse({ ...withSecondMount({ ...nfs, readOnly: "true" }), failover: "fast" }).failover).toBe("fast");
+  expect(() => parse({ copies: "2", failover: "fast", guarantee: "exclusive" })).toThrow("cannot be fast");
+  expect(() => parse({ copies: "2", failover: "true" })).toThrow("is not fast or lease");
+});

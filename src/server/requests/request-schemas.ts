@@ -153,6 +153,7 @@ export const storedSpecSchema = v.pipe(
         ),
       ),
     ),
+    failover: v.exactOptional(choiceOf(["fast"] as const)),
     verifyEveryMs: v.exactOptional(
       v.pipe(
         integerInRange(verifyOff, verifyEveryMsMax),

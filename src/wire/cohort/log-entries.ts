@@ -36,7 +36,12 @@ import { peerViewRules } from "../views/deployments.ts";
 import { awaitedVersionsSchema, declaredOrderEntries } from "../schemas/version-order.ts";
 import { storePrefix } from "../../model/storage/store.ts";
 import { storeChangeSchema, storeStateSchema } from "../stores/values.ts";
-import { slotCopiesSchema, storageRequestSchema, secondaryStepSchema } from "./slot-storage.ts";
+import {
+  slotCopiesSchema,
+  storageRequestSchema,
+  secondaryStepSchema,
+  generationSchema,
+} from "./slot-storage.ts";
 import { hashSchema, specVersionSchema } from "./spec-version.ts";
 import { obstacleOf } from "../views/obstacles.ts";
 import { chainFields, checkpointSchema, historyOriginSchema } from "../schemas/history-chain.ts";
@@ -236,6 +241,7 @@ export const cohortCommandSchema = v.variant("kind", [
   v.object({
     ...stamp,
     kind: v.literal("break"),
+    generation: v.exactOptional(generationSchema),
     promises: promiseIdsSchema,
     reason: causeSchema,
     heardMs: v.exactOptional(millisSchema),
@@ -322,6 +328,7 @@ const promiseRecordSchema = v.object({
   sleep: v.exactOptional(sleepStatusSchema),
   isLeftBehind: v.exactOptional(v.literal(true)),
   leaseDuration: v.exactOptional(leaseDurationSchema),
+  isBrokenEarly: v.exactOptional(v.literal(true)),
   sinceMs: millisSchema,
   containers: containerReportsSchema,
 });
@@ -357,6 +364,7 @@ const rolloutSchema = v.object({
       storageBytes: v.exactOptional(countSchema),
       syncEveryMs: v.exactOptional(countSchema),
       verifyEveryMs: v.exactOptional(countSchema),
+      failover: v.exactOptional(v.literal("fast")),
     }),
   ),
   failure: v.exactOptional(

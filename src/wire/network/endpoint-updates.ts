@@ -56,6 +56,7 @@ const pieceSchema = v.object({
     hasApi: v.exactOptional(v.literal(true)),
     waitMs: v.exactOptional(millisSchema),
     clientsWait: v.exactOptional(v.literal(true)),
+    failover: v.exactOptional(v.literal("fast")),
     draining: v.exactOptional(replicasSchema),
     unready: v.exactOptional(replicasSchema),
     hostname: v.exactOptional(textSchema),

@@ -73,6 +73,7 @@ export const specSchema = v.object({
   storageBytes: v.exactOptional(positiveSchema),
   syncEveryMs: v.exactOptional(countSchema),
   verifyEveryMs: v.exactOptional(countSchema),
+  failover: v.exactOptional(v.literal("fast")),
   job: v.exactOptional(jobSchema),
   holder: v.exactOptional(
     v.object({

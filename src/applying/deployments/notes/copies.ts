@@ -23,7 +23,12 @@ export function copiesNotes(
   before: DeploymentSpec | undefined,
   nodes: readonly NodeView[],
 ): readonly Note[] {
-  return [...(before === undefined ? [] : changeNotes(spec, before)), ...fleetNotes(spec, nodes)];
+  const becomesFast = spec.failover !== undefined && before?.failover === undefined;
+  return [
+    ...(before === undefined ? [] : changeNotes(spec, before)),
+    ...(becomesFast ? [{ kind: "fast-failover" } as const] : []),
+    ...fleetNotes(spec, nodes),
+  ];
 }
 
 /** Returns the note for a holder that converts a shared volume. */

@@ -1,4 +1,5 @@
 /** Formats the notes of `apply` and `plan` for the command line. */
+import { fastFailoverPrice } from "../../../model/storage/fast-failover.ts";
 import { deploymentName } from "../../../model/deployment/spec.ts";
 import { stopsFirstWarning } from "../../../model/deployment/stop-first.ts";
 import type { Note } from "../../../applying/note.ts";
@@ -38,6 +39,8 @@ export function formatNote(key: Key, note: Note): string {
       return "removing copies stops each replica once, while its data is copied into plain volumes; the data is then on one machine only";
     case "storage-grows":
       return "growing the volumes stops no replica; if a machine cannot grow a mounted file system, the space is available after the next restart";
+    case "fast-failover":
+      return `fast failover has a price: ${fastFailoverPrice}; a network outage of a second or two also causes a failover`;
     case "copies-on-one-node":
       return `only one machine suits this ${isHolderName(key.name) ? "volume and its users" : "deployment"}, so its data has one copy: add a second machine for the other copy; automatic failover needs three`;
     case "copies-on-two-nodes":

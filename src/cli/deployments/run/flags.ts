@@ -17,7 +17,7 @@ import { parseFileFrom, parseVariableFrom } from "./config-flags.ts";
 /** Order of the flags in the help, grouped by subject. Flags that are not listed here come last. */
 const helpOrder = `name replicas scale-min scale-max scale-cpu scale-idle scale-sleep scale-wait
   publish site alias allow private after constraint prefer tolerate per-node everywhere priority
-  guarantee env env-file label volume copies storage tmpfs file secret
+  guarantee env env-file label volume copies storage failover tmpfs file secret
   entrypoint user workdir hostname add-host network dns dns-search
   dns-option cpu cpu-reservation memory memory-reservation disk pids ulimit shm-size sysctl pid ipc device privileged
   all-system-calls group-add cap-add cap-drop read-only allow-new-privileges user-namespace init interactive tty runtime

@@ -151,7 +151,7 @@ function formatDeployment(
   if (after !== undefined) facts.push(["after", formatDependencies(after).replaceAll(",", ", ")]);
   if (update !== undefined) facts.push(["update", formatUpdatePolicy(update)]);
   if (place !== undefined) facts.push(["place", formatPlace(place)]);
-  if (guarantee !== undefined) facts.push(["guarantee", guarantee]);
+  if (guarantee !== undefined && view.spec.failover === undefined) facts.push(["guarantee", guarantee]);
   facts.push(...copiesFacts(view));
   for (const { volume, status } of volumes) facts.push(["volume", `${volume} (replicated): ${status}`]);
   const { job } = view.spec;

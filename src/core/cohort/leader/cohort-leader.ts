@@ -32,7 +32,7 @@ import { isSpent } from "../run-once.ts";
 import { ReplicaController } from "./replica-controller.ts";
 import { ReportBatcher } from "./report-batcher.ts";
 import { ReturningNodes } from "./returning-nodes.ts";
-import { isOccupying, isServing, type CohortState, type PromiseRecord } from "../state.ts";
+import { isServing, mayHoldLease, type CohortState, type PromiseRecord } from "../state.ts";
 import { earlier, type Controller, type GroupConfig, type LeaderStep } from "./leader-step.ts";
 import { VoterController } from "./voter-controller.ts";
 import { HeldUpdateController } from "../versions/held-update-controller.ts";
@@ -391,7 +391,7 @@ export class CohortLeader {
     const settling = this.#proposals.settling();
     const promises = ids.filter((id) => {
       const promise = step.state.promises.get(id);
-      if (promise === undefined || (isOccupying(promise) && step.isLeased(id))) return false;
+      if (promise === undefined || (mayHoldLease(promise) && step.isLeased(id))) return false;
       return promise.node === node && !isServing(promise) && !settling.has(id);
     });
     if (promises.length > 0)

@@ -1,7 +1,8 @@
 /**
  * The leases under which the replicas of an exclusive deployment run. Nodes renew the leases periodically.
  * The leader grants a lease only after a quorum has confirmed its leadership. A slot is reassigned only after
- * every lease that this leader or an earlier one may have granted for that slot has expired.
+ * every lease that this leader or an earlier one may have granted for that slot has expired. `early-break.ts` has
+ * the one exception.
  *
  * The leader and the node each measure the lease on their own clock, so clocks are never compared. The node
  * starts counting before it sends its request, so the lease expires on the node first.
@@ -115,8 +116,8 @@ export class Leases {
       else if (!isLeased(id)) over.push(id);
     }
     for (const id of this.#grantedAt.keys()) {
-      const node = state.promises.get(id)?.node;
-      const isWaitedFor = this.#missing.has(id) || (node !== undefined && isLost(node));
+      const { node, isBrokenEarly = false } = state.promises.get(id) ?? {};
+      const isWaitedFor = isBrokenEarly || this.#missing.has(id) || (node !== undefined && isLost(node));
       const expiry = this.#expiry(state, id);
       if (isWaitedFor && now < expiry) this.#deadline = earlier(this.#deadline, expiry);
     }

@@ -25,6 +25,7 @@ import { Trial } from "../versions/trial.ts";
 import { earlier, type Controller, type LeaderStep } from "./leader-step.ts";
 import { watchVersion } from "../versions/version-watch.ts";
 import { RebootingNodes } from "./rebooting-nodes.ts";
+import { proposeEarlyBreaks, slotsUnderOldLease } from "../storage/early-break.ts";
 
 /** The components that the controller advances, and to which the leader also passes inputs. */
 interface Parts {
@@ -99,6 +100,7 @@ export class ReplicaController implements Controller {
     if (!step.isInFlight("break"))
       for (const [node, promises] of wanted.breaks)
         step.propose({ kind: "break", promises, ...lossOf(step.fleet, node) });
+    proposeEarlyBreaks(step);
     const forgotten = leases.advance(step);
     this.#waitFor(leases);
     if (forgotten.length > 0 && !step.isInFlight("break"))
@@ -116,7 +118,8 @@ export class ReplicaController implements Controller {
       this.#waitFor(preparation);
     }
     const isDecided = trial.isProven || scheduler.hasFailed;
-    const empty = wanted.missing.filter((slot) => !kept.has(slot));
+    const leased = slotsUnderOldLease(step);
+    const empty = wanted.missing.filter((slot) => !kept.has(slot) && !leased.has(slot));
     const filling = nextFilling(step.state, empty, {
       isDecided,
       isEmptied: (slot) => scheduler.isExpected(slot),

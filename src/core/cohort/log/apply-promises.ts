@@ -22,6 +22,7 @@ import { settlePins } from "../versions/pins.ts";
 import { noteSleep } from "./sleep-events.ts";
 import { cancelMove } from "../storage/apply-roles.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { mayBreakEarly } from "../storage/early-break.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -227,18 +228,23 @@ function historyKindOf(phase: InstancePhase): HistoryKind | undefined {
 }
 
 export function applyBreak(draft: Draft, change: Change<"break">): void {
+  const { generation } = change;
+  const isEarly = generation !== undefined;
   for (const id of change.promises) {
     const promise = draft.promises.get(id);
     if (promise === undefined || promise.stage === "broken") continue;
+    if (isEarly && !mayBreakEarly(draft.base, promise, generation)) continue;
     if (isWantedSlot(draft, promise.replica)) draft.emptyOtherwise += 1;
     // Reinsert the promise at the end of the map, because the oldest broken promises are dropped first.
     draft.promises.delete(id);
     draft.promises.set(id, {
       ...promise,
       stage: "broken",
+      ...(isEarly && { isBrokenEarly: true }),
       sinceMs: draft.atMs,
     });
     note(draft, { kind: "broken", cause: change.reason, heardMs: change.heardMs }, promise);
+    if (isEarly) note(draft, { kind: "copies", cause: causeText("fast-failover") }, promise);
   }
 }
 

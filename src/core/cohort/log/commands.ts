@@ -4,6 +4,7 @@
  *
  * Commands are plain data without Maps, undefined values or class instances, so any codec can encode them.
  */
+import type { Generation } from "../../../model/storage/replication.ts";
 import type { Cause } from "../../../model/causes/cause.ts";
 import type { LoggedDuration } from "../../../model/cohort/lease.ts";
 import type { RunChange } from "../../../model/jobs/job.ts";
@@ -183,6 +184,8 @@ export type LeaderChange =
   /** Marks these promises as broken, which frees their slots immediately. */
   | {
       readonly kind: "break";
+      /** Set if the lease has not expired: the generation of the copies on which the leader has decided. */
+      readonly generation?: Generation;
       readonly promises: readonly PromiseId[];
       readonly reason: Cause;
       /** Time of the last contact with the dead node. */

@@ -284,3 +284,30 @@ describe("volume verify", () => {
     expect([cohort.record?.current, cohort.record?.failure]).toEqual([["c"], undefined]);
   });
 });
+
+describe("an early break", () => {
+  const fast: DeploymentSpec = { ...replicated, failover: "fast" };
+  const entry = { kind: "break", promises: ["g/1"], reason: asCause("dead"), generation: basis } as const;
+
+  test("is proposed when the node dies, and survives a snapshot", () => {
+    const { state } = new Cohort(fast).members({ dead: ["b"] });
+    expect(state.promises.get("g/1")).toMatchObject({ stage: "broken", isBrokenEarly: true });
+    expect(decodeState(encodeState(state))).toEqual(state);
+  });
+
+  test("is void in a later generation, even if the other copy is current again", () => {
+    const cohort = new Cohort(fast).send({ kind: "begin", basis, stored: basis });
+    cohort.send({ kind: "synced", basis: generation(2), node: "c" });
+    expect(cohort.after(entry).promises.get("g/1")?.stage).toBe("promised");
+    expect(cohort.after({ ...entry, generation: generation(2) }).promises.get("g/1")?.stage).toBe("broken");
+  });
+
+  test("is void once the spec has lost failover: fast", () => {
+    expect(new Cohort().after(entry).promises.get("g/1")?.stage).toBe("promised");
+  });
+
+  test("is not proposed while the other copy is pending", () => {
+    const cohort = new Cohort(fast).send({ kind: "begin", basis, stored: basis, keepsCurrent: true });
+    expect(cohort.members({ dead: ["b"] }).state.promises.get("g/1")?.stage).toBe("promised");
+  });
+});

@@ -8,6 +8,7 @@ import type { Draft } from "../log/draft.ts";
 import { isOccupying } from "../state.ts";
 import type { Rollout } from "../versions/versions.ts";
 import { copiesConflict, resizeProblem } from "../../../model/storage/copies-conflicts.ts";
+import { failoverConflict } from "../../../model/storage/fast-failover.ts";
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
@@ -46,20 +47,27 @@ export function hasUnleasedReplica({ rollout, promises, base }: Draft): boolean 
 /** Returns what a later rollback needs to know about the spec that `declared` replaces. */
 export function aroundCopies({ spec, rollout }: Draft, declared: DeploymentSpec): Rollout["aroundCopies"] {
   if (spec.template.copies === declared.template.copies) return rollout?.aroundCopies;
-  const { storageBytes, syncEveryMs, verifyEveryMs } = spec;
+  const { storageBytes, syncEveryMs, verifyEveryMs, failover } = spec;
   return spec.guarantee === undefined
     ? { wasAvailable: true }
-    : omitUndefined({ storageBytes, syncEveryMs, verifyEveryMs });
+    : omitUndefined({ storageBytes, syncEveryMs, verifyEveryMs, failover });
 }
 
 /** Returns the spec after a rollback to `template`, with the settings that go with its `copies`. */
-export function rolledBack({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
+export function rolledBack(draft: Draft, template: ReplicaTemplate): DeploymentSpec {
+  const spec = withSettingsOf(draft, template);
+  const { failover: _failover, ...withLease } = spec;
+  return failoverConflict(spec) === undefined ? spec : withLease;
+}
+
+function withSettingsOf({ spec, rollout }: Draft, template: ReplicaTemplate): DeploymentSpec {
   if (spec.template.copies === template.copies) return withFormerTemplate(spec, template);
   const {
     guarantee: _guarantee,
     storageBytes: _storageBytes,
     syncEveryMs: _syncEveryMs,
     verifyEveryMs: _verifyEveryMs,
+    failover: _failover,
     ...rest
   } = spec;
   const { wasAvailable, ...settings } = rollout?.aroundCopies ?? {};

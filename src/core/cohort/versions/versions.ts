@@ -36,6 +36,7 @@ export interface Rollout extends Version {
     readonly storageBytes?: number;
     readonly syncEveryMs?: number;
     readonly verifyEveryMs?: number;
+    readonly failover?: "fast";
   };
   /** The rollout is in progress: the replicas of this version have not all run for long enough. */
   readonly isUnderWay: boolean;

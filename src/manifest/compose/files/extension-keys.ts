@@ -23,6 +23,7 @@ const shortNames = ["api", "hosts", "programs"];
 const names = [
   ...shortNames,
   "copies",
+  "failover",
   "job",
   "scale",
   "schedule",

@@ -67,6 +67,7 @@ export const volumeRows = {
   // Replicas that stop because of a volume.
   "later-copy": "another node has a later copy",
   failover: "the other copy takes over",
+  "fast-failover": "fast failover: if the node is only cut off, the replica runs there until its lease ends",
   "other-copy-kept": "the other copy is kept",
   "latest-data-abandoned": "its latest data is abandoned",
   "stopped-for-recovery": "the deployment is recovered",

@@ -23,6 +23,8 @@ export interface LostBackendsPorts {
 interface RemovedAddress {
   readonly node: NodeId;
   readonly removedAt: Instant;
+  /** Zero after a fast failover, because the old instance can commit nothing even if its node returns. */
+  readonly graceMs: number;
   /**
    * A replica on another node now has the address, as a replacement has its slot's IPv6 address. The old
    * connections cannot continue, and must be closed before there are new ones.
@@ -51,8 +53,10 @@ export class LostBackends {
 
   endpointsChanged(before: DeploymentEndpoints | undefined, after: DeploymentEndpoints | undefined): void {
     const removedAt = this.#ports.clock.now();
+    const graceMs = after?.failover === undefined ? deadGraceMs : 0;
     for (const [address, node] of this.#addressesOf(before))
-      if (!this.#removed.has(address)) this.#removed.set(address, { node, removedAt, isReassigned: false });
+      if (!this.#removed.has(address))
+        this.#removed.set(address, { node, removedAt, graceMs, isReassigned: false });
     for (const [address, node] of this.#addressesOf(after)) {
       const removed = this.#removed.get(address);
       if (removed?.node === node) this.#removed.delete(address);
@@ -73,8 +77,8 @@ export class LostBackends {
     const now = this.#ports.clock.now();
     const due: string[] = [];
     this.#deadline = undefined;
-    for (const [address, { node, removedAt, isReassigned }] of this.#removed) {
-      const dueAt = (this.#deadSince.get(node) ?? this.#startedAt) + deadGraceMs;
+    for (const [address, { node, removedAt, graceMs, isReassigned }] of this.#removed) {
+      const dueAt = (this.#deadSince.get(node) ?? this.#startedAt) + graceMs;
       if (this.#ports.isReached(node)) {
         if (isReassigned || now > removedAt + retentionMs) this.#removed.delete(address);
       } else if (isReassigned || now >= dueAt) {
