@@ -89,7 +89,7 @@ async function measureSharedVolume(): Promise<void> {
     command: ["sh", "-ec", `${script}; ${noteAndIdle}`],
     volumes: ["uploads:/uploads", `${notes}:/notes`],
   });
-  const upload = "cd /uploads; file=$$(mktemp XXXXXX); echo x | dd of=$$file conv=fsync";
+  const upload = "cd /uploads; file=$$(cat /proc/sys/kernel/random/uuid); echo x | dd of=$$file conv=fsync";
   const services = {
     web: { ...service("httpd -h /uploads"), deploy: { replicas: 2 } },
     worker: service(`${upload}; until wget -qO- http://web/$$file; do usleep 50000; done`),

@@ -30,6 +30,7 @@ import { formatReason } from "../../../format/event-cause.ts";
 import { phaseWithSleep, sleepStateOf, formatPhaseAge } from "../../../format/sleep-status.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatCopies } from "../../../format/copies-status.ts";
+import { fastFailoverPrice } from "../../../model/storage/fast-failover.ts";
 import { storageBytesDefault } from "../../../model/storage/replication.ts";
 import { formatSyncEvery, syncEveryMsDefault } from "../../../model/storage/sync-interval.ts";
 import { formatReach } from "../../../model/network/reach.ts";
@@ -172,6 +173,7 @@ function copiesFacts(view: DeploymentView): readonly [string, string][] {
   if (view.spec.template.copies !== undefined)
     facts.push(
       ["storage", `${formatBytes(view.spec.storageBytes ?? storageBytesDefault)} per copy`],
+      ["failover", view.spec.failover === undefined ? "lease" : `fast; ${fastFailoverPrice}`],
       ["sync every", formatSyncEvery(view.spec.syncEveryMs ?? syncEveryMsDefault)],
       ["verify every", formatVerifyEvery(view.spec.verifyEveryMs ?? verifyEveryMsDefault)],
     );

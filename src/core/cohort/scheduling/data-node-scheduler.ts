@@ -92,13 +92,14 @@ export class DataNodeScheduler {
       if (refused !== undefined && refused.dueAt > step.now) againAt = earlier(againAt, refused.dueAt);
       else if (step.fleet.alive.has(node) && !uncleared.has(node)) willing.add(node);
     }
-    // A node that has just failed waits for the poll of a copy whose refusal may be long out of date.
-    const polled = reachable.filter(({ node }) => {
+    // A node that has just failed waits for the poll of a copy whose refusal may be long out of date, and
+    // for an old primary that has returned and is stopping its replica.
+    const awaited = reachable.filter(({ node }) => {
       const refused = this.#refused.get(node);
-      return refused?.callId !== undefined && refused.dueAt > step.now;
+      return uncleared.has(node) || (refused?.callId !== undefined && refused.dueAt > step.now);
     });
     const waits = ({ node, replica }: BoundSlot): boolean =>
-      step.state.copies.get(replica)?.failedOn === node && polled.some((other) => other.replica === replica);
+      step.state.copies.get(replica)?.failedOn === node && awaited.some((other) => other.replica === replica);
     const open = choices.filter((slot) => willing.has(slot.node) && !waits(slot));
     const awarded = Map.groupBy(open, ({ replica }) => replica);
     const awards = [...awarded.values()].flatMap((nodes) => nodes.slice(0, 1));
