@@ -11,7 +11,7 @@ import { withoutInvalidFields } from "./validation/without-invalid-fields.ts";
 import { specBytesMax } from "./values/fields.ts";
 import type { Fault, SourceDocument } from "./yaml/source.ts";
 import { specBytesOf } from "./schemas/document-schema.ts";
-import type { CopiesWording } from "../model/storage/copies-conflicts.ts";
+import { fileWording, type CopiesWording } from "../model/storage/copies-conflicts.ts";
 
 /** Maximum number of validation errors that a `Problem` lists. Further errors are only counted. */
 const faultsShownMax = 50;
@@ -20,7 +20,7 @@ const faultsShownMax = 50;
 export function specOf(
   document: SourceDocument,
   namespace: string,
-  wording?: CopiesWording,
+  wording: CopiesWording = fileWording,
 ): Outcome<DeploymentSpec, readonly Fault[]> {
   const spec = checkInPasses(deploymentSchema(namespace, wording), document, withoutInvalidFields);
   if (spec.ok && specBytesOf(spec.value) > specBytesMax)

@@ -49,14 +49,18 @@ export function refuseTakenNames({ namespace, declared, before }: NamespaceState
         `the deployment "${spec.name}" in ${namespace} has the name that Muster needs for the replicated volume ${volume}`,
         "rename the deployment or the volume",
       );
-    if (spec.holder === undefined && same.length === 0)
-      throw conflict(
-        `a new deployment cannot have the name "${spec.name}": the prefix "${holderNameOf("")}" is reserved for replicated volumes`,
-        "rename the deployment",
-      );
+    if (spec.holder === undefined && same.length === 0) refuseReservedName(spec);
     if (spec.holder !== undefined && same.some((one) => declared.includes(one)))
       throw conflict(`the volume ${namespace}/${volume} is declared twice`, "remove one of the declarations");
   }
+}
+
+export function refuseReservedName(spec: Key): void {
+  if (volumeOfHolderName(spec.name) !== undefined)
+    throw conflict(
+      `a new deployment cannot have the name "${spec.name}": the prefix "${holderNameOf("")}" is reserved for replicated volumes`,
+      "rename the deployment",
+    );
 }
 
 /** Refuses a conversion while a deployment outside the files mounts the volume in its present form. */
@@ -72,7 +76,7 @@ export function refuseUsersLeftBehind(
   if (names !== "")
     throw conflict(
       `the volume ${namespace}/${volume} cannot become a ${to} volume, because this apply leaves out some of its users: ${names}`,
-      `apply the volume and all its users together; or delete ${names} first, which keeps the data, and apply each again afterwards`,
+      `apply the volume and all its users together, and prune the users that you no longer need; or delete ${names} first, which keeps the data, and apply each again afterwards`,
     );
 }
 

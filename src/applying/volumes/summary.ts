@@ -40,7 +40,7 @@ export function withoutConversionNotes(
 }
 
 export function formatVolumeChange(volume: VolumeSummary, action: DeploymentChange["action"]): string {
-  if (action === "delete") return "delete, the data is kept";
+  if (action === "delete") return "unmount, the data is kept";
   return action === "none" ? "unchanged" : `${action}, ${formatKind(volume)}`;
 }
 

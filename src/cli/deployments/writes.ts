@@ -80,7 +80,9 @@ function notesOf({ key, response, notes = [] }: Write): readonly string[] {
 function jsonOf({ write }: Arrived): object {
   const { key, response, end } = write;
   return {
-    ...(write.kind === "deployment" ? { missing: write.missing } : { kind: write.kind }),
+    ...(write.kind === "deployment"
+      ? { missing: write.missing, volume: write.volume }
+      : { kind: write.kind }),
     namespace: key.namespace,
     name: key.name,
     ...response,

@@ -16,6 +16,8 @@ export interface CopiesWording {
   readonly everywhere: string;
   /** The alternative to running one replica. */
   readonly severalReplicas: string;
+  /** The remedy for a shared mount. */
+  readonly shared: string;
 }
 
 /** Cohorts store refusals with these texts, so the texts must not change. */
@@ -24,6 +26,14 @@ const manifestWording: CopiesWording = {
   job: "job",
   everywhere: "place.everywhere",
   severalReplicas: "give each its own volume (perReplica: true)",
+  shared: "remove shared from the mount",
+};
+
+/** The texts for errors in a manifest file, which are not stored. */
+export const fileWording: CopiesWording = {
+  ...manifestWording,
+  severalReplicas: `${manifestWording.severalReplicas}, or set shared: true and move copies to a volume document`,
+  shared: `move copies to a volume document, or ${manifestWording.shared}`,
 };
 
 export function verifyEveryWithoutCopies({ key }: CopiesWording = manifestWording): string {
@@ -75,7 +85,7 @@ export function copiesConflict(
     return conflict(
       `the shared volume ${shared.volume}`,
       "a replicated volume belongs to one deployment",
-      "remove shared from the mount",
+      wording.shared,
     );
   if (dataVolumesOf(template).length === 0)
     return "requires a volume with data: caches, bind mounts and network volumes are not replicated; mount a volume, such as data:/var/lib/data";

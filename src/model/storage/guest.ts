@@ -69,7 +69,9 @@ export function guestConflict(spec: GuestFields): string | undefined {
       return conflict("a mount with from can only have volume, target, subpath and readOnly");
     if (areHeld) continue;
     if (job === undefined && template.oneOff === undefined)
-      return conflict("only a job or a one-off run can use another deployment's replicated volume");
+      return conflict(
+        "only a job or a one-off run can use another deployment's replicated volume; to share it between services, declare it in a volume document",
+      );
     if (from !== mounts[0]?.from)
       return conflict(`${mounts[0]?.from} may run on another machine; use one job for each`);
     const [local] = dataVolumesOf(template);

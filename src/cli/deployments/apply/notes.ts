@@ -93,12 +93,14 @@ export async function printOrphanNotes(
 ): Promise<void> {
   if (flags.json === true) return;
   for (const name of left.map(deploymentName)) {
-    // Only the name of a document has a dot.
-    const deleteHint = name.includes(".") ? "" : `; muster delete ${name} deletes it`;
+    // Only the name of a document has a dot. A volume cannot be deleted before its users.
+    const deleteHint = name.includes(".") || isHolderName(name) ? "" : `; muster delete ${name} deletes it`;
     const next =
       flags.prune === true
         ? `it was kept because other deployments were rejected or are not running${deleteHint}`
-        : "--prune deletes it";
+        : isHolderName(name)
+          ? "--prune unmounts it, and keeps its data"
+          : "--prune deletes it";
     await console.writeError(withVolumeNames(`note: ${name} is no longer in the file: ${next}\n`));
   }
 }

@@ -151,7 +151,7 @@ test("pruning keeps a mounted volume, and keeps the data of an unmounted one", a
   await write();
   expect(await apply(user("web", ["uploads"]), prune)).toContain("still mounted by web");
   expect(await run(`plan -f - ${prune}`, user("web", []), exitCodes.changes)).toContain(
-    "uploads: delete, the data is kept",
+    "uploads: unmount, the data is kept",
   );
   await apply(user("web", []), prune);
   await apply(file, prune);
@@ -192,7 +192,8 @@ test("exported manifests change nothing", async () => {
 
 test("a volume grows, but does not shrink", async () => {
   const sized = (size: string): string => project(`${copies}, x-muster-storage: ${size}`, service("web"));
-  await apply(sized("1Gi"));
+  const [entry] = JSON.parse((await editor.muster("apply -f - --wait --json", sized("1Gi"))).out);
+  expect(entry.volume).toEqual({ name: "uploads", copies: 2, storageBytes: 2 ** 30 });
   expect(await run("plan -f -", sized("2Gi"), exitCodes.changes)).toContain("storage: 1Gi -> 2Gi");
   expect(await run("plan -f -", sized("512Mi"), exitCodes.refused)).toContain("cannot shrink");
   expect(await refusal(sized("512Mi"))).toContain("cannot shrink");
@@ -206,6 +207,7 @@ test("muster run mounts the volume with --from, and warns of an own volume with 
 
 test("a new deployment cannot take the name of a holder", async () => {
   expect(await refusal(user("volume--x", []))).toContain('cannot have the name "volume--x"');
+  await run("run web --name volume--x", undefined, exitCodes.refused);
   await apply(volume("x"));
   expect(await refusal(user("volume--x", []))).toContain("needs for the replicated volume x");
 });

@@ -1,4 +1,4 @@
-/** The rule that the named volumes of a service with `x-muster-copies: 2` belong to that service alone. */
+/** Checks the mounts of replicated volumes. The volumes of a service with `x-muster-copies: 2` belong to it alone. */
 import { labelOf } from "../../../model/deployment/dns-label.ts";
 import { deploymentName, type DeploymentSpec } from "../../../model/deployment/spec.ts";
 import {
@@ -15,11 +15,14 @@ import type { CopiesWording } from "../../../model/storage/copies-conflicts.ts";
 import { heldVolumeOf } from "../../../model/storage/volume-holder.ts";
 import { withHeldVolumes } from "../../../model/storage/held-mounts.ts";
 
+const moveKey = "move x-muster-copies to the volume in the top-level volumes";
+
 export const composeCopiesWording: CopiesWording = {
   key: "x-muster-copies",
   job: "x-muster-job or x-muster-schedule",
   everywhere: "deploy.mode: global",
-  severalReplicas: "move x-muster-copies to the volume in the top-level volumes",
+  severalReplicas: moveKey,
+  shared: moveKey,
 };
 
 export function hasCopies(service: Tree): boolean {
@@ -79,7 +82,7 @@ export function checkReplicatedVolumes(
       else if (owner !== undefined && owner !== spec && !held.has(volume))
         report.refuse(
           at,
-          `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or move x-muster-copies to the volume in the top-level volumes`,
+          `${service} cannot mount the volume ${volume}: ${owner.name} has x-muster-copies, and shares its volumes only with jobs; give ${service} its own volume, or ${moveKey}`,
         );
     }
   }
