@@ -35,6 +35,7 @@ const inProse = new RegExp(
 export function withVolumeNames(text: string): string {
   if (!text.includes(holderNameOf(""))) return text;
   return text
+    .replaceAll("the replicated volumes of", "the data of")
     .replace(inRemoval, "volume rm --copy $1")
     .replace(inCommand, `$1${volumePrefix}$2`)
     .replace(
@@ -59,8 +60,10 @@ export function isHolderName(name: string): boolean {
 function withoutReplicas(text: string): string {
   return text
     .replaceAll(" (replica 0)", "")
-    .replaceAll("(replica 0 on ", "(on ")
-    .replaceAll(`1 replica of ${ownImage}`, "the volume")
+    .replaceAll("(replica 0 on ", "(primary on ")
+    .replaceAll(` with 1 replica of ${ownImage}`, "")
+    .replace(/\b(accepted|running), 1 replica\b/, "$1")
+    .replaceAll(" of its volumes", "")
     .replace(/\b(?:replica 0|1 replica|the replica|the deployment)\b/g, "the volume");
 }
 

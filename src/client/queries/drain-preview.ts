@@ -7,7 +7,7 @@ import { storageBytesDefault } from "../../model/storage/replication.ts";
 import { storeName, type StoreView } from "../../model/storage/store.ts";
 import type { NodeView } from "../../model/views.ts";
 import { formatStores } from "./store-quorum.ts";
-import { formatSubject, withVolumeNames } from "../../format/volume-names.ts";
+import { withVolumeNames } from "../../format/volume-names.ts";
 
 export interface FleetViews {
   readonly nodes: readonly NodeView[];
@@ -22,7 +22,7 @@ export function drainWarnings(node: NodeView, fleet: FleetViews): readonly strin
   const others = fleet.nodes.filter(
     ({ id, status, condition }) => id !== node.id && status === "alive" && condition !== "leaving",
   );
-  return [...votesWarning(node, others, fleet), ...copiesWarning(node, others, fleet)];
+  return [...votesWarning(node, others, fleet), ...copiesWarning(node, others, fleet)].map(withVolumeNames);
 }
 
 function votesWarning(
@@ -33,7 +33,7 @@ function votesWarning(
   const undrained = others.filter(({ condition }) => condition !== "draining");
   const keepsVote = (voters: readonly string[], voter: string): boolean =>
     voters.includes(voter) && undrained.length < Math.min(voters.length, 3);
-  const deploymentNames = deployments.filter(({ voters = [] }) => keepsVote(voters, id)).map(formatSubject);
+  const deploymentNames = deployments.filter(({ voters = [] }) => keepsVote(voters, id)).map(deploymentName);
   const storeNames = stores.filter(({ voters }) => keepsVote(voters, name)).map(storeName);
   const cohorts = [
     ...(deploymentNames.length === 0 ? [] : [shortList(deploymentNames, namesMax)]),
@@ -58,7 +58,7 @@ function copiesWarning(
       const hasCopy = (other: NodeView): boolean =>
         copies.some(({ node, state }) => node === other.id && state !== "outdated");
       const targets = others.filter((other) => hasCopy(other) || acceptsCopy(other, view.spec));
-      return targets.length < 2 ? [withVolumeNames(`${deploymentName(view)}/${replica}`)] : [];
+      return targets.length < 2 ? [`${deploymentName(view)}/${replica}`] : [];
     }),
   );
   if (replicas.length === 0) return [];

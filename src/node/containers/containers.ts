@@ -41,7 +41,6 @@ import { RunLogs, type RunLogsPorts } from "./run-logs.ts";
 import { Sessions } from "./sessions.ts";
 import { gatherUsage, ownUsage, withSleepingContainers, type UsagePorts, withoutHolders } from "./usage.ts";
 import type { MemberSelection } from "../fleet/listings.ts";
-import { formatSubject } from "../../format/volume-names.ts";
 
 export interface ContainersPorts
   extends FileCopyPorts, ForwardsPorts, UsagePorts, PastUsagePorts, RunLogsPorts {
@@ -187,7 +186,7 @@ export class Containers implements ContainersApi {
         if (spec.holder !== undefined)
           throw new ProblemError({
             code: "conflict",
-            message: `${formatSubject(key)} has no replica to restart`,
+            message: `${name} has no replica to restart`,
             next: "restart the deployments that use it",
           });
         if (spec.template.restart === "never")

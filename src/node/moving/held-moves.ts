@@ -25,7 +25,12 @@ export async function withLeadingHolder(
   const found =
     used === undefined ? named : await deployments.inspect({ namespace, name: holderNameOf(used) });
   if (!found.ok) throw new ProblemError(found.error);
-  const leading = found.value.spec.holder?.beside ?? volumeOf(found.value);
+  const beside = found.value.spec.holder?.beside;
+  const followed =
+    beside === undefined ? found : await deployments.inspect({ namespace, name: holderNameOf(beside) });
+  // The followed volume may have been removed since the last apply.
+  if (!followed.ok && followed.error.code !== "not-found") throw new ProblemError(followed.error);
+  const leading = volumeOf(followed.ok ? followed.value : found.value);
   return leading === undefined ? request : { ...options, namespace, name: holderNameOf(leading) };
 }
 

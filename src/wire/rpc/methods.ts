@@ -383,6 +383,12 @@ export const methods = {
     request: shareVolumeRequestSchema,
     response: shareVolumeResponseSchema,
   },
+  /** Lists the deployments whose replicas on the node mount a shared replicated volume. */
+  heldVolumeUsers: {
+    name: "node.held-volume-users",
+    request: v.object({ volume: sharedVolumeSchema }),
+    response: v.object({ deployments: v.array(idSchema) }),
+  },
   /** Removes the node's copy of a shared replicated volume. */
   removeHeldCopy: {
     name: "node.remove-held-copy",

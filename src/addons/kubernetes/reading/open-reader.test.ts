@@ -145,3 +145,17 @@ spec: { type: LoadBalancer, selector: { app: web }, ports: [{ port: 8080 }] }`;
   expect(await one.node.muster("apply -f - --wait", files)).toMatchObject({ code: 0 });
   expect(await one.list("Service")).toContain('"ingress":[{"ip":"10.0.0.2"}]');
 });
+
+test("a shared replicated volume is a claim whose problems are Events, and has no workload or Pod", async () => {
+  await using one = await harness();
+  await one.node.muster(
+    "apply -f - --wait",
+    "{volume: up, copies: 2, storage: 64Mi}\n---\n{name: web, image: web, mounts: [{volume: up, target: /up, shared: true}]}",
+  );
+  const names = async (kind: string): Promise<string[]> =>
+    JSON.parse(await one.list(kind)).items.map((item: { metadata: { name: string } }) => item.metadata.name);
+  expect(await names("PersistentVolumeClaim")).toEqual(["up"]);
+  expect([...(await names("Deployment")), ...(await names("StatefulSet"))]).toEqual(["web"]);
+  expect(await names("Pod")).toEqual(["web-0"]);
+  expect(await one.list("Event")).toContain('"reason":"VolumeConditionAbnormal","message":"one current copy');
+});

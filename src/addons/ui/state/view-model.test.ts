@@ -182,3 +182,31 @@ test("CPU usage is unknown until a node has two readings, and again after it reb
   });
   expect(measured).toEqual([undefined, 250, undefined]);
 });
+
+test("a shared replicated volume has a row with its users and problems, and counts as no replica", async () => {
+  const node = await createMemoryNode();
+  const end = new AbortController();
+  try {
+    await node.muster(
+      "apply -f - --wait",
+      "{volume: up, copies: 2, storage: 64Mi}\n---\n{name: web, image: web, mounts: [{volume: up, target: /up, shared: true}]}",
+    );
+    const state = new DashboardState();
+    const client = new MusterClient(node.socketPath);
+    for await (const line of watchFleet(client, { kinds: ["deployment", "node"] }, { signal: end.signal })) {
+      state.apply(line);
+      if ("synced" in line) break;
+    }
+    expect(viewModelOf(state, 0)).toMatchObject({
+      headline: "1 volume needs attention.",
+      runningText: "1 replica runs on 1 node",
+      rows: [
+        { label: "volume up", volume: { users: ["web"] }, images: [], problems: [{ kind: "one-copy" }] },
+        { label: "web" },
+      ],
+    });
+  } finally {
+    end.abort();
+    await node.close();
+  }
+});

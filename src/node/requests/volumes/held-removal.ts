@@ -14,10 +14,16 @@ import { formatSubject } from "../../../format/volume-names.ts";
 import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 import { isHolder, usedVolumeProblem } from "../../../model/storage/held-volumes.ts";
 import { methods } from "../../../wire/rpc/methods.ts";
+import type { CopyView } from "../../../model/problems/deployment-problem.ts";
+import { type ListedDeployment, isKnown } from "../../../model/deployment/listed-deployment.ts";
+import type { PromiseTerms } from "../../../model/cohort/promise.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { sharedVolumesOf } from "../../../model/deployment/template.ts";
 
 export interface HeldRemovalPorts {
   readonly clock: Clock;
   readonly peers: Peers;
+  readonly promiseTable: { entries(): Iterable<{ readonly terms: PromiseTerms }> };
   readonly deployments: Pick<DeploymentsApi, "list" | "inspect" | "delete">;
 }
 
@@ -32,6 +38,12 @@ export class HeldRemoval {
   constructor(ports: HeldRemovalPorts, volumes: VolumesApi) {
     this.#ports = ports;
     this.#volumes = volumes;
+    ports.peers.handle(methods.heldVolumeUsers, async (_from, { volume }) => ({
+      deployments: [...ports.promiseTable.entries()].flatMap(
+        ({ terms: { deployment, namespace, template } }) =>
+          heldVolumesOf(template).some((one) => `${namespace}/${one}` === volume) ? deployment : [],
+      ),
+    }));
     ports.peers.handle(methods.removeHeldCopy, async (_from, request) => {
       const [namespace = "", volume = ""] = request.volume.split("/");
       try {
@@ -63,14 +75,39 @@ export class HeldRemoval {
         ...advise`${{ kind: "list-volumes" }} lists the volumes of all nodes`,
       });
     const away = logged.find(({ node }) => !nodes.some((one) => one.node === node));
+    const all = await deployments.list(namespace, { complete: true });
     const problem =
-      usedVolumeProblem(key, await deployments.list(namespace, { complete: true }), "removed") ??
-      (away && awayProblem(key, away.nodeName));
+      usedVolumeProblem(key, all, "removed") ??
+      (away && awayProblem(key, away.nodeName)) ??
+      (await this.#changingUserProblem(`${namespace}/${volume}`, all, logged));
     if (problem !== undefined) throw new ProblemError(problem);
     const deleted = await deployments.delete(key, options);
     if (!deleted.ok && deleted.error.code !== "not-found") throw new ProblemError(deleted.error);
     const targets = new Map([...withCopy, ...logged].map(({ node, nodeName }) => [node, nodeName]));
     await this.#removeCopies(`${namespace}/${volume}`, targets);
+  }
+
+  /** Finds a user that is between two versions: its old replicas still run, or it waits for the plain volume. */
+  async #changingUserProblem(
+    volume: SharedVolume,
+    all: readonly ListedDeployment[],
+    copies: readonly CopyView[],
+  ): Promise<Problem | undefined> {
+    const responses = await Promise.all(
+      copies.map(({ node }) => this.#ports.peers.call(node, methods.heldVolumeUsers, { volume }, removalMs)),
+    );
+    const running = responses.flatMap(({ deployments }) => deployments);
+    const user = all
+      .filter(isKnown)
+      .filter((view) => view.status === "active" && !isHolder(view))
+      .find(({ id, spec }) => running.includes(id) || sharedVolumesOf(spec).includes(volume));
+    return (
+      user && {
+        code: "conflict",
+        message: `volume ${volume} was not removed: ${user.name} still uses it`,
+        ...advise`${{ kind: "inspect", deployment: deploymentName(user) }} shows whether an update is in progress; add --copy to remove only this machine's unused copy`,
+      }
+    );
   }
 
   /** Retries, because a node refuses while its copy is open, and while another node has an older copy. */

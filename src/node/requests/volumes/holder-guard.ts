@@ -18,7 +18,7 @@ export async function holderProblem(
   if (!all.some((one) => one.name === key.name && isHolder(one))) return undefined;
   if (effect !== "scaled up") return usedVolumeProblem(key, all, effect);
   return {
-    code: "invalid-request",
+    code: "conflict",
     message: `${formatSubject(key)} cannot be scaled: it is mounted on one machine`,
     next: "scale the deployments that use it",
   };

@@ -20,6 +20,7 @@ import type { Keyring } from "../../identity/keyring.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { ListedCopy, Replication } from "../../replication/replication.ts";
 import { confirmedView, type LocatingPorts } from "../../cohorts/views/located-view.ts";
+import { formatSubject, isHolderName } from "../../../format/volume-names.ts";
 
 export interface NodeCopiesPorts extends LocatingPorts {
   readonly replication: Pick<Replication, "list" | "remove"> | undefined;
@@ -172,7 +173,16 @@ function formatCopy(metadata: CopyMetadata): string {
   return `this node's copy of ${deploymentName(metadata)}/${metadata.volumes.join()}`;
 }
 
+export function heldCopyInUseProblem(holder: DeploymentKey): Problem {
+  return {
+    code: "conflict",
+    message: `this node's copy of ${formatSubject(holder)} is in use`,
+    ...advise`first stop the volume's users, and then the volume: ${{ kind: "stop", deployment: deploymentName(holder) }} --wait`,
+  };
+}
+
 function inUseProblem(metadata: CopyMetadata): Problem {
+  if (isHolderName(metadata.name)) return heldCopyInUseProblem(metadata);
   return {
     code: "conflict",
     message: `${formatCopy(metadata)} is in use by replica ${metadata.replica}`,

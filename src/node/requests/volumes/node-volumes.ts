@@ -18,7 +18,7 @@ import { placeOfVolume, sharedOwner } from "../../promises/spec/volume-locations
 import { listTimeoutMs } from "../../containers/volumes-on.ts";
 import type { MoveSetVolume, OldCopyView } from "../../../model/storage/volume-move.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import { NodeCopies, type NodeCopiesPorts } from "./node-copies.ts";
+import { heldCopyInUseProblem, NodeCopies, type NodeCopiesPorts } from "./node-copies.ts";
 import { gather, type ListingPorts } from "../../fleet/listings.ts";
 import type { NodeSelection } from "../../../model/fleet/listing.ts";
 import { jsonAs } from "../../../wire/encoding/codec.ts";
@@ -27,6 +27,7 @@ import { declaredVolumeProblem } from "../../../model/storage/volume-users.ts";
 import type { SharedVolume } from "../../../model/scheduling/offers.ts";
 import { HeldRemoval, type HeldRemovalPorts } from "./held-removal.ts";
 import type { WriteOptions } from "../../../api/writes.ts";
+import { holderNameOf } from "../../../model/storage/guest-volume.ts";
 
 export interface NodeVolumesPorts extends NodeCopiesPorts, ListingPorts {
   readonly deployments: ListingPorts["deployments"] & HeldRemovalPorts["deployments"];
@@ -198,6 +199,7 @@ export class NodeVolumes implements VolumesApi {
     const { owner, of } = ownerOf(key, volume);
     for (const check of this.#removalChecks) check({ owner: { deployment: owner, namespace }, volume });
     const user = this.#userOf(owner, volume);
+    if (user?.name === holderNameOf(volume)) throw new ProblemError(heldCopyInUseProblem(user));
     if (user !== undefined)
       throw new ProblemError({
         code: "conflict",
@@ -245,7 +247,10 @@ export class NodeVolumes implements VolumesApi {
 function ownerOf({ namespace, name }: VolumeKey, volume: string): { owner: DeploymentId; of: string } {
   return name === undefined
     ? { owner: volumeIdOf(`${namespace}/${volume}`), of: `shared in ${namespace}` }
-    : { owner: deploymentIdOf(namespace, name), of: `of ${namespace}/${name}` };
+    : {
+        owner: deploymentIdOf(namespace, name),
+        of: name === holderNameOf(volume) ? `replicated in ${namespace}` : `of ${namespace}/${name}`,
+      };
 }
 
 async function withProblemErrors<T>(work: Promise<T>): Promise<T> {

@@ -1,0 +1,34 @@
+import { expect, test } from "bun:test";
+import { createMemoryNode } from "../../../test/memory-node.ts";
+import { FleetState } from "./fleet-state.ts";
+import { watchFleet } from "../../client/streams/watch-fleet.ts";
+import { MusterClient } from "../../client/muster-client.ts";
+import { findingsOf } from "./findings.ts";
+
+test("a problem of a shared replicated volume is reported under the name of the volume", async () => {
+  const node = await createMemoryNode();
+  const end = new AbortController();
+  try {
+    await node.muster(
+      "apply -f - --wait",
+      "{volume: up, copies: 2, storage: 64Mi}\n---\n{name: web, image: web, mounts: [{volume: up, target: /up, shared: true}]}",
+    );
+    const state = new FleetState();
+    const client = new MusterClient(node.socketPath);
+    for await (const line of watchFleet(client, { kinds: ["deployment", "node"] }, { signal: end.signal })) {
+      state.apply(line);
+      if ("synced" in line) break;
+    }
+    const unwell = [...findingsOf(state, 0, () => 0).values()].filter((one) => one.state === "unwell");
+    expect(unwell).toMatchObject([
+      {
+        about: "volume",
+        name: "default/up",
+        headline: expect.stringMatching(/^volume default\/up: one current copy.*\(primary on n1\)$/),
+      },
+    ]);
+  } finally {
+    end.abort();
+    await node.close();
+  }
+});
