@@ -15,7 +15,7 @@ import { required } from "./forms.ts";
 
 export interface VolumeFields extends Pick<
   DeploymentSpec,
-  "application" | "storageBytes" | "syncEveryMs" | "verifyEveryMs"
+  "application" | "storageBytes" | "failover" | "syncEveryMs" | "verifyEveryMs"
 > {
   readonly volume: string;
   readonly namespace?: string;
@@ -63,6 +63,11 @@ export const volumeFields: Table<VolumeFields> = {
     ...deploymentFields.storageBytes,
     meaning:
       "Size of the volume, from 64Mi to 4Ti, rounded up to a whole Mi. The size can grow but not shrink.",
+  },
+  failover: {
+    ...deploymentFields.failover,
+    meaning:
+      "When the secondary takes over from a dead node. `lease` waits until the old mount must have ended. `fast` does not wait, so users that are only cut off can run for 10 s more, without syncing a write.",
   },
   syncEveryMs: {
     ...deploymentFields.syncEveryMs,

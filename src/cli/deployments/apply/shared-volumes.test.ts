@@ -190,6 +190,15 @@ test("exported manifests change nothing", async () => {
   }
 });
 
+test("a plan states the price of a fast failover", async () => {
+  const file = project(`${copies}, x-muster-failover: fast`, service("web"));
+  expect(await run("plan -f -", file, exitCodes.changes)).toMatch(
+    /volume shop\/uploads: create.*\n  fast failover has a price/,
+  );
+  await apply(file);
+  expect((await holder("uploads")).failover).toBe("fast");
+});
+
 test("a volume grows, but does not shrink", async () => {
   const sized = (size: string): string => project(`${copies}, x-muster-storage: ${size}`, service("web"));
   const [entry] = JSON.parse((await editor.muster("apply -f - --wait --json", sized("1Gi"))).out);
