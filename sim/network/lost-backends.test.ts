@@ -4,6 +4,7 @@ import { singleContainer } from "../../src/model/deployment/template.ts";
 import { deadGraceMs } from "../../src/node/network/services/lost-backends.ts";
 import { deploymentIdOf } from "../../src/wire/encoding/digest.ts";
 import { key, OneVolume, replicatedSpec } from "../storage/one-volume.ts";
+import { held, startShared, users, volume } from "../storage/shared-copies-harness.ts";
 
 async function follow(fleet: OneVolume): Promise<void> {
   for (const { agent } of fleet.world.nodes)
@@ -32,6 +33,17 @@ test("a fast failover closes all connections before the new instance starts", as
   await fleet.declare({ ...replicatedSpec(), failover: "fast" });
   await fleet.failOver();
   expect(closedCounts(fleet)).toEqual([2, 2]);
+});
+
+test("all connections to a shared volume's user are closed when it runs on the other copy", async () => {
+  await using fleet = await startShared([volume("data", { failover: "fast" }), ...users(held())]);
+  await follow(fleet);
+  await fleet.failOver();
+  await fleet.world.run(500);
+  const counts = closedCounts(fleet);
+  expect(counts).not.toContain(0);
+  await fleet.world.run(2 * deadGraceMs);
+  expect(closedCounts(fleet)).toEqual(counts);
 });
 
 test("IPv4 connections to a replaced stateless replica are closed when the grace period ends", async () => {

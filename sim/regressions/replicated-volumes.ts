@@ -8,6 +8,9 @@ const node = "node/replication";
 const qemu = "adapters/replicated-disks/qemu";
 
 const rowsByTestFile: Readonly<Record<string, readonly Row[]>> = {
+  "./sim/network/lost-backends.test.ts": [
+    ["a shared volume's user", "node/network/services/lost-backends.ts", "removed.graceMs = 0", "continue"],
+  ],
   "./sim/storage/fast-failover.test.ts": [
     ["F2", "core/cohort/log/apply-promises.ts", "!mayBreakEarly(draft.base, promise, generation)", "false"],
     ["F4", "core/cohort/leader/replica-controller.ts", "!leased.has(slot)", "true"],

@@ -104,9 +104,9 @@ test("F2: an early break that follows the primary's begin in the log restarts no
   const { syncMs } = primary;
   await expectSameInstance(fleet, async () => {
     // The `begin` is still uncommitted when the leader learns of the death.
-    for (const node of world.nodes) if (!leads(node)) node.syncMs = [2_200, 2_200];
+    for (const node of world.nodes) if (leads(node) || node === primary) node.syncMs = [1_500, 1_500];
     primary.disks.mounts.forEach(({ link }) => link?.reset());
-    await world.run(400);
+    await world.run(300);
     for (const node of world.nodes) node.syncMs = syncMs;
     await cutOff(fleet, primary, 2_500);
   });

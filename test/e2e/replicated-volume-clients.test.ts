@@ -7,6 +7,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { syncEveryMsDefault } from "../../src/model/storage/sync-interval.ts";
+import { deadGraceMs } from "../../src/node/network/services/lost-backends.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
@@ -27,9 +28,9 @@ wait`;
 /** The client has no timeout, sends nothing, and does not use TCP keepalive. */
 const client = `nc db 80 -e sh -c 'cat >>/notes/client'; echo closed >>/notes/client; sleep 3600`;
 
-describe.skipIf(!isLong || !canReplicate("a failover's effect on an application"))(
-  "after the primary's power loss",
-  () => {
+describe.skipIf(!isLong || !canReplicate("a failover's effect on an application")).each(["lease", "fast"])(
+  "after the primary's power loss with failover: %s",
+  (failover) => {
     let fleet: Fleet;
     let survivor: string;
     let lostMs: number;
@@ -46,7 +47,14 @@ describe.skipIf(!isLong || !canReplicate("a failover's effect on an application"
       fleet = await Fleet.up("rcli", 3, { flags: ["--lossy-disks"], productionTimers: false });
       mkdirSync(notePath());
       for (const name of ["uploads", "client"]) writeFileSync(notePath(name), "");
-      await run("db", server, "--volume=data:/data", "--copies=2", "--storage=128Mi");
+      await run(
+        "db",
+        server,
+        "--volume=data:/data",
+        "--copies=2",
+        "--storage=128Mi",
+        `--failover=${failover}`,
+      );
       const { primary } = await untilCurrent(fleet);
       survivor = defined(
         fleet.machines.find((one) => one !== primary),
@@ -67,6 +75,7 @@ describe.skipIf(!isLong || !canReplicate("a failover's effect on an application"
       await waitFor("the client's connection ends", () => lines("client").length > 1);
       console.log(`the client got its error after ${Date.now() - lostMs} ms`);
       expect(lines("client")).toEqual(["hello", "closed"]);
+      if (failover === "fast") expect(Date.now() - lostMs).toBeLessThan(deadGraceMs);
     });
 
     test("only the uploads of the last few seconds are lost", async () => {

@@ -8,6 +8,7 @@ import type { ContainerReport } from "../../model/cohort/promise.ts";
 import { replicasMax } from "../../model/deployment/spec.ts";
 import type { DeploymentEndpoints, ReplicaEndpoint } from "../../model/network/endpoints.ts";
 import { reachOf } from "../../model/network/reach.ts";
+import { heldVolumesOf } from "../../model/storage/guest.ts";
 import { portsOf } from "../../model/deployment/template.ts";
 import { isOccupying, isRunning, isServing, type CohortState, type PromiseRecord } from "./state.ts";
 import { listedCauseMax, type ListedVersion } from "../../model/deployment/update-order.ts";
@@ -44,6 +45,7 @@ export function endpointsOf(state: CohortState): DeploymentEndpoints {
     ...forAliasMaps(state),
     ...waitOf(state),
     ...omitUndefined({ failover: spec.failover }),
+    ...(heldVolumesOf(spec.template).length > 0 && { followsVolume: true }),
     ...(status === "active" && replicas.length === 0 ? progressOf(state) : {}),
     version: listedVersion(state),
     ...omitUndefined({ volumeNodes: volumeNodesOf(state) }),

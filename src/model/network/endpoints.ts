@@ -91,6 +91,8 @@ export interface DeploymentEndpoints extends Reach {
   readonly volumeNodes?: VolumeNodes;
   /** The spec's field. Connections to a replica that was removed from a dead node get no grace period. */
   readonly failover?: "fast";
+  /** The replicas use a shared replicated volume, so a ready replica proves that no other node can write to it. */
+  readonly followsVolume?: true;
   /** The ready replicas, sorted by replica number. */
   readonly replicas: readonly ReplicaEndpoint[];
 }

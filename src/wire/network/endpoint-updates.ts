@@ -57,6 +57,7 @@ const pieceSchema = v.object({
     waitMs: v.exactOptional(millisSchema),
     clientsWait: v.exactOptional(v.literal(true)),
     failover: v.exactOptional(v.literal("fast")),
+    followsVolume: v.exactOptional(v.literal(true)),
     draining: v.exactOptional(replicasSchema),
     unready: v.exactOptional(replicasSchema),
     hostname: v.exactOptional(textSchema),

@@ -4,7 +4,7 @@
  * removed the replica, and the node must stay dead for a grace period.
  */
 import type { Instant } from "../../../core/machine.ts";
-import type { NodeId } from "../../../model/ids.ts";
+import type { DeploymentId, NodeId } from "../../../model/ids.ts";
 import { replicaAddress } from "../../../model/network/address.ts";
 import type { DeploymentEndpoints } from "../../../model/network/endpoints.ts";
 import type { Clock } from "../../../ports/clock.ts";
@@ -21,10 +21,11 @@ export interface LostBackendsPorts {
 }
 
 interface RemovedAddress {
+  readonly deployment: DeploymentId | undefined;
   readonly node: NodeId;
   readonly removedAt: Instant;
-  /** Zero after a fast failover, because the old instance can commit nothing even if its node returns. */
-  readonly graceMs: number;
+  /** Zero once a failover has fenced the replica, which can then commit nothing even if its node returns. */
+  graceMs: number;
   /**
    * A replica on another node now has the address, as a replacement has its slot's IPv6 address. The old
    * connections cannot continue, and must be closed before there are new ones.
@@ -56,12 +57,22 @@ export class LostBackends {
     const graceMs = after?.failover === undefined ? deadGraceMs : 0;
     for (const [address, node] of this.#addressesOf(before))
       if (!this.#removed.has(address))
-        this.#removed.set(address, { node, removedAt, graceMs, isReassigned: false });
+        this.#removed.set(address, {
+          deployment: before?.deployment,
+          node,
+          removedAt,
+          graceMs,
+          isReassigned: false,
+        });
     for (const [address, node] of this.#addressesOf(after)) {
       const removed = this.#removed.get(address);
       if (removed?.node === node) this.#removed.delete(address);
       else if (removed !== undefined) removed.isReassigned = true;
     }
+    if (after?.followsVolume !== true) return;
+    for (const removed of this.#removed.values())
+      if (removed.deployment === after.deployment && after.replicas.some(({ node }) => node !== removed.node))
+        removed.graceMs = 0;
   }
 
   nodesChanged(nodes: ReadonlySet<NodeId>): void {
