@@ -62,9 +62,9 @@ export const mutants: Readonly<Record<string, Mutant>> = {
     faults: ["power cut"],
   },
   "W1: a mount omits flushes although its secondary is not synchronous": {
-    file: "adapters/replicated-disks/memory-disks.ts",
-    original: "writeThrough !== true",
-    replacement: "false",
+    file: "adapters/replicated-disks/memory-link.ts",
+    original: "if (target.writeThrough === true)",
+    replacement: "if (false)",
     faults: ["power cut of both copies", "power cut"],
   },
 };
