@@ -6,8 +6,6 @@ import { storageBytesDefault } from "../../model/storage/replication.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import type { DeploymentChange, VolumeSummary } from "../changes.ts";
 import type { Reached } from "../kind.ts";
-import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
-import { stopsFirstWarning } from "../../model/deployment/stop-first.ts";
 
 /** Returns the `volume` field for a change or write. */
 export function volumeSummary(spec: DeploymentSpec): { readonly volume?: VolumeSummary } {
@@ -21,22 +19,18 @@ export function volumeSummary(spec: DeploymentSpec): { readonly volume?: VolumeS
 }
 
 /**
- * Removes the agent's notes that mislead during a conversion: a holder is no service, and a user must not be
- * advised to remove the copies that one of its `volumes` is exporting.
+ * Removes the agent's notes on an exporting holder, and on the users of its volume. The agent would describe the
+ * holder as a service, and advise a waiting user to remove the copies. `volumes` has the holders that `spec` needs.
  */
 export function withoutConversionNotes(
   response: WriteResponse,
   spec: DeploymentSpec,
   volumes: readonly DeploymentSpec[],
 ): WriteResponse {
-  const removals = volumes
-    .filter(({ template }) => template.copies === undefined)
-    .map((holder) => removeVolumeCommand(holder, heldVolumeOf(holder) ?? ""));
-  const misleads = (note: string): boolean =>
-    spec.holder === undefined
-      ? removals.some((command) => note.includes(command))
-      : note === stopsFirstWarning;
-  return { ...response, notes: response.notes.filter((note) => !misleads(note)) };
+  const isExporting = [spec, ...volumes].some(
+    ({ holder, template }) => holder !== undefined && template.copies === undefined,
+  );
+  return isExporting ? { ...response, notes: [] } : response;
 }
 
 export function formatVolumeChange(volume: VolumeSummary, action: DeploymentChange["action"]): string {
