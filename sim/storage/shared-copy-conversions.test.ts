@@ -1,6 +1,6 @@
 /** A shared volume becomes replicated, and plain again. */
 import { expect, test } from "bun:test";
-import type { DeploymentSpec } from "../../src/model/deployment/spec.ts";
+import type { DeploymentSpec, ContainerTemplate } from "../../src/model/deployment/spec.ts";
 import { exportingHolderSpec } from "../../src/model/storage/volume-holder.ts";
 import { pause } from "../../src/ports/clock.ts";
 import { key, OneVolume, withDiskHook } from "./one-volume.ts";
@@ -15,6 +15,8 @@ import {
   usersRun,
   volume,
 } from "./shared-copies-harness.ts";
+import { mainContainer, singleContainer } from "../../src/model/deployment/template.ts";
+import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
 
 const replicated = [volume(), ...users(held())];
 const exported = [exportingHolderSpec("data", { namespace: key.namespace }), ...users(plain)];
@@ -106,4 +108,39 @@ test.each([
   await fleet.world.run(10_000);
   await convert(fleet, specs);
   expect(fleet.files()).toEqual(["first"]);
+});
+
+function withWeb(
+  specs: readonly DeploymentSpec[],
+  fields: Partial<ContainerTemplate>,
+): readonly DeploymentSpec[] {
+  return specs.map((spec) =>
+    spec.name === "web"
+      ? { ...spec, template: singleContainer({ ...mainContainer(spec.template), ...fields }) }
+      : spec,
+  );
+}
+
+test.each([
+  ["replicated", users(plain), replicated],
+  ["plain", replicated, exported],
+])("a version that crashes is rolled back onto the volume that has become %s", async (_, before, after) => {
+  const programOf = (args: readonly string[]) =>
+    args.includes("crash") ? { ...waitingProgram, endsAfterMs: 10, exitCode: 1 } : waitingProgram;
+  await using fleet = await startShared(before, { programOf });
+  for (const spec of withWeb(after, { command: ["crash"] })) await fleet.declare(spec);
+  await fleet.world.run(60_000);
+  const web = await fleet.view({ ...key, name: "web" });
+  expect(web?.spec.template).toEqual(after.at(-1)?.template);
+  expect(web?.replicas.map(({ ready }) => ready)).toEqual([true, true]);
+});
+
+test("an import stops no user while a new version cannot start", async () => {
+  await using fleet = await startShared(users(plain));
+  const before = runningUsers(fleet).map(({ promise }) => promise);
+  for (const spec of withWeb(replicated, { image: "missing", pull: "never" })) await fleet.declare(spec);
+  await fleet.world.run(30_000);
+  await fleet.shows("waiting until the new version of default/web can start", volume());
+  expect(runningUsers(fleet).map(({ promise }) => promise)).toEqual(before);
+  await convert(fleet, replicated);
 });

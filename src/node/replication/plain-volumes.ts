@@ -1,25 +1,14 @@
 /** The conversion between a replica's plain volumes and its image, when a spec adds or removes `copies`. */
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
-import { allKnown } from "../../model/deployment/listed-deployment.ts";
-import { deploymentName } from "../../model/deployment/spec.ts";
-import {
-  localVolumeMountsOf,
-  sharedVolumesOf,
-  volumeName,
-  isHolderTemplate,
-} from "../../model/deployment/template.ts";
-import type { NodeId, PromiseId } from "../../model/ids.ts";
+import { localVolumeMountsOf, sharedVolumesOf, volumeName } from "../../model/deployment/template.ts";
+import type { NodeId } from "../../model/ids.ts";
 import { removeVolumeCommand } from "../../model/problems/advice-text.ts";
 import type { CopyMetadata } from "../../model/storage/replication.ts";
 import type { VolumeOwner, VolumeStore } from "../../ports/volume-store.ts";
-import { placeOfVolume, sharedOwner } from "../promises/spec/volume-locations.ts";
+import { sharedOwner } from "../promises/spec/volume-locations.ts";
 import { copyIdOf, type LocalCopies, type Slot } from "./local-copies.ts";
 import type { ReplicationPorts } from "./replication-ports.ts";
-import { causeText } from "../../model/causes/cause.ts";
-import { pause } from "../../ports/clock.ts";
-import { formatBytes } from "../../format/bytes.ts";
-
-const stopPollMs = 50;
+import { checkImport, userStopOf } from "./plain-users.ts";
 
 /** Returns the names of the replica's volumes with data, as they appear in an image or on a node. */
 export function volumeNamesOf({ template, replica }: PromiseTerms): readonly string[] {
@@ -113,13 +102,13 @@ export class PlainVolumes {
       state: "consistent" as const,
       ...(content.size === 0 ? {} : { conversion: "importing" as const, sharedSources }),
     };
-    await this.#checkUndeclared(sharedSources);
-    const isHolder = isHolderTemplate(this.#terms.template);
-    if (isHolder) await this.#checkSize(sharedSources, sizeBytes);
-    const users = this.#stoppableUsers(sources.own, sharedSources, isHolder);
+    await checkImport(this.#ports, this.#terms, sharedSources, sizeBytes);
+    // A replica of an earlier spec reaches a shared volume under the deployment's own name too.
+    const used = this.#placesOf([...sources.own, ...sharedSources], sharedSources);
+    const stopUsers = userStopOf(this.#ports, this.#terms, used);
     this.#ports.mountCopying(this.#terms.id);
     // From `create` on, `checkBorrowed` keeps new replicas away.
-    return this.settle(await this.#copies.create(fields, sizeBytes, content, () => this.#stop(users)));
+    return this.settle(await this.#copies.create(fields, sizeBytes, content, stopUsers));
   }
 
   /** Completes an import, or undoes an unfinished export. The plain volumes become old copies. */
@@ -162,69 +151,6 @@ export class PlainVolumes {
           `volume ${volume} cannot become shared, because the namespace already has a shared volume of that name; add copies again, or delete the shared volume and its data with ${removeVolumeCommand({ namespace }, volume)}`,
         );
     }
-  }
-
-  async #checkUndeclared(shared: readonly string[]): Promise<void> {
-    const { deploymentsOf } = this.#ports;
-    const { namespace, name, template } = this.#terms;
-    const listed = shared.length === 0 ? [] : await deploymentsOf(namespace);
-    for (const { spec, status, heldUpdate } of allKnown(
-      listed,
-      "it is not known whether it mounts the same volumes",
-    )) {
-      // A held update may be waiting for this replica, and a one-off run matters only while it runs.
-      if (heldUpdate !== undefined || spec.template.oneOff !== undefined) continue;
-      const volume = shared.find((one) => sharedVolumesOf(spec).includes(`${namespace}/${one}`));
-      if (volume !== undefined && status === "active" && spec.name !== name)
-        throw new Error(
-          isHolderTemplate(template)
-            ? `${deploymentName(spec)} still mounts ${volume} as a plain volume; apply that deployment again`
-            : `the shared volume ${volume} cannot be replicated while ${deploymentName(spec)} mounts it; remove that mount, or give one of the volumes another name`,
-        );
-    }
-  }
-
-  /** Rejects data that is clearly too large, before its users stop. ext4 takes up to a tenth of an image. */
-  async #checkSize([volume]: readonly string[], sizeBytes: number): Promise<void> {
-    if (volume === undefined) return;
-    const { deployment } = sharedOwner(this.#terms.namespace, volume);
-    const { bytes = 0 } =
-      (await this.#ports.volumes.list()).find(({ owner }) => owner.deployment === deployment) ?? {};
-    if (bytes > 0.9 * sizeBytes)
-      throw new Error(`volume ${volume} does not fit into ${formatBytes(sizeBytes)}; increase its storage`);
-  }
-
-  /**
-   * Returns the replicas that use the plain volumes. Rejects if the import must wait for one instead of stopping it.
-   * A holder stops services, because their rolling updates wait for the import.
-   */
-  #stoppableUsers(
-    own: readonly string[],
-    shared: readonly string[],
-    isHolder: boolean,
-  ): ReadonlyMap<PromiseId, string> {
-    const users = new Map<PromiseId, string>();
-    // A replica of an earlier spec reaches a shared volume under the deployment's own name too.
-    const places = this.#placesOf([...own, ...shared], shared);
-    const keys = new Set(places.map(({ owner, volume }) => `${owner.deployment}/${volume}`));
-    for (const other of this.#ports.activePromises()) {
-      const mount = localVolumeMountsOf(other.template).find((one) =>
-        keys.has(placeOfVolume(other, one).key),
-      );
-      if (other.id === this.#terms.id || mount === undefined) continue;
-      if (!isHolder || other.run !== undefined || other.template.oneOff !== undefined)
-        throw new Error(
-          `waiting for a replica of ${deploymentName(other)} to stop using volume ${mount.volume}; stop that deployment if the replica does not end by itself`,
-        );
-      users.set(other.id, mount.volume);
-    }
-    return users;
-  }
-
-  async #stop(users: ReadonlyMap<PromiseId, string>): Promise<void> {
-    const { giveBack, activePromises, clock } = this.#ports;
-    for (const [promise, volume] of users) giveBack([promise], causeText("volume-converting", { volume }));
-    while (activePromises().some(({ id }) => users.has(id))) await pause(clock, stopPollMs);
   }
 
   async #setAside(own: readonly string[], shared: readonly string[]): Promise<void> {

@@ -23,6 +23,7 @@ import { noteSleep } from "./sleep-events.ts";
 import { cancelMove } from "../storage/apply-roles.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import { mayBreakEarly } from "../storage/early-break.ts";
+import { convertFormerVersions } from "../shared-volumes/former-versions.ts";
 
 type Change<Kind extends LeaderChange["kind"]> = Extract<LeaderChange, { readonly kind: Kind }>;
 
@@ -145,6 +146,7 @@ function applyReport(draft: Draft, node: NodeId, report: InstanceReport): void {
   noteSleep(draft, promise, report);
   noteLimits(draft, promise, report);
   settlePins(draft, promise.id);
+  if (promise.templateHash === draft.templateHash) convertFormerVersions(draft, report);
 }
 
 function noteLimits(draft: Draft, promise: PromiseRecord, { containers }: InstanceReport): void {

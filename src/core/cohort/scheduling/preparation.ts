@@ -30,6 +30,7 @@ import { withoutDocument } from "../../../model/deployment/template-document.ts"
 import { compareReliability } from "../../../model/fleet/outages.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
 import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
+import { findCause } from "../../../model/causes/parse.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -172,6 +173,14 @@ function reasonsOf(step: LeaderStep, request: PrepareRequest): Reasons {
     return { key: "update:image", lines: [line], obstacles: [obstacle] };
   }
   if (refusedBy.size === 0) return noReasons;
+  // The import of a shared volume waits for this reason (node/replication/plain-users.ts).
+  const unmounted = findCause(refusedBy.get(followedPrimary(step) ?? "")?.detail, "volume-not-mounted");
+  if (unmounted !== undefined)
+    return {
+      ...noReasons,
+      key: "update:volume",
+      lines: [causeText("update-awaits-volume", unmounted.fields)],
+    };
   const refusal = refusedBy.get(state.homes.get(replica) ?? "");
   // A node that cannot reach a registry refuses with the reason `policy`. Do not report that as a problem
   // with the slot's data.

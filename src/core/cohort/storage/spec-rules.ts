@@ -10,7 +10,7 @@ import type { Rollout } from "../versions/versions.ts";
 import { copiesConflict, resizeProblem } from "../../../model/storage/copies-conflicts.ts";
 import { failoverConflict } from "../../../model/storage/fast-failover.ts";
 import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
-import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
@@ -77,8 +77,9 @@ function withSettingsOf({ spec, rollout }: Draft, template: ReplicaTemplate): De
 
 /** Refuses a replica count or a rollback that would give the deployment a spec that `apply` refuses. */
 export function conflictProblem(spec: DeploymentSpec): Problem | undefined {
-  const csi = csiConflict(spec);
-  if (csi !== undefined) return { code: "invalid-request", message: `${deploymentName(spec)}: ${csi}` };
+  const mount =
+    csiConflict(spec) ?? (heldVolumesOf(spec.template).length > 0 ? guestConflict(spec) : undefined);
+  if (mount !== undefined) return { code: "invalid-request", message: `${deploymentName(spec)}: ${mount}` };
   const conflict = copiesConflict(spec);
   return conflict === undefined
     ? undefined

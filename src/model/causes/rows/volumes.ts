@@ -17,6 +17,7 @@ export const volumeRows = {
   "volume-not-mounted": "does not have the replicated volume {volume} mounted",
   "volume-replicated":
     "volume {volume} is replicated, and this version mounts it as a plain volume; apply the deployment together with the volume; to start empty, give the volume another name, or {remedy:text}",
+  "update-awaits-volume": "the update waits for the volume {volume}",
   "volume-left": "the volume {volume} has left this machine",
   "volume-converting": "stopped while the volume {volume} is converted",
   "volume-unavailable": "stopped while the volume {volume} is unavailable",

@@ -119,8 +119,6 @@ export class Offers {
   }): Promise<PreparationResponse> {
     const held = guestVolumesOf(name?.split("/")[0] ?? "", allVolumeMountsOf(template).filter(isHeld));
     const unfit =
-      // The old replica keeps serving until an import has succeeded.
-      (isStandby === true ? undefined : this.#missingOwner(held, "mounted")) ??
       this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
       (await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) }));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
@@ -152,7 +150,10 @@ export class Offers {
       { ...request, csi, ...(old && { replicas: [old.replica] }) },
       result,
     );
-    return checked.kind === "refusal" ? checked : this.#preparations.images(template, pins);
+    const response = checked.kind === "refusal" ? checked : await this.#preparations.images(template, pins);
+    // This refusal comes last, because it tells an import that the new version lacks nothing else.
+    const refusal = response.kind === "ready" ? this.#missingOwner(held, "mounted") : undefined;
+    return refusal === undefined ? response : { kind: "refusal", refusal };
   }
 
   /** Returns a refusal if this node cannot take the replica's floating IP. */

@@ -1,0 +1,45 @@
+/**
+ * Converts a deployment's earlier versions after one of its shared volumes has become replicated or plain. A rollback
+ * would otherwise restore a mount that no node accepts.
+ */
+import type { InstanceReport } from "../../../model/cohort/promise.ts";
+import { baseHash } from "../../../model/deployment/spec-version.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { sharedVolumeNamesOf, withHeldVolumes } from "../../../model/storage/held-mounts.ts";
+import type { Draft } from "../log/draft.ts";
+import { addPins } from "../versions/pins.ts";
+import type { FormerVersion } from "../versions/versions.ts";
+
+const digestLength = 64;
+
+/** Takes a report of the desired version. Until that version has mounted, the conversion may still fail. */
+export function convertFormerVersions(draft: Draft, report: InstanceReport): void {
+  const { rollout } = draft;
+  if (rollout === undefined || sharedVolumeNamesOf(draft.spec).length === 0 || !hasMounted(report)) return;
+  const former = rollout.former.map((version) => converted(draft, version));
+  if (former.every((version, at) => version === rollout.former[at])) return;
+  draft.rollout = { ...rollout, former };
+  // The cohort record includes the version to fall back on.
+  draft.charterVersion += 1;
+}
+
+function hasMounted({ containers }: InstanceReport): boolean {
+  return containers.some(
+    ({ phase, exitCode, needsChange, imageDigest }) =>
+      phase === "running" || exitCode !== undefined || (needsChange === true && imageDigest !== undefined),
+  );
+}
+
+function converted(draft: Draft, version: FormerVersion): FormerVersion {
+  const { spec, specVersion } = draft;
+  const before = heldVolumesOf(version.template);
+  const unknown = before.filter((volume) => !sharedVolumeNamesOf(spec).includes(volume));
+  const replicated = new Set([...heldVolumesOf(spec.template), ...unknown]);
+  const { template } = withHeldVolumes({ ...spec, template: version.template }, replicated);
+  if (heldVolumesOf(template).join() === before.join()) return version;
+  // A core cannot hash, and the new hash only has to differ from all others.
+  const base = baseHash(version.templateHash);
+  const templateHash = version.templateHash.replace(base, `${specVersion}${base.slice(-digestLength)}`);
+  addPins(draft, templateHash, draft.pins.get(version.templateHash));
+  return { ...version, template, templateHash };
+}

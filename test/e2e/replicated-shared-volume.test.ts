@@ -1,0 +1,77 @@
+/** Services of one Compose file share replicated volumes, in a lab with lossy disks. */
+import { afterAll, beforeAll, describe, expect, test } from "bun:test";
+import { isLong } from "../rounds.ts";
+import { notYet, waitFor } from "../wait-for.ts";
+import { Fleet } from "./fleet.ts";
+import { canReplicate, continuesWithout, untilContinued, untilCurrent } from "./replicated-lab.ts";
+
+describe.skipIf(!canReplicate("shared replicated volumes"))("shared replicated volumes", () => {
+  const holder = "volume--uploads";
+  const replicated = { "x-muster-copies": 2, "x-muster-storage": "64Mi" };
+  let fleet: Fleet;
+
+  async function apply(uploads: object, logs: object = {}): Promise<void> {
+    const service = {
+      image: fleet.image,
+      command: ["sh", "-c", "trap 'echo stopped >>/uploads/stops; exit' TERM; sleep 9999 & wait"],
+      volumes: ["uploads:/uploads", ...(Object.keys(logs).length > 0 ? ["logs:/logs"] : [])],
+    };
+    const services = {
+      web: { ...service, deploy: { replicas: 2 } },
+      worker: { ...service, depends_on: ["web"] },
+    };
+    const file = JSON.stringify({ name: "default", services, volumes: { uploads, logs } });
+    expect(await fleet.withInput("n1", file, "apply", "-f", "-", "--wait", "--timeout=5m")).toMatchObject({
+      code: 0,
+    });
+  }
+
+  const exec = (name: string, script: string, machine = "n1"): Promise<string> =>
+    waitFor(`${name} runs ${script}`, async () => {
+      const ran = await fleet.on(machine, "exec", name, "--", "sh", "-ec", script);
+      return ran.code === 0 ? ran.out.trim() : notYet(ran.errors);
+    });
+
+  beforeAll(async () => void (fleet = await Fleet.up("rshr", 3, { flags: ["--lossy-disks"] })));
+  afterAll(async () => fleet?.down());
+
+  test("a plain volume becomes replicated with its files, after its users have stopped gracefully", async () => {
+    await apply({});
+    await exec("web", "echo first >/uploads/first");
+    await apply(replicated);
+    await untilCurrent(fleet, holder);
+    expect(await exec("worker", "cat /uploads/first; head -3 /uploads/stops")).toBe(
+      "first\nstopped\nstopped\nstopped",
+    );
+  });
+
+  test("the users find a synced file after a power loss", async () => {
+    await untilContinued(
+      fleet,
+      async ({ primary, secondary }) => {
+        await exec("web", "echo second >/uploads/second; sync /uploads/second /uploads");
+        await fleet.lab("kill", primary);
+        const hasContinued = await continuesWithout(fleet, primary, holder);
+        if (hasContinued) expect(await exec("worker", "cat /uploads/second", secondary)).toBe("second");
+        await fleet.lab("start", primary);
+        return hasContinued;
+      },
+      holder,
+    );
+  });
+
+  test.skipIf(!isLong)("a drain moves two volumes and their users to the same machines", async () => {
+    await apply(replicated, replicated);
+    const { primary } = await untilCurrent(fleet, holder);
+    await fleet.text("n1", "node", "drain", primary, "--timeout=5m");
+    expect(await untilCurrent(fleet, "volume--logs")).toEqual(await untilCurrent(fleet, holder));
+    expect(await exec("worker", "cat /uploads/first")).toBe("first");
+    expect(fleet.containers("worker").map(({ machine }) => machine)).not.toContain(primary);
+  });
+
+  test("without the key, the volume is plain again and has all files", async () => {
+    await apply({});
+    expect(await exec("worker", "cat /uploads/first /uploads/second")).toBe("first\nsecond");
+    expect(await exec("worker", "grep ' /uploads ' /proc/self/mountinfo")).toContain("/volumes/");
+  });
+});
