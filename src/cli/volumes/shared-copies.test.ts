@@ -120,6 +120,7 @@ test("a move of any volume or user returns when the whole group runs on the targ
     expect(await output(`volume move ${name}`)).toContain(`to ${to}; web and worker down for`);
     expect(await output("ps")).toMatch(new RegExp(`(1/1 \\S+ ${to} .*){2}( ${to}\\+.*){2}`, "s"));
   }
+  expect(await output("events web --timeline")).toMatch(/Z 1 replica moved from n2 to n3 with the volume/);
   expect(await output("volume move web --to n3")).toContain("already on n3");
   expect(await output("volume verify web")).toContain("volume:a, volume:b");
 });

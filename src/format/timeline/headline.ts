@@ -2,7 +2,7 @@
  * Builds an incident's headline. In order of precedence, it describes node deaths, failures and exits,
  * changes by users, or moves.
  */
-import { isCause } from "../../model/causes/parse.ts";
+import { findCause, isCause } from "../../model/causes/parse.ts";
 import { counted, joined } from "../counting.ts";
 import type { HistoryEvent } from "../../model/cohort/event.ts";
 import type { PromiseId } from "../../model/ids.ts";
@@ -24,7 +24,7 @@ interface Material {
   readonly events: readonly HistoryEvent[];
   readonly lanes: readonly Lane[];
   readonly names: NodeNames;
-  /** The promises that a node death broke, in the whole history. */
+  /** The promises that a node death broke, up to this incident. */
   readonly lost: ReadonlySet<PromiseId>;
   /** The `unplaceable` event that still applies at the end of the incident. */
   readonly stuck: HistoryEvent | undefined;
@@ -51,6 +51,7 @@ export function headlineOf(
     ofChange(all) ??
     shown(lastOf(events, "founded"), "lead", false) ??
     ofMoves(all) ??
+    ofVolumeMove(all) ??
     shown(all.stuck, "no-place", true) ??
     ofReturn(all) ??
     ofLead(all) ?? { kind: "other", ...ofRest(events, first, names) }
@@ -166,6 +167,20 @@ function ofMoves({ events, names, stuck }: Material): Headline | undefined {
     kind: "move",
     isBad: stuck !== undefined,
     words: `${counted(moves.length, "replica")} ${isOver ? "moved" : "moving"} ${route}: ${formatCause(first)}`,
+  };
+}
+
+function ofVolumeMove({ events, names }: Material): Headline | undefined {
+  const left = events.filter(({ kind, cause }) => kind === "broken" && isCause(cause, "volume-left"));
+  const volume = findCause(left[0]?.cause, "volume-left")?.fields.volume;
+  const arrival = lastOf(events, "broken", "promised");
+  if (volume === undefined || arrival?.kind !== "promised") return undefined;
+  const count = new Set(left.map(({ replica }) => replica)).size;
+  const route = `from ${nodesOf(left.slice(0, 1), names)} to ${nodesOf([arrival], names)}`;
+  return {
+    kind: "move",
+    isBad: false,
+    words: `${counted(count, "replica")} moved ${route} with the volume ${volume}`,
   };
 }
 

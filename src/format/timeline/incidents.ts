@@ -15,11 +15,12 @@ import { wordedFor } from "../volume-names.ts";
  * may be missing. Sleeps and wakes are routine: they belong to no incident, and only the latest has an entry.
  */
 export function incidentsOf(history: readonly HistoryEvent[], names: NodeNames): readonly Incident[] {
-  const lost = new Set(history.filter(isNodeLoss).flatMap(({ promise }) => promise ?? []));
+  const lost = new Set<string>();
   const incidents: Incident[] = [];
   const keys = new Set<string>();
   for (const group of groupEvents(history.filter((event) => !isSleepEvent(event)))) {
     const { atMs, first, moments } = group;
+    for (const { promise } of moments.filter(isNodeLoss)) if (promise !== undefined) lost.add(promise);
     const lanes = lanesOf(moments, names);
     const { kind, isBad, words, times = 1 } = headlineOf(group, { lanes, names, lost });
     const headline = sanitize(wordedFor(first.deployment, words));

@@ -55,6 +55,7 @@ export function formatStep(event: HistoryEvent, names: NodeNames): string {
     case "voter-removed":
       return `${node} is no longer a voter`;
     case "broken":
+      if (isCause(event.cause, "volume-left")) return `${replica} stopped on ${node}: ${formatCause(event)}`;
       return `${replica} on ${node} is lost: ${isDeath(event) ? `${node} is dead` : formatCause(event)}`;
     case "awarded":
       return `${replica} is assigned to ${node}${why}`;
