@@ -387,7 +387,7 @@ function formatAdvice(deployment: DeploymentName, advice: Advice): string {
     case "load-image":
       return loadImageAdvice(advice.image).next;
     case "remove-data":
-      return `or abandon the data: ${commandOf({ kind: "list-volumes" })} lists it, and ${command} on ${machine} removes it`;
+      return `or abandon the data: ${commandOf({ kind: "list-volumes" })} lists it, and ${command}${isHolderName(deployment) ? " --copy" : ""} on ${machine} removes it`;
     case "move-data":
       return `${command} moves the data`;
     case "forget-data":

@@ -49,6 +49,7 @@ test("listings show the volume with its users, and count only the users", async 
   ]);
   expect(await output("inspect uploads")).toContain("used by: web, worker");
   expect(await output("inspect uploads --manifest")).toContain("volume: uploads");
+  expect(await output("inspect web --manifest")).toContain("shared");
   expect(await output("inspect web")).toContain("volume: uploads (replicated): ok");
   expect(await output("volume ls")).toMatch(/\(shared\) uploads n2 .* primary: current; used by web, worker/);
   expect(await output("events")).toContain("volume default/uploads");
@@ -192,4 +193,19 @@ test("volume rm --old removes the plain data that a conversion has left, and the
   await until("volume ls --old", /\(shared\) uploads/);
   expect(await output("volume rm uploads --old")).toContain("default/uploads: old copy removed");
   expect(await output("volume rm uploads --copy")).toContain("copy of volume default/uploads is in use\n");
+});
+
+test("differing copies are a problem of the volume until a suggested command keeps one", async () => {
+  await start(3, [volume("db"), user("db", "db")]);
+  for (const { name, disks } of node.world.nodes)
+    for (const { image } of disks.copies.values()) {
+      image.write("db/payroll", name);
+      image.flush();
+    }
+  const [, keep = ""] =
+    /run muster (volume verify \S+ --keep n2)/.exec(await output("volume verify db")) ?? [];
+  for (const command of ["ps", "inspect db", "inspect volume:db"])
+    expect(await output(command)).toContain("the copies on n2 and n3 differ");
+  expect(await output(keep)).toContain("volume default/db: the copy on n2 is kept");
+  await until("ps", /n2\+n3 ok/);
 });

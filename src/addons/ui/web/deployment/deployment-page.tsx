@@ -97,6 +97,7 @@ function VolumePage({ live: { state, viewModel }, row }: Omit<Props, "route">) {
         Replicated volume{application !== undefined && `, part of the ${formatApplication(application)}`}
       </p>
       <Problems row={row} />
+      <div class="tabs" />
       <div class="two">
         <section>
           <h2>Copies</h2>

@@ -12,6 +12,7 @@ import { checkMachines, type CheckedMachine } from "./preflight.ts";
 import { supportsPlannedReboots } from "./releases.ts";
 import { openSource } from "./source.ts";
 import { SshMachine } from "./ssh-machine.ts";
+import { withVolumeNames } from "../../../../format/volume-names.ts";
 
 interface UpgradeFlags extends AgentFlags {
   readonly json?: true;
@@ -79,7 +80,7 @@ async function* upgradeAll(
   { console }: CliContext,
 ): AsyncGenerator<UpgradedNode> {
   const print = async (line: string): Promise<void> => {
-    if (flags.json !== true) await console.writeError(withoutControlChars(`${line}\n`));
+    if (flags.json !== true) await console.writeError(withoutControlChars(`${withVolumeNames(line)}\n`));
   };
   const settings = { reboots: flags.reboot === true, isForced: flags.force === true };
   const ownBootId = (await Bun.file("/proc/sys/kernel/random/boot_id").text()).trim();
