@@ -91,6 +91,16 @@ test.each([false, true])(
   },
 );
 
+test("a secondary that is no voter sends no request to the dead voter", async () => {
+  for (const seed of [1, 2, 3, 4]) {
+    await using fleet = await start({ nodes: 7, seed });
+    const [primary, secondary] = rolesOf(fleet);
+    fleet.world.powerOff(primary);
+    await fleet.until("the break", () => fastFailovers(fleet) === 1);
+    expect(await startsOn(fleet, secondary)).toBeLessThan(700);
+  }
+});
+
 test("the lease ends an old instance that stays cut off", async () => {
   await using fleet = await start();
   const [primary, secondary] = rolesOf(fleet);

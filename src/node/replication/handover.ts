@@ -2,7 +2,9 @@
 import { timing, type OwnFault, type PeerHealth } from "../../core/replication/protocol.ts";
 import type { ReportedCopy } from "../../core/replication/start.ts";
 import type { PromiseTerms } from "../../model/cohort/promise.ts";
+import type { MemberRecord } from "../../model/fleet/member.ts";
 import type { NodeId } from "../../model/ids.ts";
+import { pause } from "../../ports/clock.ts";
 import type { CopyId } from "../../ports/replicated-disks.ts";
 import { methods } from "../../wire/rpc/methods.ts";
 import { queryTimeoutMs } from "./link.ts";
@@ -16,20 +18,32 @@ export interface PeerReport {
   readonly damage?: string | undefined;
 }
 
+interface PeerCheckPorts extends Pick<ReplicationPorts, "clock"> {
+  readonly peers: Pick<ReplicationPorts["peers"], "call">;
+  readonly discovery: { known(node: NodeId): Pick<MemberRecord, "status"> | undefined };
+}
+
 /** A probe waits for a disk that may be busy. */
 const probeTimeoutMs = 5_000;
+const deathPollMs = 50;
 
 /** Never rejects. */
 export async function checkPeer(
-  { peers, discovery }: ReplicationPorts,
-  { deployment, namespace, replica }: PromiseTerms,
+  { peers, discovery, clock }: PeerCheckPorts,
+  { deployment, namespace, replica }: Pick<PromiseTerms, "deployment" | "namespace" | "replica">,
   { node, probes }: { readonly node: NodeId; readonly probes: boolean },
 ): Promise<PeerReport> {
-  if (discovery.known(node)?.status === "dead") return { health: "unknown" };
+  const isDead = (): boolean => discovery.known(node)?.status === "dead";
+  if (isDead()) return { health: "unknown" };
   const call = { deployment, namespace, replica, volumes: [], probes };
-  const response = await peers
+  const ended = new AbortController();
+  const pending = peers
     .call(node, methods.inspectCopy, call, probes ? probeTimeoutMs : queryTimeoutMs)
-    .catch(() => undefined);
+    .catch(() => undefined)
+    .finally(() => ended.abort());
+  // In a fast failover, the leader may know of the death a moment before this node does.
+  while (!ended.signal.aborted && !isDead()) await pause(clock, deathPollMs, ended.signal);
+  const response = ended.signal.aborted ? await pending : undefined;
   if (response?.ok !== true) return { health: "unknown" };
   const { copy, damage } = response.value;
   const isWhole = copy !== undefined && copy.state !== "inconsistent" && damage === undefined;

@@ -5,6 +5,7 @@
 import type { CohortRecord } from "../../../model/cohort/cohort-record.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
 import { type Clock, pause } from "../../../ports/clock.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import { mayRespond, type FleetView } from "../views/deployment-views.ts";
 
 /** A node's response to a request that is meant for the leader. */
@@ -51,6 +52,12 @@ type Route = Pick<CohortRecord, "group" | "voters">;
 export type Call<T> = (node: NodeId, timeoutMs: number) => Promise<LeaderResponse<T>>;
 export type Routed<T> =
   { readonly ok: true; readonly value: T } | { readonly ok: false; readonly error: RouteFailure };
+
+/** Sorts the live nodes first. A node outside the cohort would otherwise wait for a lost voter in each request. */
+export function aliveFirst(discovery: Pick<Discovery, "known">, nodes: readonly NodeId[]): readonly NodeId[] {
+  const rankOf = (node: NodeId): number => (discovery.known(node)?.status === "alive" ? 0 : 1);
+  return nodes.toSorted((a, b) => rankOf(a) - rankOf(b));
+}
 
 /**
  * Routes a user request that needs a leader. The deadline is extended if a response is still likely: either

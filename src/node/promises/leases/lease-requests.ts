@@ -1,6 +1,7 @@
 /** Sends this node's lease renewal requests to the cohort's leader. */
 import { methods } from "../../../wire/rpc/methods.ts";
-import { callLeader, type LeaderRoutePorts } from "../../cohorts/routing/leader-route.ts";
+import { aliveFirst, callLeader, type LeaderRoutePorts } from "../../cohorts/routing/leader-route.ts";
+import type { Discovery } from "../../fleet/discovery/discovery.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { InstanceLeasePorts } from "./instance-leases.ts";
 import type { GroupId, NodeId } from "../../../model/ids.ts";
@@ -8,6 +9,7 @@ import { leaseMs } from "../../../model/cohort/lease.ts";
 
 export interface LeaseRequestPorts extends LeaderRoutePorts {
   readonly peers: Peers;
+  readonly discovery: Pick<Discovery, "known">;
   /**
    * Returns true if this machine may be a clone of another machine. A clone must not renew leases, because
    * the original machine may run the same instances.
@@ -28,7 +30,10 @@ export function leaseRequests(ports: LeaseRequestPorts): InstanceLeasePorts["req
     const request = { group, promises, ...(changes.length > 0 && { changes }) };
     for (const [id, { at }] of leaders) if (ports.clock.now() - at > leaseMs) leaders.delete(id);
     const last = leaders.get(group)?.node;
-    const route = { group, voters: last === undefined ? voters : [last, ...voters] };
+    const route = {
+      group,
+      voters: aliveFirst(ports.discovery, last === undefined ? voters : [last, ...voters]),
+    };
     const response = await callLeader(ports, route, deadline, async (node, timeoutMs) => {
       try {
         const response = await ports.peers.call(node, methods.lease, request, timeoutMs);
