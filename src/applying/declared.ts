@@ -68,6 +68,8 @@ export interface Declared {
    * them.
    */
   readonly kept?: readonly Key[];
+  /** The position of each manifest, by `NAMESPACE/NAME`. */
+  readonly places?: ReadonlyMap<string, FilePlace>;
   /** Extra data and notes from Compose files. Their services are included in `declarations`. */
   readonly composed?: Composed;
   /**

@@ -4,6 +4,7 @@
  * selects its own.
  */
 import type { DeclarationKind } from "../model/deployment/declaration.ts";
+import type { DeploymentSpec } from "../model/deployment/spec.ts";
 import type { MusterClient } from "../client/muster-client.ts";
 import type { WaitOptions } from "../client/waiting/wait.ts";
 import type { Declared, Key } from "./declared.ts";
@@ -37,6 +38,8 @@ export interface ApplyOptions {
 
 export interface Plan {
   readonly changes: readonly Change[];
+  /** The specs of the deployments, as they would be written. */
+  readonly specs?: readonly DeploymentSpec[];
   /** Deployments that the files no longer declare, but that would not be deleted. */
   readonly left: readonly Key[];
   /** Errors that would prevent the whole apply. */

@@ -25,14 +25,17 @@ export interface ManifestFile {
 /** A Compose file must be passed by name, because it defines a project with its own base directory. */
 const composeMessage = "this is a Compose file: apply it by name, with -f FILE";
 
-/** Parses all files. `namespace` is the default for declarations that do not set one. */
+/**
+ * Parses all files. `namespace` is the default for declarations that do not set one. `seen` receives the
+ * position of each declaration, by `NAMESPACE/NAME`.
+ */
 export function parseManifests(
   files: readonly ManifestFile[],
   namespace: string,
+  seen = new Map<string, FilePlace>(),
 ): Outcome<readonly DeploymentDeclaration[], Problem> {
   const declarations: DeploymentDeclaration[] = [];
   const faults: Fault[] = [];
-  const seen = new Map<string, FilePlace>();
   const documents = new Map<string, SourceDocument>();
   for (const { file, text } of files) {
     const source = readSource(text, file);

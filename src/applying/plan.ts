@@ -30,6 +30,7 @@ export async function plan(
   );
   return {
     changes: options.values === true ? changes : changes.map(withoutValues),
+    specs: plans.flatMap(({ specs = [] }) => specs),
     left: plans.flatMap(({ left }) => left),
     refusals: plans.flatMap(({ refusals }) => refusals),
   };

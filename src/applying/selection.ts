@@ -20,7 +20,7 @@ interface Candidate {
  * of an application, so it cannot be used for pruning. Throws CommandFailure for an unknown or ambiguous name.
  */
 export function selectDeclarations(
-  { declarations, composed, kubernetes }: Declared,
+  { declarations, composed, kubernetes, places }: Declared,
   names: readonly string[],
   { only = false }: { readonly only?: boolean } = {},
 ): Declared {
@@ -47,7 +47,7 @@ export function selectDeclarations(
   return {
     kubernetes: kubernetes && { ...kubernetes, objects: chosen },
     declarations: declarations.filter((one) => taken.has(one)),
-    ...omitUndefined({ composed }),
+    ...omitUndefined({ composed, places }),
   };
 }
 

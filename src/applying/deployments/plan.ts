@@ -101,6 +101,7 @@ export async function planDeployments(
       ),
       ...toPrune.map(deletionOf),
     ].map(withWarning),
+    specs,
     left: options.prune === true ? [] : left,
     refusals,
   };

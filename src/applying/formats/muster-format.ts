@@ -1,6 +1,7 @@
 /** The format of Muster's own manifests. */
 import { namespaceDefault } from "../../model/deployment/declaration.ts";
 import { ok } from "../../model/outcome.ts";
+import type { FilePlace } from "../../model/problems/problem.ts";
 import { parseManifests } from "../manifests.ts";
 import type { Format } from "./format.ts";
 import { holderNameOf } from "../../model/storage/guest-volume.ts";
@@ -8,8 +9,9 @@ import { holderNameOf } from "../../model/storage/guest-volume.ts";
 export const musterFormat: Format = {
   detect: (files) => files,
   async read(files, { namespace = namespaceDefault }) {
-    const parsed = parseManifests(files, namespace);
-    return parsed.ok ? ok({ declarations: parsed.value }) : parsed;
+    const places = new Map<string, FilePlace>();
+    const parsed = parseManifests(files, namespace, places);
+    return parsed.ok ? ok({ declarations: parsed.value, places }) : parsed;
   },
   declaringKey: /\b(image|containers|volume)["']?\s*:/,
   namesIn(fields, namespace) {

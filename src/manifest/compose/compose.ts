@@ -8,6 +8,8 @@ import { refused, ok, type Outcome } from "../../model/outcome.ts";
 import type { DeploymentName } from "../../model/ids.ts";
 import type { FilePlace } from "../../model/problems/problem.ts";
 import { deploymentName, type DeploymentSpec } from "../../model/deployment/spec.ts";
+import { holderNameOf } from "../../model/storage/guest-volume.ts";
+import { volumeNameOf } from "./volumes/mount-lists.ts";
 import { specOf } from "../manifest.ts";
 import { orderFaults } from "../schemas/after-schema.ts";
 import type { Fault } from "../yaml/source.ts";
@@ -55,6 +57,8 @@ export interface Composed {
   readonly routed: readonly DeploymentName[];
   /** The images to build, by deployment name. Empty without the option `build`. */
   readonly builds: ReadonlyMap<string, ImageBuild>;
+  /** The position of each service, and of each volume under its holder's name, by `NAMESPACE/NAME`. */
+  readonly places: ReadonlyMap<string, FilePlace>;
   /** Warnings, with their positions. */
   readonly notes: readonly Fault[];
   /** Bind mount sources that do not exist on this machine. */
@@ -96,12 +100,23 @@ export function readCompose(
         beforeJobs: specs.filter((spec) => awaitedJobOf(spec, specs) !== undefined),
         routed,
         builds: builds ?? new Map(),
+        places: placesOf(project, namespace),
         notes: report.notes,
         missing: [...missing.values()],
         off,
         project: `${namespace}/${labelOf(project?.name ?? "")}`,
       })
     : refused(report.faults);
+}
+
+function placesOf(project: Project | undefined, namespace: string): Composed["places"] {
+  const places = new Map<string, FilePlace>();
+  for (const [service, { key }] of project?.services ?? [])
+    places.set(`${namespace}/${labelOf(service)}`, placeOf(key));
+  const volumes = memberOf(project?.tree, "volumes");
+  for (const [volume, { key }] of volumes?.kind === "map" ? volumes.entries : [])
+    places.set(`${namespace}/${holderNameOf(volumeNameOf(volume))}`, placeOf(key));
+  return places;
 }
 
 function deploymentsOf(context: ServiceContext): readonly DeploymentSpec[] {

@@ -1,5 +1,7 @@
 import { kindOf } from "../../../applying/kinds.ts";
 import { plan } from "../../../applying/plan.ts";
+import { plannedMachineLoss } from "../../../applying/deployments/machine-loss.ts";
+import { formatMachineLoss, machineLossField } from "../../../format/machine-loss.ts";
 import type { Difference } from "../../../manifest/differences.ts";
 import { connect, explicitNamespace, show, type Program } from "../../root.ts";
 import type { CliContext } from "../../terminal/console.ts";
@@ -49,12 +51,17 @@ export function registerPlan(program: Program, context: CliContext): void {
         context,
       );
       const { onMessages, withMessages } = messageOutput(context, flags);
-      const { changes, left, refusals } = await plan(connect(flags, context), declared, {
-        ...options,
-        onMessages,
-      });
+      const client = connect(flags, context);
+      const planned = await plan(client, declared, { ...options, onMessages });
+      const { changes, left, refusals } = planned;
+      const loss = await plannedMachineLoss(client, declared, planned);
       await printOrphanNotes(context, flags, left);
-      await show(context, flags, withMessages(changes).map(jsonOf), () => formatChanges(changes));
+      await show(
+        context,
+        flags,
+        withMessages(changes).map((one) => ({ ...jsonOf(one), ...machineLossField(loss, one) })),
+        () => formatChanges(changes, formatMachineLoss(loss)),
+      );
       if (refusals.length > 0) throw new SeveralFailures(refusals);
       if (changes.some(({ action }) => action !== "none")) context.exitCode = exitCodes.changes;
     });
@@ -69,7 +76,7 @@ function jsonOf({ kind, notes, ...change }: Change): object {
   };
 }
 
-function formatChanges(changes: readonly Change[]): string {
+function formatChanges(changes: readonly Change[], machineLoss: string): string {
   const count = (action: Change["action"]): number => changes.filter((one) => one.action === action).length;
   const lines = changes.flatMap((change) => [
     `${change.kind === "document" || change.step === undefined ? "" : `${change.step}. `}${formatSubject(change)}: ${kindOf(change).formatChange(change)}\n`,
@@ -77,7 +84,7 @@ function formatChanges(changes: readonly Change[]): string {
     ...(change.kind === "deployment" ? (change.takenPorts ?? []).map(portLine) : []),
     ...change.notes.map((note) => `  ${wordedFor(change.name, formatNote(change, note))}\n`),
   ]);
-  return `${lines.join("")}plan: ${count("create")} to create, ${count("change")} to change, ${count("none")} unchanged${count("delete") === 0 ? "" : `, ${count("delete")} to delete`}; nothing was done\n`;
+  return `${lines.join("")}${machineLoss}plan: ${count("create")} to create, ${count("change")} to change, ${count("none")} unchanged${count("delete") === 0 ? "" : `, ${count("delete")} to delete`}; nothing was done\n`;
 }
 
 function portLine({ port, holder }: { readonly port: string; readonly holder: string }): string {

@@ -15,7 +15,14 @@ import { formatDeclinedConfigs } from "../../../model/storage/config.ts";
 import { withPlaceholders } from "../../../model/deployment/listed-deployment.ts";
 import { formatVmStarts } from "../../../format/runtimes.ts";
 import { formatBriefCopies } from "../../../format/copies-status.ts";
-import { stopsWithout } from "../../../model/problems/critical-nodes.ts";
+import { readMachineLoss } from "../../../client/queries/machine-loss.ts";
+import {
+  formatMachineLoss,
+  formatStopsWithout,
+  machineLossField,
+  type LossAnswer,
+} from "../../../format/machine-loss.ts";
+import { isGuest } from "../../../model/storage/guest.ts";
 import { formatVolumeTable, sharedVolumeView, withVolumes } from "./shared-volumes.ts";
 import { isHolder } from "../../../model/storage/held-volumes.ts";
 
@@ -40,13 +47,18 @@ export function registerPs(program: Program, context: CliContext): void {
           holders.map((holder) => sharedVolumeView(holder, views)),
           volumeTable,
         );
+      const loss = await readMachineLoss(client, { listed: views, network: diagnosisContext.network });
       await show(
         context,
         flags,
-        diagnosed.filter((view) => !isHolder(view)).map((view) => withVolumes(view, holders, views)),
-        (shown) => `${formatDeployments(shown)}${holders.length === 0 ? "" : `\n${volumeTable()}`}`,
+        diagnosed
+          .filter((view) => !isHolder(view))
+          .map((view) => ({ ...withVolumes(view, holders, views), ...machineLossField(loss, view) })),
+        (shown) => `${formatDeployments(shown, loss)}${holders.length === 0 ? "" : `\n${volumeTable()}`}`,
       );
       if (flags.json === true) return;
+      // Standard output stays a table, for scripts.
+      await context.console.writeError(formatMachineLoss(loss));
       const problem = formatMissingVoters(await listStores(client, namespace));
       if (problem !== undefined)
         await context.console.writeError(`warning: ${problem}: ${missingVotersAdvice}\n`);
@@ -76,7 +88,7 @@ async function printOtherNamespaces(
   );
 }
 
-function formatDeployments(views: readonly DiagnosedDeployment[]): string {
+function formatDeployments(views: readonly DiagnosedDeployment[], loss: LossAnswer): string {
   const ports = views.map(({ spec, replicas }) =>
     formatPublishedPorts(portsOf(spec.template), replicas).join(","),
   );
@@ -90,9 +102,10 @@ function formatDeployments(views: readonly DiagnosedDeployment[]): string {
   const hasVms = vms.some((text) => text !== "");
   const copies = views.map((view) => formatBriefCopies(view.copies ?? []));
   const hasCopies = copies.some((text) => text !== "");
-  const critical = views.map((view) => stopsWithout(view).join());
+  const critical = views.map((view) => formatStopsWithout(loss, view));
   // Without replicated volumes, the column would only repeat NODES.
-  const hasCritical = hasCopies && critical.some((text) => text !== "");
+  const hasCritical =
+    (hasCopies || views.some(({ spec }) => isGuest(spec.template))) && critical.some((text) => text !== "");
   return formatTable(
     [
       "NAMESPACE",

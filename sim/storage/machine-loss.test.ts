@@ -1,0 +1,181 @@
+/** Compares the predictions of `ps` and `plan` with the loss of each machine, and applies their suggestions. */
+import { afterEach, expect, test } from "bun:test";
+import * as v from "valibot";
+import { muster } from "./command-line.ts";
+import { bootWorld, closeWorld, world } from "./harness.ts";
+
+afterEach(closeWorld);
+
+const edits = v.array(v.object({ line: v.optional(v.number(), 0), text: v.string() }));
+const risk = v.object({ cause: v.string(), nodes: v.array(v.string()), via: v.optional(v.string()), edits });
+const machineLoss = v.object({ risks: v.array(risk), lease: v.optional(v.object({ edits })) });
+const rows = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.array(v.object({ name: v.string(), machineLoss: v.optional(machineLoss) })),
+);
+
+async function answers(command: string, file?: string) {
+  const { out } = await muster(`${command} -n shop --json`, file);
+  return v
+    .parse(rows, out)
+    .flatMap((row) => (row.machineLoss === undefined ? [] : { name: row.name, ...row.machineLoss }));
+}
+
+const boot = (nodes: number) => bootWorld({ seed: 1, nodes, recoverAfterMs: 5_000 });
+const ps = async () => (await muster("ps -n shop")).errors;
+const plan = async (file: string) => (await muster("plan -n shop -f -", file)).out;
+const countOf = (name: string) =>
+  world.running().filter(({ deployment }) => deployment.endsWith(name)).length;
+
+async function apply(file: string): Promise<void> {
+  const { code, errors } = await muster("apply -n shop -f -", file);
+  expect(code, errors).toBe(0);
+  await world.run(40_000);
+}
+
+/** Checks the prediction for each machine in turn. Returns the deployments that lacked a replica after any loss. */
+async function loseEachMachine(limitMs = 25_000): Promise<readonly string[]> {
+  const all = new Set<string>();
+  for (const node of world.nodes) {
+    const before = (await answers("ps")).map((one) => ({ ...one, count: countOf(one.name) }));
+    expect(before).not.toBeEmpty();
+    expect(before.filter(({ count }) => count === 0)).toEqual([]);
+    const predicted = before.filter(({ risks }) =>
+      risks.some(({ nodes, via }) => via === undefined && nodes.includes(node.name)),
+    );
+    world.powerOff(node);
+    await world.run(limitMs);
+    const stopped = before.filter(({ name, count }) => countOf(name) < count).map(({ name }) => name);
+    expect(stopped, `without ${node.name}`).toEqual(predicted.map(({ name }) => name));
+    for (const name of stopped) all.add(name);
+    await world.startAgent(node);
+    await world.run(45_000);
+  }
+  return [...all].toSorted();
+}
+
+/** Inserts each line that `plan` suggests below the line that it names, and appends each suggested document. */
+async function withSuggestions(file: string, indent: string): Promise<string> {
+  const suggested = (await answers("plan -f -", file)).flatMap(({ risks, lease }) => [
+    ...risks.flatMap((one) => one.edits),
+    ...(lease?.edits ?? []),
+  ]);
+  const lines = file.split("\n");
+  for (const [text, line] of new Map(suggested.map((one) => [one.text, one.line]))) {
+    const [, added = ""] = text.split("`");
+    if (added.startsWith("{")) lines.push("---", ...added.slice(1, -1).split(", "));
+    else lines[line - 1] += `\n${indent}${added}`;
+  }
+  return lines.join("\n");
+}
+
+const compose = `name: shop
+services:
+  db:
+    image: web
+    volumes: [data:/data]
+  web:
+    image: web
+    deploy: { replicas: 2 }
+    depends_on: [db]
+    volumes: [uploads:/uploads]
+  worker:
+    image: web
+    volumes: [uploads:/uploads, thumbs:/thumbs]
+  cache:
+    image: web
+volumes:
+  data:
+  uploads:
+  thumbs:
+`;
+
+const manifests = (...documents: readonly string[]): string =>
+  documents.map((text) => `name: ${text}\nimage: web\napplication: shop`).join("\n---\n");
+const uploads = "mounts: [{ volume: uploads, target: /uploads, shared: true }]";
+const replicatedUploads = "\n---\nvolume: uploads\ncopies: 2\nfailover: fast";
+
+test("a Compose application survives each machine after the suggested lines, and within seconds after the next ones", async () => {
+  await boot(3);
+  expect(await plan(compose)).toContain(
+    "without their machine, web and worker stop: the volumes thumbs and uploads have one copy",
+  );
+  await apply(compose);
+  expect(await loseEachMachine()).toEqual(["db", "web", "worker"]);
+  const replicated = await withSuggestions(compose, "    ");
+  expect(await plan(replicated)).toContain(
+    "shop survives the loss of any one machine; db, web and worker wait",
+  );
+  await apply(replicated);
+  expect(await loseEachMachine()).toEqual([]);
+  await apply(await withSuggestions(replicated, "    "));
+  expect(await ps()).toBe("shop survives the loss of any one machine\n");
+  expect(await loseEachMachine(6_000)).toEqual([]);
+});
+
+test("manifests survive each machine within seconds after the suggested fields and documents", async () => {
+  await boot(3);
+  const file = manifests(
+    "db\nreplicas: 2\nmounts: [{ volume: data, target: /data, perReplica: true }]",
+    `web\nreplicas: 2\n${uploads}`,
+  );
+  await apply(file);
+  expect(await ps()).toContain("a replica of db stops");
+  expect(await loseEachMachine()).toEqual(["db", "web"]);
+  await apply(await withSuggestions(await withSuggestions(file, ""), ""));
+  expect(await loseEachMachine(6_000)).toEqual([]);
+});
+
+test("in a fleet of two, only exclusive replicas and the users of volumes stop with their voter", async () => {
+  await boot(2);
+  const file =
+    manifests(
+      "db\ncopies: 2\nmounts: [data:/data]",
+      "mail\nguarantee: exclusive",
+      `web\n${uploads}`,
+      "cache",
+    ) + replicatedUploads;
+  expect(await plan(file)).toContain("add a third machine");
+  await apply(file);
+  expect(await loseEachMachine()).toEqual(["db", "mail", "web"]);
+  await world.startAgent(world.addNode());
+  await world.run(30_000);
+  expect(await loseEachMachine()).toEqual([]);
+});
+
+test("a constraint that one machine matches stops all users of the volume, until it is removed", async () => {
+  await boot(3);
+  const file = (place: string) =>
+    manifests(`web\n${uploads}`, `worker\n${uploads}${place}`) + replicatedUploads;
+  await apply(file("\nplace: { on: [node=n2] }"));
+  expect(await ps()).toMatchInlineSnapshot();
+  expect(await loseEachMachine()).toEqual(["web", "worker"]);
+  await apply(file(""));
+  expect(await loseEachMachine()).toEqual([]);
+});
+
+test("the user of a volume stops if the secondary has no room for it", async () => {
+  await boot(3);
+  const large = "resources: { memory: 600Mi }";
+  await apply(manifests(`web\n${uploads}\n${large}`) + replicatedUploads);
+  await apply(manifests(`left\n${large}`, `right\n${large}`));
+  expect(await ps()).toContain("has the second copy, but cannot take over");
+  const { node } = world.running().find(({ deployment }) => deployment.endsWith("web")) ?? {
+    node: world.node(1),
+  };
+  expect((await answers("ps")).find(({ name }) => name === "web")?.risks).toMatchObject([
+    { nodes: [node.name] },
+  ]);
+  world.powerOff(node);
+  await world.run(30_000);
+  expect(countOf("web")).toBe(0);
+});
+
+test("an exclusive user of a fast volume waits for its own lease, also with cordoned machines", async () => {
+  await boot(3);
+  await apply(manifests(`mail\n${uploads}\nguarantee: exclusive`) + replicatedUploads);
+  for (const { name } of world.nodes) expect((await muster(`node cordon ${name}`)).code).toBe(0);
+  expect(await loseEachMachine()).toEqual([]);
+  expect(await ps()).toBe("shop survives the loss of any one machine; mail waits about 13 s for a lease\n");
+});

@@ -1,0 +1,73 @@
+/** The risks that come from the machines on which a deployment can run, and from the addresses of its ports. */
+import { isWithin } from "../container/tree-path.ts";
+import { boundPathsOf, portsOf, requestOf, usesData } from "../deployment/template.ts";
+import { isEverywhere } from "../scheduling/constraints.ts";
+import { shortageOf } from "../scheduling/resources.ts";
+import { editOf } from "./edits.ts";
+import { candidatesOf, distinct, runningOn, suits } from "./machines.ts";
+import type { FleetFacts, Risk, Subject } from "./risk.ts";
+
+/** Every machine is assumed to have these paths. Nodes do not report which other paths they have. */
+const commonPaths = [
+  "/dev",
+  "/proc",
+  "/sys",
+  "/etc/localtime",
+  "/etc/timezone",
+  "/etc/ssl/certs",
+  "/lib/modules",
+];
+
+export function placementRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
+  return [...schedulingRisks(subject, fleet), ...hostRisks(subject), ...addressRisks(subject, fleet)];
+}
+
+function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
+  const { spec, view } = subject;
+  // A planned change of the rules may move the replicas.
+  const running = view?.spec.place?.on?.join() === spec.place?.on?.join() ? runningOn(subject) : [];
+  // A cordon keeps no replica away from its data.
+  const hasData = usesData(spec.template) && view !== undefined;
+  const candidates = hasData ? fleet.nodes.filter((node) => suits(node, spec)) : candidatesOf(spec, fleet);
+  const nodes = distinct([...running, ...candidates.map(({ name }) => name)]);
+  if (nodes.length < 2) {
+    const isPinned = candidatesOf({ ...spec, place: { ...spec.place, on: [] } }, fleet).length > 1;
+    const objects = isPinned ? (spec.place?.on ?? []) : [];
+    return [{ cause: "place", nodes, objects, edits: isPinned ? [editOf("place", spec)] : [] }];
+  }
+  // A replica with data can move only to its secondary, which data-risks.ts checks.
+  if (hasData) return [];
+  const fitting = candidates.filter(({ free }) => shortageOf(free, requestOf(spec.template)) === undefined);
+  const able = distinct([...runningOn(subject), ...fitting.map(({ name }) => name)]);
+  return able.length > 1 ? [] : [{ cause: "capacity", nodes: able, objects: [], edits: [] }];
+}
+
+function hostRisks(subject: Subject): readonly Risk[] {
+  const { spec } = subject;
+  const nodes = runningOn(subject);
+  if (nodes.length > 1 || isEverywhere(spec.place)) return [];
+  const paths = boundPathsOf(spec.template).filter(
+    (path) => path !== "/" && !commonPaths.some((common) => isWithin(path, common)),
+  );
+  const ports = portsOf(spec.template).flatMap(({ direct, published }) =>
+    direct === true && spec.replicas === 1 ? `${published}` : [],
+  );
+  const risks: readonly Risk[] = [
+    { cause: "bind-mount", nodes, objects: paths, edits: [] },
+    { cause: "direct-port", nodes, objects: ports, edits: [editOf("direct", spec)] },
+  ];
+  return risks.filter(({ objects }) => objects.length > 0);
+}
+
+function addressRisks({ spec }: Subject, { network, subjects }: FleetFacts): readonly Risk[] {
+  const addresses = distinct(portsOf(spec.template).flatMap(({ address }) => address ?? []));
+  return addresses.flatMap((address): readonly Risk[] => {
+    const nodes = (network?.nodes ?? []).flatMap((one) =>
+      one.addresses?.includes(address) === true ? one.nodeName : [],
+    );
+    const isFloating = subjects.some((one) => one.spec.template.floatingIp?.address === address);
+    return nodes.length !== 1 || isFloating
+      ? []
+      : [{ cause: "address", nodes, objects: [address], edits: [editOf("address", spec)] }];
+  });
+}
