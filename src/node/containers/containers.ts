@@ -120,9 +120,16 @@ export class Containers implements ContainersApi {
     request: ExecRequest,
     confinement?: Confinement,
   ): Promise<Outcome<ExecSession, Problem>> {
-    return this.#withContainer(key, { ...choice, ...confinement }, isRunning, (chosen) =>
-      this.#sessions.exec(chosen, request),
-    );
+    return this.#withContainer(key, { ...choice, ...confinement }, isRunning, (chosen, { spec }) => {
+      // No quota limits a holder's container.
+      if (spec.holder !== undefined)
+        throw new ProblemError({
+          code: "conflict",
+          message: "a volume cannot run a command",
+          next: "run the command in a deployment that uses it",
+        });
+      return this.#sessions.exec(chosen, request);
+    });
   }
 
   attach(

@@ -3,6 +3,7 @@
  * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
  * or immediately if it has nothing to log.
  */
+import { isCause } from "../../../model/causes/parse.ts";
 import { causeText } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -34,6 +35,10 @@ export class ReportBatcher {
     for (const report of reports) {
       const promise = ownOf(step.state, node, report.promise);
       if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);
+      else if (promise !== undefined && hasLostVolume(step, promise, report)) {
+        if (report.phase === "stopped" && promise.phase !== "completed") this.endedUnseen(node, [promise], report.message);
+        else acked.push({ promise: report.promise, seq: report.seq });
+      }
       else if (
         promise !== undefined &&
         this.#isNewest(report) &&
@@ -59,7 +64,7 @@ export class ReportBatcher {
   }
 
   /** Marks run-once replicas as completed, with an unknown outcome, because their node no longer has them. */
-  endedUnseen(node: NodeId, promises: readonly PromiseRecord[]): void {
+  endedUnseen(node: NodeId, promises: readonly PromiseRecord[], message = causeText("exit-on-leave")): void {
     for (const { id, seq, restarts, sinceMs, containers } of promises)
       this.#merge(node, {
         promise: id,
@@ -67,7 +72,7 @@ export class ReportBatcher {
         phase: "completed",
         ready: false,
         restarts,
-        message: causeText("exit-on-leave"),
+        message,
         sinceMs,
         containers: containers.map(({ name, isInit, restarts: runs }) => ({
           name,
@@ -147,6 +152,11 @@ function isStopOfRunOnce(
 ): boolean {
   const isGoing = fleet.alive.get(promise.node)?.isLeaving ?? !fleet.alive.has(promise.node);
   return isGoing && (phase === "stopping" || phase === "stopped") && isSpent(state, promise);
+}
+
+/** Returns whether a node gives a run-once replica back, because its shared replicated volume has left. */
+function hasLostVolume({ state }: LeaderStep, promise: PromiseRecord, { message }: InstanceReport): boolean {
+  return isCause(message, "volume-left") && isSpent(state, promise);
 }
 
 function ownOf(state: CohortState, node: NodeId, id: PromiseId): PromiseRecord | undefined {

@@ -41,7 +41,7 @@ import { desiredReplicas, isStopped } from "../../../model/deployment/replica-co
 import { isHashTaken, takeConfigs, withKeptConfigs } from "../versions/embedded-configs.ts";
 import { undoTarget } from "../versions/undo.ts";
 import { applyStorage } from "../storage/slot-storage.ts";
-import { hasUnleasedReplica, rolledBack, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
+import { hasUnleasedReplica, rolledBack, holderChangeProblem, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
 import { applyPrimaryMove } from "../storage/apply-roles.ts";
 import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 import { documentDigestOf } from "../../../model/deployment/template-document.ts";
@@ -140,8 +140,8 @@ function responseTo(draft: Draft, change: UserChange): RequestOutcome {
     });
   const guaranteeRefusal = guaranteeProblem(draft, change.spec);
   if (guaranteeRefusal !== undefined) return guaranteeRefusal;
-  const shrinking = shrinkProblem(draft, change.spec);
-  if (shrinking !== undefined) return refused(shrinking);
+  const storageProblem = holderChangeProblem(draft, change.spec) ?? shrinkProblem(draft, change.spec);
+  if (storageProblem !== undefined) return refused(storageProblem);
   const { basis } = change;
   const { templateHash: held, spec } = draft;
   if (basis !== undefined && !isSameVersion(basis, { ...spec, templateHash: held }))

@@ -13,6 +13,16 @@ import { csiConflict } from "../../../model/storage/csi-conflicts.ts";
 import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { keepsData, keepsOwnData } from "../../../model/deployment/template.ts";
 
+/** A rollback would otherwise give a holder a user's template, which listings and quotas leave out. */
+export function holderChangeProblem({ spec }: Draft, declared: DeploymentSpec): Problem | undefined {
+  if ((spec.holder === undefined) === (declared.holder === undefined)) return undefined;
+  return {
+    code: "conflict",
+    message: `a deployment and a replicated volume cannot both have the name "${spec.name}"`,
+    next: "rename the deployment or the volume",
+  };
+}
+
 export function shrinkProblem({ spec, copies }: Draft, declared: DeploymentSpec): Problem | undefined {
   return resizeProblem(spec, declared, [...copies.values()], exactBytes);
 }
