@@ -1,6 +1,7 @@
 /** Compares the predictions of `ps` and `plan` with the loss of each machine, and applies their suggestions. */
 import { afterEach, expect, test } from "bun:test";
 import * as v from "valibot";
+import { isLong } from "../../test/rounds.ts";
 import { muster } from "./command-line.ts";
 import { bootWorld, closeWorld, world } from "./harness.ts";
 
@@ -96,23 +97,26 @@ const manifests = (...documents: readonly string[]): string =>
 const uploads = "mounts: [{ volume: uploads, target: /uploads, shared: true }]";
 const replicatedUploads = "\n---\nvolume: uploads\ncopies: 2\nfailover: fast";
 
-test("a Compose application survives each machine after the suggested lines, and within seconds after the next ones", async () => {
-  await boot(3);
-  expect(await plan(compose)).toContain(
-    "without their machine, web and worker stop: the volumes thumbs and uploads have one copy",
-  );
-  await apply(compose);
-  expect(await loseEachMachine()).toEqual(["db", "web", "worker"]);
-  const replicated = await withSuggestions(compose, "    ");
-  expect(await plan(replicated)).toContain(
-    "shop survives the loss of any one machine; db, web and worker wait",
-  );
-  await apply(replicated);
-  expect(await loseEachMachine()).toEqual([]);
-  await apply(await withSuggestions(replicated, "    "));
-  expect(await ps()).toBe("shop survives the loss of any one machine\n");
-  expect(await loseEachMachine(6_000)).toEqual([]);
-});
+test.if(isLong)(
+  "a Compose application survives each machine after the suggested lines, and within seconds after the next ones",
+  async () => {
+    await boot(3);
+    expect(await plan(compose)).toContain(
+      "without their machine, web and worker stop: the volumes thumbs and uploads have one copy",
+    );
+    await apply(compose);
+    expect(await loseEachMachine()).toEqual(["db", "web", "worker"]);
+    const replicated = await withSuggestions(compose, "    ");
+    expect(await plan(replicated)).toContain(
+      "shop survives the loss of any one machine; db, web and worker wait",
+    );
+    await apply(replicated);
+    expect(await loseEachMachine()).toEqual([]);
+    await apply(await withSuggestions(replicated, "    "));
+    expect(await ps()).toBe("shop survives the loss of any one machine\n");
+    expect(await loseEachMachine(6_000)).toEqual([]);
+  },
+);
 
 test("manifests survive each machine within seconds after the suggested fields and documents", async () => {
   await boot(3);
@@ -127,32 +131,59 @@ test("manifests survive each machine within seconds after the suggested fields a
   expect(await loseEachMachine(6_000)).toEqual([]);
 });
 
-test("in a fleet of two, only exclusive replicas and the users of volumes stop with their voter", async () => {
-  await boot(2);
-  const file =
-    manifests(
-      "db\ncopies: 2\nmounts: [data:/data]",
-      "mail\nguarantee: exclusive",
-      `web\n${uploads}`,
-      "cache",
-    ) + replicatedUploads;
-  expect(await plan(file)).toContain("add a third machine");
-  await apply(file);
-  expect(await loseEachMachine()).toEqual(["db", "mail", "web"]);
-  await world.startAgent(world.addNode());
-  await world.run(30_000);
-  expect(await loseEachMachine()).toEqual([]);
+test.if(isLong)(
+  "in a fleet of two, only exclusive replicas and the users of volumes stop with their voter",
+  async () => {
+    await boot(2);
+    const file =
+      manifests(
+        "db\ncopies: 2\nmounts: [data:/data]",
+        "mail\nguarantee: exclusive",
+        `web\n${uploads}`,
+        "cache",
+      ) + replicatedUploads;
+    expect(await plan(file)).toContain("add a third machine");
+    await apply(file);
+    expect(await loseEachMachine()).toEqual(["db", "mail", "web"]);
+    await world.startAgent(world.addNode());
+    await world.run(30_000);
+    expect(await loseEachMachine()).toEqual([]);
+  },
+);
+
+test.if(isLong)(
+  "a constraint that one machine matches stops all users of the volume, until it is removed",
+  async () => {
+    await boot(3);
+    const file = (place: string) =>
+      manifests(`web\n${uploads}`, `worker\n${uploads}${place}`) + replicatedUploads;
+    await apply(file("\nplace: { on: [node=n2] }"));
+    expect(await ps()).toMatchInlineSnapshot(`
+    "if shop loses a machine:
+      without n2, web and worker stop: no other machine matches node=n2
+        remove \`deploy.placement.constraints\` from worker (manifest: \`place.on\`), or let a second machine match
+    "
+  `);
+    expect(await loseEachMachine()).toEqual(["web", "worker"]);
+    await apply(file(""));
+    expect(await loseEachMachine()).toEqual([]);
+  },
+);
+
+test("plan names the Compose key and the line of each service and volume", async () => {
+  await boot(3);
+  const text = await plan(compose);
+  expect(text).toContain("add `x-muster-copies: 2` to db (-:3)");
+  expect(text).toContain(
+    "add `x-muster-copies: 2` to the volume thumbs (-:19) and the volume uploads (-:18)",
+  );
 });
 
-test("a constraint that one machine matches stops all users of the volume, until it is removed", async () => {
+test("a service that never restarts stops with its machine", async () => {
   await boot(3);
-  const file = (place: string) =>
-    manifests(`web\n${uploads}`, `worker\n${uploads}${place}`) + replicatedUploads;
-  await apply(file("\nplace: { on: [node=n2] }"));
-  expect(await ps()).toMatchInlineSnapshot();
-  expect(await loseEachMachine()).toEqual(["web", "worker"]);
-  await apply(file(""));
-  expect(await loseEachMachine()).toEqual([]);
+  await apply(manifests("once\nrestart: never", "web"));
+  expect(await ps()).toContain('remove `restart: "no"` from once');
+  expect(await loseEachMachine()).toEqual(["once"]);
 });
 
 test("the user of a volume stops if the secondary has no room for it", async () => {

@@ -161,20 +161,29 @@ test("a job's run continues beside the volume after a move", async () => {
   expect(runsOn(primary)()).toBe(false);
 });
 
-test.each(["a move", "a drain"])("after %s, a user that never restarts has ended, and does not run again", async (kind) => {
-  const once = { ...db, name: "once", template: { ...db.template, restart: "never" as const } };
-  await using fleet = await startShared([volume(), db, web, once]);
-  const [primary, secondary] = rolesOf(fleet);
-  await fleet.until("the run", async () => (await fleet.view(once))?.running === 1);
-  if (kind === "a move") await move(fleet, secondary);
-  else await fleet.request((agent) => agent.fleet.availabilities.set(primary.name, "draining"));
-  await usersRun(fleet, secondary);
-  await fleet.world.run(5_000);
-  expect((await fleet.view(once))?.replicas).toMatchObject([{ nodeName: primary.name, phase: "completed" }]);
-});
+test.each(["a move", "a drain"])(
+  "after %s, a user that never restarts has ended, and does not run again",
+  async (kind) => {
+    const once = { ...db, name: "once", template: { ...db.template, restart: "never" as const } };
+    await using fleet = await startShared([volume(), db, web, once]);
+    const [primary, secondary] = rolesOf(fleet);
+    await fleet.until("the run", async () => (await fleet.view(once))?.running === 1);
+    if (kind === "a move") await move(fleet, secondary);
+    else await fleet.request((agent) => agent.fleet.availabilities.set(primary.name, "draining"));
+    await usersRun(fleet, secondary);
+    await fleet.world.run(5_000);
+    expect((await fleet.view(once))?.replicas).toMatchObject([
+      { nodeName: primary.name, phase: "completed" },
+    ]);
+  },
+);
 
 test("a volume and an ordinary deployment cannot replace each other, and a volume runs no command", async () => {
-  const ordinary = (name: string) => ({ ...users()[0], name: volume(name).name, guarantee: "exclusive" as const });
+  const ordinary = (name: string) => ({
+    ...users()[0],
+    name: volume(name).name,
+    guarantee: "exclusive" as const,
+  });
   await using fleet = await startShared([volume(), db, web, ordinary("other")]);
   const { deployments, containers } = defined(fleet.primary.agent, "an agent");
   const refused = { ok: false, error: { code: "conflict" } };

@@ -173,6 +173,7 @@ function reasonOf({ cause, objects }: Risk): string {
     quorum: "the other machines would have no quorum",
     place: list === "" ? "no other machine accepts the replicas" : `no other machine matches ${list}`,
     capacity: "no other machine has enough free capacity",
+    "restart-never": "the restart policy allows only one run",
     "bind-mount": `Muster does not copy ${list} to other machines`,
     "no-fencing": `a failover needs fences: true on the CSI driver ${list}`,
     address: `only that machine has ${list}`,
@@ -209,6 +210,7 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
       return "keep the same files on a second machine, or move them to a volume";
     case "address":
       return other("use a floating IP (muster add floating-ip)");
+    case "restart-never":
     case "direct-port":
     case "volumes-apart":
     case "no-fencing":
@@ -220,6 +222,7 @@ const wording = {
   copies: { verb: "add", compose: "`x-muster-copies: 2`", manifest: "`copies: 2`" },
   failover: { verb: "add", compose: "`x-muster-failover: fast`", manifest: "`failover: fast`" },
   place: { verb: "remove", compose: "`deploy.placement.constraints`", manifest: "`place.on`" },
+  restart: { verb: "remove", compose: '`restart: "no"`', manifest: "`restart: never`" },
   address: { verb: "remove", compose: "the address in `ports`", manifest: "the address in `ports`" },
   direct: { verb: "remove", compose: "`mode: host` in `ports`", manifest: "`direct` in `ports`" },
 } as const;

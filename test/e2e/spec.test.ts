@@ -108,7 +108,9 @@ describe.skipIf(missing.length > 0)("a spec", () => {
     const again = await fleet.withInput("n1", other, "plan", "-f", "-");
     expect([again.code, again.out]).toEqual([
       0,
-      "spec/all: unchanged\nplan: 0 to create, 0 to change, 1 unchanged; nothing was done\n",
+      expect.stringMatching(
+        /^spec\/all: unchanged\n(if .* loses a machine:\n( .*\n)+)?plan: 0 to create, 0 to change, 1 unchanged; nothing was done\n$/,
+      ),
     ]);
     expect((await apply(other)).out).toBe("spec/all: unchanged, 1 replica\n");
     expect((await fleet.inspect("n1", "all")).replicas).toMatchObject([

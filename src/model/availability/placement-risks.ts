@@ -19,7 +19,12 @@ const commonPaths = [
 ];
 
 export function placementRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
-  return [...schedulingRisks(subject, fleet), ...hostRisks(subject), ...addressRisks(subject, fleet)];
+  return [
+    ...schedulingRisks(subject, fleet),
+    ...restartRisks(subject),
+    ...hostRisks(subject),
+    ...addressRisks(subject, fleet),
+  ];
 }
 
 function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
@@ -40,6 +45,16 @@ function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const fitting = candidates.filter(({ free }) => shortageOf(free, requestOf(spec.template)) === undefined);
   const able = distinct([...runningOn(subject), ...fitting.map(({ name }) => name)]);
   return able.length > 1 ? [] : [{ cause: "capacity", nodes: able, objects: [], edits: [] }];
+}
+
+function restartRisks(subject: Subject): readonly Risk[] {
+  const { spec } = subject;
+  if (spec.template.restart !== "never" || spec.job !== undefined || isEverywhere(spec.place)) return [];
+  const nodes = runningOn(subject);
+  const edits = [editOf("restart", spec)];
+  return [
+    { cause: "restart-never", nodes, objects: [], edits, ...(nodes.length > 1 && { isPartial: true }) },
+  ];
 }
 
 function hostRisks(subject: Subject): readonly Risk[] {

@@ -25,6 +25,7 @@ export type RiskCause =
   | "quorum"
   | "place"
   | "capacity"
+  | "restart-never"
   | "bind-mount"
   | "no-fencing"
   | "address"
@@ -32,7 +33,7 @@ export type RiskCause =
 
 /** A change to one field in the user's files. */
 export interface Edit {
-  readonly field: "copies" | "failover" | "place" | "address" | "direct";
+  readonly field: "copies" | "failover" | "place" | "restart" | "address" | "direct";
   readonly namespace: string;
   /** The deployment that has the field. For a shared volume, the name of its holder. */
   readonly name: string;

@@ -35,6 +35,7 @@ test("a service removed from the file is reported, and --prune deletes it once a
   expect([plan.code, plan.out]).toEqual([
     5,
     "shop/web: unchanged\nshop/old: delete, 1 replica of web\n" +
+      "shop stops if the fleet's only machine is lost\n" +
       "plan: 0 to create, 0 to change, 1 unchanged, 1 to delete; nothing was done\n",
   ]);
   expect(await names()).toEqual(["mine", "old", "web"]);

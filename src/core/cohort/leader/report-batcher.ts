@@ -3,7 +3,6 @@
  * newest report on each promise is queued for the next batch. A report is acknowledged once it is committed,
  * or immediately if it has nothing to log.
  */
-import { isCause } from "../../../model/causes/parse.ts";
 import { causeText } from "../../../model/causes/cause.ts";
 import { isCause } from "../../../model/causes/parse.ts";
 import type { NodeId, PromiseId } from "../../../model/ids.ts";
@@ -36,10 +35,10 @@ export class ReportBatcher {
       const promise = ownOf(step.state, node, report.promise);
       if (promise === undefined && report.phase !== "stopped") unknown.push(report.promise);
       else if (promise !== undefined && hasLostVolume(step, promise, report)) {
-        if (report.phase === "stopped" && promise.phase !== "completed") this.endedUnseen(node, [promise], report.message);
+        if (report.phase === "stopped" && promise.phase !== "completed")
+          this.endedUnseen(node, [promise], report.message);
         else acked.push({ promise: report.promise, seq: report.seq });
-      }
-      else if (
+      } else if (
         promise !== undefined &&
         this.#isNewest(report) &&
         (this.#isUnderWay(node, promise.id) || mustBeLogged(promise, report)) &&

@@ -41,7 +41,13 @@ import { desiredReplicas, isStopped } from "../../../model/deployment/replica-co
 import { isHashTaken, takeConfigs, withKeptConfigs } from "../versions/embedded-configs.ts";
 import { undoTarget } from "../versions/undo.ts";
 import { applyStorage } from "../storage/slot-storage.ts";
-import { hasUnleasedReplica, rolledBack, holderChangeProblem, shrinkProblem, conflictProblem } from "../storage/spec-rules.ts";
+import {
+  hasUnleasedReplica,
+  rolledBack,
+  holderChangeProblem,
+  shrinkProblem,
+  conflictProblem,
+} from "../storage/spec-rules.ts";
 import { applyPrimaryMove } from "../storage/apply-roles.ts";
 import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 import { documentDigestOf } from "../../../model/deployment/template-document.ts";
