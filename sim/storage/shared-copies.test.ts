@@ -225,3 +225,17 @@ test("a group replaces a lost secondary with the same machine", async () => {
   await isRedundant(fleet, group());
   expect(fleet.replica?.promise).toBe(before);
 });
+
+test("a volume starts and stays on the only machine with its users' host path, and still has two copies", async () => {
+  await using fleet = await OneVolume.empty({ nodes: 5 });
+  const only = fleet.world.node(3);
+  for (const node of fleet.world.nodes) if (node !== only) node.volumes.absent.add("/srv");
+  const spec = volume("data", { holder: { userPaths: ["/srv"] } });
+  for (const one of [spec, db, web]) await fleet.declare(one);
+  await isRedundant(fleet, [spec]);
+  await usersRun(fleet, only);
+  await fleet.request((agent) => agent.fleet.availabilities.set(only.name, "draining"));
+  await fleet.world.run(30_000);
+  expect(await usersRun(fleet, only)).toBe(0);
+  expect(fleet.resyncs).toEqual(["full"]);
+});

@@ -17,6 +17,8 @@ import {
 } from "./shared-copies-harness.ts";
 import { mainContainer, singleContainer } from "../../src/model/deployment/template.ts";
 import { waitingProgram } from "../../src/adapters/runtimes/memory-machine.ts";
+import { defined } from "../../src/model/assert.ts";
+import { undeclaredVersion } from "../../src/model/deployment/update-order.ts";
 
 const replicated = [volume(), ...users(held())];
 const exported = [exportingHolderSpec("data", { namespace: key.namespace }), ...users(plain)];
@@ -143,4 +145,18 @@ test("an import stops no user while a new version cannot start", async () => {
   await fleet.shows("waiting until the new version of default/web can start", volume());
   expect(runningUsers(fleet).map(({ promise }) => promise)).toEqual(before);
   await convert(fleet, replicated);
+});
+
+test.each([
+  ["replicated", users(plain), replicated],
+  ["plain", replicated, exported],
+])("a user whose update is held runs on the volume that has become %s", async (_, before, after) => {
+  await using fleet = await startShared(before);
+  const web = { ...defined(after.at(-1), "web"), after: { "default/migrate": "ended" } } as const;
+  const afterVersions = { "default/migrate": undeclaredVersion };
+  await fleet.request((agent, options) =>
+    agent.deployments.declare(web, { ...options, createOnly: false, afterVersions }),
+  );
+  await convert(fleet, after.slice(0, -1));
+  expect((await fleet.view(web))?.heldUpdate).toBeDefined();
 });

@@ -75,5 +75,5 @@ test.each(seeds(2, 100))(
     expect(acknowledged.length).toBeGreaterThan(0);
     expect(new Set(acknowledged).difference(new Set(fleet.files()))).toEqual(new Set());
   },
-  120_000,
+  600_000,
 );

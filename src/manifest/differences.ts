@@ -116,6 +116,8 @@ function fieldsOfVolume(volume: string, spec: DeploymentSpec): ReadonlyMap<strin
     "placement with its users' rules": formatPlace(spec.place),
     "follows the volume": beside,
     "followed by the volumes": followers?.join(", "),
+    "its users mount": spec.holder?.userPaths?.join(", "),
+    "its users' runtime": spec.holder?.userRuntime,
     "its users reserve":
       reserved && `${reserved.cpuMillis / 1_000} CPU and ${exactBytes(reserved.memoryBytes)} of memory`,
   };

@@ -4,7 +4,7 @@
  */
 import { canonicalPlace } from "../../manifest/schemas/place-schema.ts";
 import { deploymentName, type DeploymentSpec, type HolderSettings } from "../../model/deployment/spec.ts";
-import { requestOf } from "../../model/deployment/template.ts";
+import { requestOf, boundPathsOf } from "../../model/deployment/template.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
 import { constraintParts } from "../../model/scheduling/constraints.ts";
 import type { Place } from "../../model/scheduling/place.ts";
@@ -13,6 +13,8 @@ import { sharedVolumeNamesOf } from "../../model/storage/held-mounts.ts";
 import { heldVolumeOf } from "../../model/storage/volume-holder.ts";
 import { conflict } from "./refusals.ts";
 import { isSameName } from "../../model/fleet/member.ts";
+import { uniqueSorted } from "../../manifest/canonical.ts";
+import { neededRuntime } from "../../model/runtimes/advertised.ts";
 
 /** Returns the volumes that can be reached from `start`. Each link connects all of its volumes. */
 export function connectedVolumes(
@@ -53,7 +55,7 @@ export function placedHolders(
       volume === first
         ? omitUndefined({
             followers: followers.length === 0 ? undefined : followers,
-            userResources: resourcesOf(users),
+            ...needsOfUsers(users),
           })
         : omitUndefined({ beside: first });
     return {
@@ -113,10 +115,21 @@ function isNodeId(text = ""): boolean {
   return /^[0-9a-f]{32}$/.test(text);
 }
 
-/** Jobs do not count, because a run can wait for capacity. An autoscaled user counts with its minimum. */
+/** Jobs do not count, because a run can wait. */
+function needsOfUsers(users: readonly DeploymentSpec[]): HolderSettings {
+  const services = users.filter(({ job }) => job === undefined);
+  const paths = uniqueSorted(services.flatMap(({ template }) => boundPathsOf(template)));
+  return omitUndefined({
+    userResources: resourcesOf(services),
+    userPaths: paths.length === 0 ? undefined : paths,
+    userRuntime: services.flatMap(({ template }) => neededRuntime(template) ?? [])[0],
+  });
+}
+
+/** An autoscaled user counts with its minimum. */
 function resourcesOf(users: readonly DeploymentSpec[]): HolderSettings["userResources"] {
   const sum = { cpuMillis: 0, memoryBytes: 0 };
-  for (const { template, replicas, scale } of users.filter(({ job }) => job === undefined)) {
+  for (const { template, replicas, scale } of users) {
     const count = Math.min(replicas, scale?.min ?? replicas);
     const { cpuMillis, memoryBytes } = requestOf(template);
     sum.cpuMillis += count * cpuMillis;

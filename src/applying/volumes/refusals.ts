@@ -38,7 +38,7 @@ export function usersOf(volume: string, specs: readonly DeploymentSpec[]): reado
   return specs.filter((spec) => sharedVolumeNamesOf(spec).includes(volume));
 }
 
-/** Refuses a deployment and a volume that would overwrite each other, now or later. */
+/** Refuses a deployment and a volume that would overwrite each other. */
 export function refuseTakenNames({ namespace, declared, before }: NamespaceState): void {
   for (const spec of declared) {
     const volume = volumeOfHolderName(spec.name);
@@ -49,18 +49,9 @@ export function refuseTakenNames({ namespace, declared, before }: NamespaceState
         `the deployment "${spec.name}" in ${namespace} has the name that Muster needs for the replicated volume ${volume}`,
         "rename the deployment or the volume",
       );
-    if (spec.holder === undefined && same.length === 0) refuseReservedName(spec);
     if (spec.holder !== undefined && same.some((one) => declared.includes(one)))
       throw conflict(`the volume ${namespace}/${volume} is declared twice`, "remove one of the declarations");
   }
-}
-
-export function refuseReservedName(spec: Key): void {
-  if (volumeOfHolderName(spec.name) !== undefined)
-    throw conflict(
-      `a new deployment cannot have the name "${spec.name}": the prefix "${holderNameOf("")}" is reserved for replicated volumes`,
-      "rename the deployment",
-    );
 }
 
 /** Refuses a conversion while a deployment outside the files mounts the volume in its present form. */

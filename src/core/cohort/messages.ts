@@ -14,6 +14,7 @@ import type {
   PlacementRequest,
   Refusal,
   SharedVolume,
+  UserNeeds,
 } from "../../model/scheduling/offers.ts";
 import type { Problem } from "../../model/problems/problem.ts";
 import type { CohortRef, InstanceReport, PromiseTerms } from "../../model/cohort/promise.ts";
@@ -313,8 +314,8 @@ export type CohortEffect =
       readonly name: DeploymentName;
       readonly place?: Place;
       readonly storage?: StorageNeed;
-      /** For the secondary of a shared replicated volume, the room that the volume's users would need. */
-      readonly userResources?: Resources;
+      /** Set for the secondary of a shared replicated volume. */
+      readonly userNeeds?: UserNeeds;
       /** The node is the secondary of a volume that the template mounts, and only keeps the images. */
       readonly isStandby?: true;
     }

@@ -57,6 +57,8 @@ function holderKey({ holder }: DeploymentSpec): string | undefined {
       placeText(holder.declaredPlace),
       holder.beside,
       holder.followers,
+      holder.userPaths,
+      holder.userRuntime,
       holder.userResources?.cpuMillis,
       holder.userResources?.memoryBytes,
     ].join()

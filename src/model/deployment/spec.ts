@@ -399,6 +399,9 @@ export interface HolderSettings {
   readonly followers?: readonly string[];
   /** The reservations of all users together, which both machines should have room for. */
   readonly userResources?: Omit<Resources, "diskBytes">;
+  /** The sorted host paths that the users mount. */
+  readonly userPaths?: readonly string[];
+  readonly userRuntime?: string;
 }
 
 export interface DeploymentSpec extends Reach {

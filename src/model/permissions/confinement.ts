@@ -111,7 +111,7 @@ export function isPrivilegedPort({ port }: HostPort): boolean {
  * Returns a spec's privileges as human-readable text. For a priority above `normal`, all lower priorities
  * above `normal` are listed too, so that lowering the priority does not count as adding a privilege.
  */
-function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
+function privilegesOf({ place, template, holder }: DeploymentSpec): readonly string[] {
   const ranks = priorities.slice(rankOf(undefined) + 1, rankOf(place) + 1);
   const ports = portsOf(template).filter((port) => isPrivilegedPort(placeOf(port)));
   const limits = [...template.initContainers, ...template.containers].flatMap(({ ulimits = {} }) =>
@@ -120,6 +120,8 @@ function privilegesOf({ place, template }: DeploymentSpec): readonly string[] {
   return [
     ...ranks.map((priority) => `the priority ${priority}`),
     ...ports.map((port) => causeText("host-port", { port: formatHostPort(placeOf(port)) })),
+    // The status of such a volume reveals whether the path exists.
+    ...(holder?.userPaths ?? []).map((path) => `the host path ${path}`),
     ...limits.map(([name, value]) => `the ulimit ${name}=${value}`),
   ];
 }

@@ -56,6 +56,9 @@ export interface PlacementRequest extends PortNeeds {
   readonly hasData?: true;
 }
 
+/** The needs of a shared replicated volume's users, which replace those of its idle container in a request. */
+export type UserNeeds = Partial<Pick<PlacementRequest, "resources" | "paths" | "runtime">>;
+
 /** A node's offer. An offer reserves nothing. */
 export interface Offer {
   readonly node: NodeId;

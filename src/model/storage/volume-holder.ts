@@ -65,7 +65,8 @@ function holderTemplate(volume: string, copies: 2 | undefined): ReplicaTemplate 
       readOnlyRoot: true,
       mounts: [copies === undefined ? { ...mount, shared: true } : mount],
     },
-    { networkMode: "none", ...(copies && { copies }) },
+    // As PID 1, the process ignores a stop signal that arrives while it starts.
+    { networkMode: "none", stopTimeoutMs: 1_000, ...(copies && { copies }) },
   );
 }
 

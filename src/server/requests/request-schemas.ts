@@ -61,6 +61,8 @@ import { protocols } from "../../model/network/protocol.ts";
 import { priorities } from "../../model/scheduling/place.ts";
 import { holderConflict } from "../../model/storage/volume-holder.ts";
 import { omitUndefined } from "../../model/omit-undefined.ts";
+import { runtimeKinds } from "../../model/runtimes/runtime-table.ts";
+import { parsePath } from "../../manifest/values/container.ts";
 
 /** Maximum body size, in bytes. */
 export const bodyBytesMax = 2 * specBytesMax;
@@ -134,6 +136,8 @@ export const storedSpecSchema = v.pipe(
           ),
         ),
         followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
+        userPaths: v.exactOptional(v.pipe(v.array(parsed(parsePath)), v.maxLength(1_024))),
+        userRuntime: v.exactOptional(choiceOf(runtimeKinds)),
         userResources: v.exactOptional(
           closedObject({
             cpuMillis: integerInRange(0, Number.MAX_SAFE_INTEGER),

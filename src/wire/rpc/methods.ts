@@ -32,7 +32,7 @@ import {
   sharedVolumesSchema,
   termsSchema,
   storageNeedSchema,
-  userResourcesSchema,
+  userNeedsSchema,
 } from "../schemas/domain.ts";
 import { crashOutputResponseSchema, crashOutputRequestSchema } from "./crash-output.ts";
 import { heldTriesSchema, runKeySchema } from "./run-outputs.ts";
@@ -79,7 +79,7 @@ const prepareRequestSchema = v.object({
   pins: v.exactOptional(pinsSchema),
   replaces: promiseIdSchema,
   storage: v.exactOptional(storageNeedSchema),
-  userResources: v.exactOptional(userResourcesSchema),
+  userNeeds: v.exactOptional(userNeedsSchema),
   isStandby: v.exactOptional(v.literal(true)),
   name: v.exactOptional(deploymentNameSchema),
   place: v.exactOptional(placeSchema),

@@ -54,7 +54,14 @@ export const sleepSchema = v.object({
 });
 export const sleepStatusSchema = v.picklist(sleepStatuses);
 
-export const userResourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });
+const pathsSchema = v.pipe(v.array(textSchema), v.maxLength(1_024));
+const userResourcesSchema = v.object({ cpuMillis: countSchema, memoryBytes: countSchema });
+
+export const userNeedsSchema = v.object({
+  resources: v.exactOptional(userResourcesSchema),
+  paths: v.exactOptional(pathsSchema),
+  runtime: v.exactOptional(v.picklist(runtimeKinds)),
+});
 
 export const specSchema = v.object({
   namespace: nameSchema,
@@ -80,6 +87,8 @@ export const specSchema = v.object({
       beside: v.exactOptional(nameSchema),
       declaredPlace: v.exactOptional(placeSchema),
       followers: v.exactOptional(v.pipe(v.array(nameSchema), v.maxLength(volumeFollowersMax))),
+      userPaths: v.exactOptional(pathsSchema),
+      userRuntime: v.exactOptional(nameSchema),
       userResources: v.exactOptional(userResourcesSchema),
     }),
   ),
@@ -225,7 +234,7 @@ export const placementRequestSchema = v.object({
   replicas: v.exactOptional(slotsSchema),
   holdsPorts: v.exactOptional(v.literal(true)),
   floatingIp: v.exactOptional(v.object({ address: textSchema, routed: v.exactOptional(v.literal(true)) })),
-  paths: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(1_024))),
+  paths: v.exactOptional(pathsSchema),
   access: v.exactOptional(v.pipe(v.array(textSchema), v.maxLength(64))),
   runtime: v.exactOptional(v.picklist(runtimeKinds)),
   name: v.exactOptional(deploymentNameSchema),

@@ -215,8 +215,7 @@ test("muster run mounts the volume with --from, and warns of an own volume with 
 });
 
 test("a new deployment cannot take the name of a holder", async () => {
-  expect(await refusal(user("volume--x", []))).toContain('cannot have the name "volume--x"');
-  await run("run web --name volume--x", undefined, exitCodes.refused);
+  await apply(user("volume--y", []));
   await apply(volume("x"));
   expect(await refusal(user("volume--x", []))).toContain("needs for the replicated volume x");
 });

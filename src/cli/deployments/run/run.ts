@@ -14,7 +14,6 @@ import { runOneOff } from "../one-off/runner.ts";
 import { oneOffOf } from "../one-off/spec.ts";
 import { errorCode } from "../../../model/error-message.ts";
 import { ownVolumeNotes } from "../../../applying/volumes/messages.ts";
-import { refuseReservedName } from "../../../applying/volumes/refusals.ts";
 
 export function registerRun(program: Program, context: CliContext): void {
   runCommand(program).action(async (image, args, options, command) => {
@@ -64,7 +63,6 @@ export function registerRun(program: Program, context: CliContext): void {
       return;
     }
     const client = connect(flags, context);
-    refuseReservedName(written);
     const { spec } = await withImagePort(client, written);
     for (const text of await ownVolumeNotes(client, spec)) await note(text);
     const response = await client.declare(spec, { createOnly: true });

@@ -53,6 +53,7 @@ import { forgetCopies, isReplicatedSlot } from "../storage/forget-copies.ts";
 import { documentDigestOf } from "../../../model/deployment/template-document.ts";
 import { applyKeepCopy, applyVerifyCopies } from "../storage/apply-verification.ts";
 import type { EmbeddedConfig } from "../../../model/storage/sources.ts";
+import { runningVersionFor } from "../shared-volumes/former-versions.ts";
 
 /** Applies the change idempotently: a request ID that already has a response is skipped. */
 export function applyRequest(draft: Draft, change: UserChange & RequestStamp): void {
@@ -271,6 +272,11 @@ function declare(draft: Draft, change: Extract<UserChange, { readonly kind: "dec
   dropUpdate(draft, isUpdate ? undefined : causeText("applied-again"));
   const versions = versionsOfDependencies(change.afterVersions, spec.after);
   if (isUpdate && !isWaiting(draft) && Object.keys(versions).length > 0) {
+    const running = runningVersionFor(draft, spec);
+    if (running !== undefined)
+      applySpec(draft, { ...draft.spec, template: running.template }, running.templateHash, {
+        keepsVersion: true,
+      });
     draft.awaitedVersions = versions;
     holdUpdate(draft, { spec, ...version, ...omitUndefined({ isConfined }) });
     const desired = withCurrentReplicaCount(draft.spec, keepEverywhereCount(draft.spec, spec)).replicas;

@@ -34,11 +34,11 @@ import { protocolOfReplica } from "../../../model/fleet/protocol.ts";
 import { earlier, type LeaderStep } from "../leader/leader-step.ts";
 import { callNeedsOf } from "../../../model/deployment/template.ts";
 import { isGuest } from "../../../model/storage/guest.ts";
-import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf, preferring } from "./slot-offers.ts";
+import { matchSlots, pauseLimitMs, withSlots, withData, countOf, leftOf } from "./slot-offers.ts";
 import { isPackedSuccessor, withPackedNodes } from "./packing.ts";
 import { isViewTooSmall, mayTakeTime, withinHolderLimit } from "./fleet-search.ts";
 import { backoffMs } from "../../../model/backoff.ts";
-import { fitsUsers, followedPrimary, isFollowedUnknown } from "../shared-volumes/volume-nodes.ts";
+import { userNeedsOf, followedPrimary, isFollowedUnknown } from "../shared-volumes/volume-nodes.ts";
 
 interface Spare {
   readonly callId: number;
@@ -248,7 +248,9 @@ export class Scheduler {
 
   #open(step: LeaderStep, missing: readonly number[]): void {
     if (this.#retry !== undefined && (step.now < this.#retry.at || step.search.isPending)) return;
-    const request = withSlots(requestFor(step.state, missing.length), missing);
+    // If no node fits a shared volume's users, the volume still starts, and their status gives the reason.
+    const userNeeds = this.hasFailed ? undefined : userNeedsOf(step.state.spec);
+    const request = { ...withSlots(requestFor(step.state, missing.length), missing), ...userNeeds };
     const candidates = this.#candidates(step);
     // The volume that a new volume follows is probably being created too.
     this.#volumeDueAt ??= step.now + this.#options.callTimeoutMaxMs;
@@ -403,8 +405,7 @@ export class Scheduler {
   ): ReadonlyMap<NodeId, number> {
     const held = heldByNode(step.state);
     // Add the logged awards that had not reached the node's promise table when it made its offer.
-    const fitting = preferring(awardable(step, from.offers), (offer) => fitsUsers(step.state.spec, offer));
-    const offers = fitting.map((offer) => {
+    const offers = awardable(step, from.offers).map((offer) => {
       const more = Math.max(0, (held.get(offer.node) ?? 0) - offer.held);
       return {
         ...offer,

@@ -61,7 +61,3 @@ export function leftOf(offers: readonly Offer[], taken: ReadonlyMap<NodeId, numb
     }))
     .filter((offer) => offer.slots > 0);
 }
-
-export function preferring(offers: readonly Offer[], isBetter: (offer: Offer) => boolean): readonly Offer[] {
-  return offers.some(isBetter) ? offers.filter(isBetter) : offers;
-}

@@ -4,11 +4,14 @@
  */
 import type { InstanceReport } from "../../../model/cohort/promise.ts";
 import { baseHash } from "../../../model/deployment/spec-version.ts";
-import { heldVolumesOf } from "../../../model/storage/guest.ts";
+import { heldVolumesOf, guestConflict } from "../../../model/storage/guest.ts";
 import { sharedVolumeNamesOf, withHeldVolumes } from "../../../model/storage/held-mounts.ts";
 import type { Draft } from "../log/draft.ts";
 import { addPins } from "../versions/pins.ts";
 import type { FormerVersion } from "../versions/versions.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
+
+type Version = Pick<FormerVersion, "template" | "templateHash">;
 
 const digestLength = 64;
 
@@ -16,7 +19,7 @@ const digestLength = 64;
 export function convertFormerVersions(draft: Draft, report: InstanceReport): void {
   const { rollout } = draft;
   if (rollout === undefined || sharedVolumeNamesOf(draft.spec).length === 0 || !hasMounted(report)) return;
-  const former = rollout.former.map((version) => converted(draft, version));
+  const former = rollout.former.map((version) => converted(draft, version, draft.spec));
   if (former.every((version, at) => version === rollout.former[at])) return;
   draft.rollout = { ...rollout, former };
   // The cohort record includes the version to fall back on.
@@ -30,8 +33,18 @@ function hasMounted({ containers }: InstanceReport): boolean {
   );
 }
 
-function converted(draft: Draft, version: FormerVersion): FormerVersion {
-  const { spec, specVersion } = draft;
+/** Returns the running version with the mounts of a held update, because the volume converts without that update. */
+export function runningVersionFor(draft: Draft, held: DeploymentSpec): Version | undefined {
+  const running = { template: draft.spec.template, templateHash: draft.templateHash };
+  // Any other replica may have completed, and would run again.
+  const version = running.template.restart === "always" ? converted(draft, running, held) : running;
+  const isValid = version !== running && guestConflict({ ...draft.spec, ...version }) === undefined;
+  return isValid ? version : undefined;
+}
+
+/** Returns the version with the shared volumes mounted as in `spec`. */
+function converted<T extends Version>(draft: Draft, version: T, spec: DeploymentSpec): T {
+  const { specVersion } = draft;
   const before = heldVolumesOf(version.template);
   const unknown = before.filter((volume) => !sharedVolumeNamesOf(spec).includes(volume));
   const replicated = new Set([...heldVolumesOf(spec.template), ...unknown]);

@@ -2,16 +2,16 @@
  * The machines of shared replicated volumes. A holder's leader lists them with its endpoints, and the leaders of
  * the volume's users and of the other volumes in its group read them. They are hints: only a node knows its mounts.
  */
-import type { DeploymentSpec, Resources } from "../../../model/deployment/spec.ts";
+import type { DeploymentSpec } from "../../../model/deployment/spec.ts";
 import type { NodeId } from "../../../model/ids.ts";
 import type { VolumeNodes } from "../../../model/network/endpoints.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
-import type { Offer } from "../../../model/scheduling/offers.ts";
-import { shortageOf } from "../../../model/scheduling/resources.ts";
+import type { UserNeeds } from "../../../model/scheduling/offers.ts";
 import { heldVolumesOf } from "../../../model/storage/guest.ts";
 import type { LeaderStep } from "../leader/leader-step.ts";
 import type { CohortState } from "../state.ts";
 import { holderOfSlot } from "../storage/records.ts";
+import { runtimeKinds } from "../../../model/runtimes/runtime-table.ts";
 
 export function volumeNodesOf(state: CohortState): VolumeNodes | undefined {
   if (state.spec.holder === undefined || state.status !== "active") return undefined;
@@ -43,13 +43,12 @@ export function isFollowedUnknown(step: LeaderStep): boolean {
   return step.state.spec.holder?.beside !== undefined && followedPrimary(step) === undefined;
 }
 
-/** Returns whether a node that offers to keep a copy could also run the volume's users. */
-export function fitsUsers(spec: DeploymentSpec, { free }: Offer): boolean {
-  const needs = userResourcesOf(spec);
-  return needs === undefined || shortageOf(free, needs) === undefined;
-}
-
-/** A follower does not choose its machines, so it needs no room of its own. */
-export function userResourcesOf({ holder }: DeploymentSpec): Resources | undefined {
-  return holder?.beside === undefined ? holder?.userResources : undefined;
+/** A follower does not choose its machines, so it has no such needs. */
+export function userNeedsOf({ holder }: DeploymentSpec): UserNeeds | undefined {
+  if (holder === undefined || holder.beside !== undefined) return undefined;
+  return omitUndefined({
+    resources: holder.userResources,
+    paths: holder.userPaths,
+    runtime: runtimeKinds.find((kind) => kind === holder.userRuntime),
+  });
 }

@@ -10,8 +10,7 @@ import type { LeaderStep } from "../leader/leader-step.ts";
 import { OfferRound } from "../scheduling/offer-round.ts";
 import type { PlacementPolicy } from "../scheduling/placement-policy.ts";
 import { backoffMs } from "../../../model/backoff.ts";
-import { preferring } from "../scheduling/slot-offers.ts";
-import { fitsUsers } from "../shared-volumes/volume-nodes.ts";
+import { userNeedsOf } from "../shared-volumes/volume-nodes.ts";
 import { groupSecondary } from "../shared-volumes/volume-group.ts";
 
 export interface SearchPorts {
@@ -64,12 +63,7 @@ export class SecondarySearch {
     this.#round = undefined;
     this.#retryAt = now + backoffMs(options.backoffMinMs, options.backoffMaxMs, this.#attempt++);
     const zone = step.fleet.alive.get(record.primary)?.zone;
-    const fits = (offer: Offer): boolean => fitsUsers(step.state.spec, offer);
-    const old = step.fleet.alive.get(record.secondary ?? "");
-    // A working copy that cannot run the volume's users gives way only to one that can.
-    const isWorking = old !== undefined && old.isLeaving !== true && record.current.includes(old.id);
-    const offers = isWorking ? round.offers.filter(fits) : preferring(round.offers, fits);
-    const grouped = preferring(offers, (offer) => offer.node === groupSecondary(step, record));
+    const grouped = preferring(round.offers, (offer) => offer.node === groupSecondary(step, record));
     const apart = preferring(grouped, (offer) => offer.zone !== zone);
     const [node] = this.#ports.policy.assign(
       preferring(apart, (offer) => offer.hasCopy === true),
@@ -82,11 +76,21 @@ export class SecondarySearch {
   #open(
     step: LeaderStep,
     slot: number,
-    { primary, secondary, outdated }: SlotCopies,
+    { primary, secondary, outdated, current }: SlotCopies,
     only?: NodeId,
   ): OfferRound {
     const { deployment, spec, templateHash } = step.state;
-    const request = { deployment, count: 1, ...callNeedsOf(spec), ...storageNeedOf(spec, slot) };
+    const old = step.fleet.alive.get(secondary ?? "");
+    const isWorking = old !== undefined && old.isLeaving !== true && current.includes(old.id);
+    // A copy on a node that cannot run a shared volume's users is better than none, but replaces no working copy.
+    const userNeeds = isWorking || this.#attempt % 2 === 0 ? userNeedsOf(spec) : undefined;
+    const request = {
+      deployment,
+      count: 1,
+      ...callNeedsOf(spec),
+      ...userNeeds,
+      ...storageNeedOf(spec, slot),
+    };
     const candidates = [...step.fleet.alive.values()]
       .filter(
         ({ id, isLeaving, isClosed }) =>
@@ -132,4 +136,8 @@ export class SecondarySearch {
 
 function requestOffers({ emit }: LeaderStep, { id, request }: OfferRound, nodes: Iterable<NodeId>): void {
   for (const to of nodes) emit({ kind: "call", callId: id, to, request });
+}
+
+function preferring(offers: readonly Offer[], isBetter: (offer: Offer) => boolean): readonly Offer[] {
+  return offers.some(isBetter) ? offers.filter(isBetter) : offers;
 }

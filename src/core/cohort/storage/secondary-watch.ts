@@ -19,7 +19,7 @@ import { hasUndecidedCopies } from "./records.ts";
 import { detailLengthMax, SecondarySearch, type SearchPorts } from "./secondary-search.ts";
 import { maintenanceGraceMs } from "../../../model/fleet/maintenance.ts";
 import { canGroupSwap, groupSecondary } from "../shared-volumes/volume-group.ts";
-import { userResourcesOf } from "../shared-volumes/volume-nodes.ts";
+import { userNeedsOf } from "../shared-volumes/volume-nodes.ts";
 
 export interface WatchedSlot {
   readonly holder: PromiseRecord;
@@ -101,10 +101,10 @@ export class SecondaryWatch {
     const pauseMs = kind === "pulling" ? options.resendMs : options.secondaryCheckMs;
     if (now >= this.#askedAt + pauseMs) {
       this.#askedAt = now;
-      // The users of a volume that is mounted there already take up some of that room.
+      // The users of a volume that is mounted there already run there, and take up room.
       const isJoining = step.volumes.values().some(({ primary }) => primary === node.id);
-      const userResources = isJoining ? undefined : userResourcesOf(state.spec);
-      step.emit({ ...prepareEffect(state, node.id, holder), ...omitUndefined({ userResources }) });
+      const userNeeds = isJoining ? undefined : userNeedsOf(state.spec);
+      step.emit({ ...prepareEffect(state, node.id, holder), ...omitUndefined({ userNeeds }) });
     }
     this.#deadline = this.#askedAt + pauseMs;
   }

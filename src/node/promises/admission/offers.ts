@@ -12,10 +12,11 @@ import type {
   PlacementRequest,
   Refusal,
   SharedVolume,
+  UserNeeds,
 } from "../../../model/scheduling/offers.ts";
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
-import type { PortSpec, ReplicaTemplate, Resources } from "../../../model/deployment/spec.ts";
+import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
 import { boundPathsOf, needsOf, allVolumeMountsOf } from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
@@ -103,7 +104,7 @@ export class Offers {
     name,
     storage,
     place,
-    userResources,
+    userNeeds,
     isStandby,
   }: {
     readonly replaces: PromiseId;
@@ -114,16 +115,16 @@ export class Offers {
     readonly name?: DeploymentName;
     readonly place?: Place;
     readonly storage?: StorageNeed;
-    readonly userResources?: Resources;
+    readonly userNeeds?: UserNeeds;
     readonly isStandby?: true;
   }): Promise<PreparationResponse> {
     const held = guestVolumesOf(name?.split("/")[0] ?? "", allVolumeMountsOf(template).filter(isHeld));
     const unfit =
       this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
-      (await this.#missingMount({ deployment, volumes, paths: boundPathsOf(template) }));
+      (await this.#missingMount({ deployment, volumes, paths: userNeeds?.paths ?? boundPathsOf(template) }));
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     if ((storage ?? isStandby) !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
-    const needs = { ...needsOf(template), ...omitUndefined({ resources: userResources }) };
+    const needs = { ...needsOf(template), ...userNeeds };
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
