@@ -19,7 +19,7 @@ quick_checks=(types format lint sample house unit)
 # The simulation tests in the `sample` check.
 sample_files=(./sim/{cohorts/voters,deployments/rollout,fleet/join,network/dns,scheduling/draining}.test.ts)
 # Parts group the contract, integration and e2e files by subject. A file belongs to the first part that matches its path.
-parts=(upgrade ingress failover data network vm runtime soak commands)
+parts=(upgrade ingress failover data network vm runtime soak mediawiki commands)
 declare -A part_pattern=(
   [upgrade]='/(upgrade|replicated-volume-upgrade|outdated|stored-fleet|packages)\.'
   [ingress]='/(ingress|floating-ip|token-proxy|routes)'
@@ -29,6 +29,7 @@ declare -A part_pattern=(
   [vm]='[/.](vm|warm|unikernel)[.-]'
   [runtime]='/(container|daemon|wasm|oci|image|node-images|process|runtime|guard|prober|apparmor|systemd|exec|spec|several|streams)'
   [soak]='/soak\.'
+  [mediawiki]='/mediawiki\.'
   [commands]='.'
 )
 names=(quick sample package servers "${checks[@]}" "${parts[@]}")

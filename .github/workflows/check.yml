@@ -22,7 +22,7 @@ jobs:
         # Each part of the long run gets a job. The empty name runs every check.
         part: >-
           ${{ fromJSON(github.event_name == 'schedule'
-          && '["unit", "simulation", "fleets", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "commands"]'
+          && '["unit", "simulation", "fleets", "upgrade", "ingress", "failover", "data", "network", "vm", "runtime", "soak", "mediawiki", "commands"]'
           || '[""]') }}
     steps:
       - uses: actions/checkout@v4

@@ -1,18 +1,22 @@
-/** A real buildah without a network, whose storage is in a test's directory, and a project for it to build. */
+/** A real buildah whose storage is in a test's directory, and a project for it to build. */
 import { chmodSync, copyFileSync, mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 /** Writes the program `buildah` into `bin`. */
-export function installBuildah(bin: string, storage: string): void {
+export function installBuildah(
+  bin: string,
+  storage: string,
+  { driver = "vfs", hasNetwork = false } = {},
+): void {
   for (const folder of [bin, storage]) mkdirSync(folder, { recursive: true });
   const isolated = 'mount --bind "$0" /var/lib; mount -t tmpfs tmpfs /run; exec "$@"';
   writeFileSync(
     join(bin, "buildah"),
     `#!/bin/sh
-export STORAGE_DRIVER=vfs BUILDAH_ISOLATION=chroot
+export STORAGE_DRIVER=${driver} BUILDAH_ISOLATION=chroot
 # Newer versions raise these limits by default, which needs CAP_SYS_RESOURCE.
 if [ "$1" = build ]; then shift; set -- build --ulimit nofile=1024 --ulimit nproc=1024 "$@"; fi
-exec unshare --mount --net sh -ec '${isolated}' ${storage} ${Bun.which("buildah")} "$@"
+exec unshare --mount ${hasNetwork ? "" : "--net"} sh -ec '${isolated}' ${storage} ${Bun.which("buildah")} "$@"
 `,
   );
   chmodSync(join(bin, "buildah"), 0o755);

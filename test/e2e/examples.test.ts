@@ -121,13 +121,14 @@ const checks: Readonly<Record<string, () => Promise<unknown>>> = {
 };
 
 // `token-proxy.test.ts` runs `vm-operations/`. `programs.test.ts` runs `outages/`. `wasm.test.ts` runs `wasm/`.
+// `mediawiki.test.ts` runs `mediawiki/`.
 // `src/cli/addons/machines.test.ts` applies `cloud/`, which cannot run without a cloud account.
 test("every manifest of examples/ has a check here", () => {
   const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
   const manifests = files.filter(
     (file) =>
       /\.(ya?ml|json)$/.test(file) &&
-      !/^(cloud|kubernetes|monitoring|outages|vm-operations|wasm)\//.test(file),
+      !/^(cloud|kubernetes|mediawiki|monitoring|outages|vm-operations|wasm)\//.test(file),
   );
   expect([...manifests, "kubernetes"].toSorted()).toEqual([...Object.keys(checks), ...backups].toSorted());
 });
