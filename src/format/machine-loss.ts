@@ -198,7 +198,7 @@ function nextOf({ cause, objects, edits, needs }: Risk, sourceOf: SourceOf): str
       if (needs !== undefined) return "add a third machine, of any size";
       return objects.length === 0 ? undefined : `start ${joined(objects)}, or add a machine`;
     case "secondary":
-      return `check the free capacity, labels and taints of ${joined(objects)}`;
+      return `check the free capacity, labels, taints and host paths of ${joined(objects)}`;
     case "place":
       return objects.length === 0
         ? "add a machine, or check muster nodes"

@@ -66,12 +66,15 @@ function dataNodesOf({ view }: Subject): readonly string[] {
 
 function linkedBySharedVolumes(first: Subject, { subjects }: FleetFacts): readonly Subject[] {
   const linked = new Set([first]);
+  const volumes = new Set(sharedVolumesOf(first.spec));
   // Iterating over a Set also visits the entries added during the loop.
-  for (const { spec } of linked)
-    for (const volume of sharedVolumesOf(spec))
-      for (const other of subjects)
-        if (other.spec.namespace === spec.namespace && sharedVolumesOf(other.spec).includes(volume))
-          linked.add(other);
+  for (const volume of volumes)
+    for (const other of subjects.filter(({ spec }) => spec.namespace === first.spec.namespace)) {
+      const mounted = sharedVolumesOf(other.spec);
+      if (!mounted.includes(volume)) continue;
+      linked.add(other);
+      for (const one of mounted) volumes.add(one);
+    }
   return [...linked].filter(({ spec }) => spec.holder === undefined && spec.template.oneOff === undefined);
 }
 

@@ -17,9 +17,12 @@ export function runningOn({ view }: Subject): readonly string[] {
 }
 
 /** Returns whether the node has the spec's runtime, and matches its placement rules. */
-export function suits({ labels, taints = [], runtimes, ...node }: NodeView, spec: DeploymentSpec): boolean {
+export function suits(node: NodeView, spec: DeploymentSpec): boolean {
+  // `ps` asks this for each pair of a deployment and a node.
+  if ((spec.place?.on ?? spec.template.runtime ?? node.taints) === undefined) return true;
+  const { labels, taints = [], runtimes, ...rest } = node;
   const attributes = {
-    ...node,
+    ...rest,
     labelsAndTaints: { labels, taints },
     ...(runtimes && {
       runtimes: runtimeLabels.filter((label) => runtimes.includes(label) || label === node.acceleration),

@@ -31,10 +31,11 @@ function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   const { spec, view } = subject;
   // A planned change of the rules may move the replicas.
   const running = view?.spec.place?.on?.join() === spec.place?.on?.join() ? runningOn(subject) : [];
+  if (running.length > 1) return [];
   // A cordon keeps no replica away from its data.
   const hasData = usesData(spec.template) && view !== undefined;
   const candidates = hasData ? fleet.nodes.filter((node) => suits(node, spec)) : candidatesOf(spec, fleet);
-  const nodes = distinct([...running, ...candidates.map(({ name }) => name)]);
+  const nodes = distinct([...running, ...candidates.slice(0, 2).map(({ name }) => name)]);
   if (nodes.length < 2) {
     const isPinned = candidatesOf({ ...spec, place: { ...spec.place, on: [] } }, fleet).length > 1;
     const objects = isPinned ? (spec.place?.on ?? []) : [];
@@ -42,7 +43,10 @@ function schedulingRisks(subject: Subject, fleet: FleetFacts): readonly Risk[] {
   }
   // A replica with data can move only to its secondary, which data-risks.ts checks.
   if (hasData) return [];
-  const fitting = candidates.filter(({ free }) => shortageOf(free, requestOf(spec.template)) === undefined);
+  const fitting = candidates
+    .values()
+    .filter(({ free }) => shortageOf(free, requestOf(spec.template)) === undefined)
+    .take(2);
   const able = distinct([...runningOn(subject), ...fitting.map(({ name }) => name)]);
   return able.length > 1 ? [] : [{ cause: "capacity", nodes: able, objects: [], edits: [] }];
 }
