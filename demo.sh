@@ -215,9 +215,9 @@ else
   show muster lab kill "$primary"
   wait_until "PostgreSQL commits on $secondary" sql "$secondary" "UPDATE orders SET id = id WHERE id = 1"
   database="$primary without power: PostgreSQL commits on $secondary, with all 1000 rows, after $((($(microseconds) - lost_at) / 1000)) ms (--failover fast)"
-  say "$database"
   on "$secondary" exec db -- psql -c "SELECT count(*) FROM orders"
   [ "$(sql "$secondary" "SELECT count(*) FROM orders")" = 1000 ] || fail "the database has lost rows"
+  say "$database"
   on "$secondary" ps
 
   say "powering $primary on, whose copy catches up"
