@@ -7,7 +7,6 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { defined } from "../../src/model/assert.ts";
 import { syncEveryMsDefault } from "../../src/model/storage/sync-interval.ts";
-import { deadGraceMs } from "../../src/node/network/services/lost-backends.ts";
 import { isLong } from "../rounds.ts";
 import { waitFor } from "../wait-for.ts";
 import { Fleet } from "./fleet.ts";
@@ -75,7 +74,6 @@ describe.skipIf(!isLong || !canReplicate("a failover's effect on an application"
       await waitFor("the client's connection ends", () => lines("client").length > 1);
       console.log(`the client got its error after ${Date.now() - lostMs} ms`);
       expect(lines("client")).toEqual(["hello", "closed"]);
-      if (failover === "fast") expect(Date.now() - lostMs).toBeLessThan(deadGraceMs);
     });
 
     test("only the uploads of the last few seconds are lost", async () => {

@@ -306,6 +306,21 @@ describe("an early break", () => {
     expect(new Cohort().after(entry).promises.get("g/1")?.stage).toBe("promised");
   });
 
+  test("is not proposed for an old version with a network volume, and a rollback to it removes fast", () => {
+    const remote = { type: "nfs", device: "nas:/media" } as const;
+    const withRemote = [...mounts, { ...mounts[0], volume: "media", target: "/media", remote }];
+    const old = {
+      ...replicated,
+      template: singleContainer({ image: "web:1", mounts: withRemote }, { copies: 2 }),
+    };
+    const cohort = new Cohort(old).pass(20_000);
+    cohort.feed({ kind: "lease-asked", request: 2, node: "b", promises: ["g/1"] });
+    expect(cohort.declare(fast, "h2")?.ok).toBe(true);
+    expect(cohort.members({ dead: ["b"] }).state.promises.get("g/1")?.stage).toBe("promised");
+    cohort.change({ kind: "undo" });
+    expect(cohort.state.spec).toEqual(old);
+  });
+
   test("is not proposed while the other copy is pending", () => {
     const cohort = new Cohort(fast).send({ kind: "begin", basis, stored: basis, keepsCurrent: true });
     expect(cohort.members({ dead: ["b"] }).state.promises.get("g/1")?.stage).toBe("promised");
