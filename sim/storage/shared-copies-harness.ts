@@ -21,7 +21,7 @@ export const plain: VolumeMount = { ...data, shared: true };
 
 /** Returns `db`, whose `/data` the methods of `OneVolume` use, and two replicas of `web`. */
 export function users(...mounts: readonly VolumeMount[]): readonly [DeploymentSpec, DeploymentSpec] {
-  const template = singleContainer({ image: "web", mounts });
+  const template = singleContainer({ image: "web", mounts }, { restart: "on-failure" });
   return [
     { ...key, replicas: 1, template },
     { namespace, name: "web", replicas: 2, template },

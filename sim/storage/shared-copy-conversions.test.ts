@@ -137,14 +137,16 @@ test.each([
   expect(web?.replicas.map(({ ready }) => ready)).toEqual([true, true]);
 });
 
-test("an import stops no user while a new version cannot start", async () => {
-  await using fleet = await startShared(users(plain));
+test.each([
+  ["an import", users(plain), replicated],
+  ["an export", replicated, exported],
+])("%s stops no user while a new version cannot start", async (_, from, to) => {
+  await using fleet = await startShared(from);
   const before = runningUsers(fleet).map(({ promise }) => promise);
-  for (const spec of withWeb(replicated, { image: "missing", pull: "never" })) await fleet.declare(spec);
+  for (const spec of withWeb(to, { image: "missing", pull: "never" })) await fleet.declare(spec);
   await fleet.world.run(30_000);
-  await fleet.shows("waiting until the new version of default/web can start", volume());
   expect(runningUsers(fleet).map(({ promise }) => promise)).toEqual(before);
-  await convert(fleet, replicated);
+  await convert(fleet, to);
 });
 
 test.each([

@@ -120,7 +120,7 @@ test("a volume that has not grown keeps its size in volume ls, and ps gives the 
   await output("apply -f - --wait", db("copies: 2, storage: 64Mi"));
   await output("apply -f - --wait", db("copies: 2, storage: 128Mi"));
   await until("inspect db", "the volume cannot grow");
-  expect(await output("ps")).toMatch(/the volume cannot grow: .*restart the deployment/);
+  expect(await output("ps")).toMatch(/the volume cannot grow: .*run muster restart/);
   expect(await output("volume ls")).toContain("of 64Mi now primary");
   expect((await output("inspect db")).match(/cannot grow/g)).toHaveLength(1);
   expect(await node.muster("restart db --wait")).toMatchObject({ code: 0 });

@@ -79,11 +79,12 @@ test("metrics report the volume's health, but no replica or container of it", as
 
 test("a volume in use cannot be interrupted or removed", async () => {
   await start(3);
-  for (const command of ["stop", "restart", "delete", "rollout undo", "volume rm"])
+  for (const command of ["stop", "delete", "rollout undo", "volume rm"])
     expect(await output(`${command} volume:uploads`)).toContain("it is used by web, worker");
   expect(await output("scale volume:uploads 2")).toContain("cannot be scaled");
   expect(await output("restart volume:uploads/0")).toContain("has no replica to restart");
   expect(await output("delete uploads")).toContain("uploads is a volume");
+  expect(await node.muster("restart volume:uploads --wait")).toMatchObject({ code: 0 });
   expect(await node.muster("stop --all --wait")).toMatchObject({ code: 0 });
   expect(await output("volume rm uploads")).toContain("used by web (stopped), worker (stopped)");
   expect(await output("ps")).toContain("n2+n3 ok");

@@ -33,7 +33,7 @@ export function usersOf(holder: Key, all: readonly ListedDeployment[]): readonly
     .toSorted((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-export type HolderChange = "removed" | "stopped" | "restarted" | "rolled back";
+export type HolderChange = "removed" | "stopped" | "rolled back";
 
 /** A stopped user prevents only the removal, after which that user could not start again. */
 export function usedVolumeProblem(

@@ -26,6 +26,7 @@ import { errorLengthMax } from "./secondary.ts";
 import { Verifier } from "./verifier.ts";
 import { warningsOf } from "./warnings.ts";
 import type { ResyncProgress } from "../../model/views.ts";
+import { commandOf } from "../../model/problems/advice-text.ts";
 
 const usageIntervalMs = 10_000;
 
@@ -345,7 +346,9 @@ export class Primary {
       await disks.reserve(this.#id, sizeBytes);
       if (this.#isStopped || this.#isClosing) return;
       if (!(await disks.grow(this.#id)))
-        throw new Error("this machine cannot resize a mounted file system; restart the deployment");
+        throw new Error(
+          `this machine cannot resize a mounted file system; run ${commandOf({ kind: "restart", deployment: deploymentName(this.terms) })}`,
+        );
       if (this.#grownBytes !== undefined) this.#logger.info("grew a replicated volume", { sizeBytes });
       this.#grownBytes = sizeBytes;
     } catch (error) {

@@ -31,6 +31,7 @@ import { compareReliability } from "../../../model/fleet/outages.ts";
 import { withinHolderLimit } from "./fleet-search.ts";
 import { followedPrimary } from "../shared-volumes/volume-nodes.ts";
 import { findCause } from "../../../model/causes/parse.ts";
+import { heldVolumesOf } from "../../../model/storage/guest.ts";
 
 interface PrepareRequest {
   readonly promise: PromiseId;
@@ -195,6 +196,10 @@ function reasonsOf(step: LeaderStep, request: PrepareRequest): Reasons {
 
 function first(step: LeaderStep, outdated: PromiseRecord): NodeId {
   const { node } = outdated;
+  // The export of a shared replicated volume waits for a request to the volume's node.
+  const old = step.state.templates.get(outdated.templateHash);
+  if (old !== undefined && heldVolumesOf(old).length > 0 && sharedVolumesOf(step.state.spec).length > 0)
+    return node;
   return step.fleet.alive.has(node) ? (nextOf(step, outdated, new Map()) ?? node) : node;
 }
 

@@ -36,8 +36,10 @@ function hasMounted({ containers }: InstanceReport): boolean {
 /** Returns the running version with the mounts of a held update, because the volume converts without that update. */
 export function runningVersionFor(draft: Draft, held: DeploymentSpec): Version | undefined {
   const running = { template: draft.spec.template, templateHash: draft.templateHash };
-  // Any other replica may have completed, and would run again.
-  const version = running.template.restart === "always" ? converted(draft, running, held) : running;
+  // A job or a completed replica would run again.
+  if (draft.job !== undefined || draft.promises.values().some(({ phase }) => phase === "completed"))
+    return undefined;
+  const version = converted(draft, running, held);
   const isValid = version !== running && guestConflict({ ...draft.spec, ...version }) === undefined;
   return isValid ? version : undefined;
 }

@@ -17,7 +17,12 @@ import type {
 import type { PromiseTerms } from "../../../model/cohort/promise.ts";
 import { portsConflict, placeOf, formatHostPort } from "../../../model/network/host-port.ts";
 import type { PortSpec, ReplicaTemplate } from "../../../model/deployment/spec.ts";
-import { boundPathsOf, needsOf, allVolumeMountsOf } from "../../../model/deployment/template.ts";
+import {
+  boundPathsOf,
+  needsOf,
+  allVolumeMountsOf,
+  isHolderTemplate,
+} from "../../../model/deployment/template.ts";
 import { omitUndefined } from "../../../model/omit-undefined.ts";
 import type { Fabric } from "../../../ports/fabric.ts";
 import type { ImageStore } from "../../../ports/image-store.ts";
@@ -41,6 +46,8 @@ import { floatingIpRefusal, type InterfaceAddress } from "../../../model/network
 import type { Store } from "../../../ports/store.ts";
 import type { Place } from "../../../model/scheduling/place.ts";
 import type { PromiseTableDriverPorts } from "../promise-table-ports.ts";
+import { ExportGate } from "./export-gate.ts";
+import { isCause } from "../../../model/causes/parse.ts";
 
 export interface OffersPorts extends PreparationsPorts {
   readonly promiseTable: {
@@ -67,15 +74,18 @@ export interface OffersPorts extends PreparationsPorts {
 export class Offers {
   readonly #ports: OffersPorts;
   readonly #preparations: Preparations;
+  readonly #exports: ExportGate;
 
   constructor(ports: OffersPorts) {
     this.#ports = ports;
+    this.#exports = new ExportGate(ports.clock);
     this.#preparations = new Preparations(ports, ports.promiseTable.summary().node);
   }
 
   async quote(request: PlacementRequest): Promise<OfferResponse> {
     const { images } = this.#ports;
     const unfit = this.#missingSubnet(request) ?? (await this.#missingMount(request));
+    if (awaitsExport(unfit)) this.#exports.prepared(request.deployment);
     if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
     const summary = await this.#summary(request);
     // Skip the built-in image (`ownImage`), which counts as present on every node. Looking it up for the
@@ -122,12 +132,16 @@ export class Offers {
     const unfit =
       this.#missingSubnet(omitUndefined({ floatingIp: template.floatingIp, place })) ??
       (await this.#missingMount({ deployment, volumes, paths: userNeeds?.paths ?? boundPathsOf(template) }));
-    if (unfit !== undefined) return { kind: "refusal", refusal: unfit };
+    if (unfit !== undefined && !awaitsExport(unfit)) return { kind: "refusal", refusal: unfit };
     if ((storage ?? isStandby) !== undefined) this.#ports.nodeImages.standby.keep(deployment, template, pins);
     const needs = { ...needsOf(template), ...userNeeds };
     // Do not count the old replica's sockets as port conflicts. On the host network, the old replica may
     // already listen on a port that only the new template declares.
     const old = this.#ports.promiseTable.get(replaces)?.terms;
+    const isExport = old !== undefined && isHolderTemplate(template) && template.copies === undefined;
+    // A refusal would make the leader export the other copy.
+    if (isExport && !this.#exports.isOpen(old, this.#ports.promiseTable.entries()))
+      return { kind: "pulling" };
     const hasData = old !== undefined || storage !== undefined;
     const summary = await this.#summary(
       { deployment, ...needs, ...(hasData && { hasData }) },
@@ -152,8 +166,10 @@ export class Offers {
       result,
     );
     const response = checked.kind === "refusal" ? checked : await this.#preparations.images(template, pins);
-    // This refusal comes last, because it tells an import that the new version lacks nothing else.
-    const refusal = response.kind === "ready" ? this.#missingOwner(held, "mounted") : undefined;
+    if (response.kind !== "ready") return response;
+    // The volumes come last, because a conversion starts once the new version lacks nothing else.
+    if (awaitsExport(unfit)) this.#exports.prepared(deployment);
+    const refusal = this.#missingOwner(held, "mounted") ?? unfit;
     return refusal === undefined ? response : { kind: "refusal", refusal };
   }
 
@@ -218,6 +234,10 @@ export class Offers {
     // A replica that has filled its reservation must not be refused because of its own data.
     return hasData === true ? summary : { ...summary, availableDiskBytes: store.availableBytes() };
   }
+}
+
+function awaitsExport(refusal: Refusal | undefined): boolean {
+  return isCause(refusal?.detail, "volume-replicated");
 }
 
 /** Returns the requested ports that are in use by something outside the promise table. */

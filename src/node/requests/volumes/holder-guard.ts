@@ -27,7 +27,6 @@ export async function holderProblem(
 function effectOf(change: UserChange): HolderChange | "scaled up" | undefined {
   if (change.kind === "scale" && change.replicas !== 1)
     return change.replicas === 0 ? "stopped" : "scaled up";
-  if (change.kind === "restart") return "restarted";
   if (change.kind === "undo") return "rolled back";
   return change.kind === "delete" ? "removed" : undefined;
 }
