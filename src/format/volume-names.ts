@@ -63,6 +63,7 @@ function withoutReplicas(text: string): string {
     .replaceAll("(replica 0 on ", "(primary on ")
     .replaceAll(` with 1 replica of ${ownImage}`, "")
     .replace(/\b(accepted|running), 1 replica\b/, "$1")
+    .replace("0 of 1 replica up to date", "not mounted again yet")
     .replaceAll(" of its volumes", "")
     .replace(/\b(?:replica 0|1 replica|the replica|the deployment)\b/g, "the volume");
 }

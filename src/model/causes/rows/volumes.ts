@@ -16,7 +16,7 @@ export const volumeRows = {
     "volume {volume} belongs to {owner}, which has replicated it; to use its data, first run {name} without copies and with the volume shared; to start empty, give the volume another name, or {remedy:text}",
   "volume-not-mounted": "does not have the replicated volume {volume} mounted",
   "volume-replicated":
-    "volume {volume} is replicated, and this version mounts it as a plain volume; apply the deployment together with the volume; to start empty, give the volume another name, or {remedy:text}",
+    "volume {volume} is replicated, and this version mounts it as a plain volume; unless the volume is being converted, apply the deployment again",
   "update-awaits-volume": "the update waits for the volume {volume}",
   "volume-left": "the volume {volume} has left this machine",
   "volume-converting": "stopped while the volume {volume} is converted",

@@ -50,7 +50,7 @@ export class ImageOwners {
       if (remedy === undefined) return [];
       const reason =
         name === holderNameOf(volume)
-          ? causeText("volume-replicated", { volume, remedy })
+          ? causeText("volume-replicated", { volume })
           : causeText("volume-owned", { volume, owner: `${namespace}/${name}`, name, remedy });
       return [{ deployment, reason }];
     });
