@@ -132,7 +132,10 @@ export class MemoryMount {
     if (this.failure === undefined) {
       apply(this.image);
       if (this.isSynchronous) this.image.flush();
-      await Promise.all(this.links.map((link) => link.send(apply, block === undefined)));
+      const { links } = this;
+      await Promise.all(links.map((link) => link.send(apply, block === undefined)));
+      // QEMU drains its requests before it attaches a link, so none misses both that link and its resync.
+      for (const link of this.links) if (!links.includes(link)) await link.send(apply, block === undefined);
       // QEMU, too, marks a block as dirty only when the write completes.
       if (block !== undefined) for (const written of this.checkpoints.values()) written.add(block);
     }
