@@ -3,7 +3,6 @@ name: mediawiki
 
 x-mediawiki: &mediawiki
   image: mediawiki-app
-  pull_policy: never
   init: true
   environment:
     WIKI_HOST: ${WIKI_HOST:?set it to the wiki's host name}
@@ -13,7 +12,6 @@ x-mediawiki: &mediawiki
 services:
   db:
     image: mediawiki-db
-    pull_policy: never
     build: { context: ., target: db }
     restart: always
     secrets: [db-password]
